@@ -148,39 +148,42 @@ pub(crate) fn program() -> clap::Command {
 /// Runs a command.
 pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
     let Arguments { global, command } = arguments;
+
     let connected = OnceCell::new();
     let connect = || {
         let connection = crate::connection::open(&global)?;
         connected.get_or_init(|| connection.clone());
         Ok(connection)
     };
-    let answer = match command {
-        Command::Console(it) => console::run(it, connect).await,
-        Command::Session(it) => session::run(it, &connect()?).await,
-        Command::Log(it) => log::run(it, &connect()?, global.output).await,
-        Command::Search(it) => search::run(it, connect).await,
-        Command::Lineage(it) => lineage::run(it, &connect()?, global.output).await,
-        Command::Review(it) => review::run(it, &connect()?).await,
-        Command::Contain(it) => contain::run(it, &connect()?, global.output).await,
-        Command::Incident(it) => incident::run(it, &connect()?).await,
-        Command::Approval(it) => approval::run(it, &connect()?).await,
-        Command::Rules(it) => rules::run(it, connect).await,
-        Command::Agent(it) => agent::run(it, connect).await,
-        Command::Connect(it) => self::connect::run(it, &global).await,
-        Command::Doctor(it) => doctor::run(it).await,
-        Command::Event(it) => event::run(it, connect).await,
-        Command::Payload(it) => payload::run(it, connect).await,
-        Command::Audit(it) => audit::run(*it, connect).await,
-        Command::Evidence(it) => evidence::run(it, &global, connect).await,
-        Command::Access(it) => access::run(it, connect).await,
-        Command::Ca(it) => ca::run(it, connect).await,
-        Command::Cluster(it) => cluster::run(it, &global, connect).await,
-        Command::Completions(it) => completions::run(it.shell),
+
+    let output = match command {
+        Command::Console(arguments) => console::run(arguments, connect).await,
+        Command::Session(arguments) => session::run(arguments, &connect()?).await,
+        Command::Log(arguments) => log::run(arguments, &connect()?, global.output).await,
+        Command::Search(arguments) => search::run(arguments, connect).await,
+        Command::Lineage(arguments) => lineage::run(arguments, &connect()?, global.output).await,
+        Command::Review(arguments) => review::run(arguments, &connect()?).await,
+        Command::Contain(arguments) => contain::run(arguments, &connect()?, global.output).await,
+        Command::Incident(arguments) => incident::run(arguments, &connect()?).await,
+        Command::Approval(arguments) => approval::run(arguments, &connect()?).await,
+        Command::Rules(arguments) => rules::run(arguments, connect).await,
+        Command::Agent(arguments) => agent::run(arguments, connect).await,
+        Command::Connect(arguments) => self::connect::run(arguments, &global).await,
+        Command::Doctor(arguments) => doctor::run(arguments).await,
+        Command::Event(arguments) => event::run(arguments, connect).await,
+        Command::Payload(arguments) => payload::run(arguments, connect).await,
+        Command::Audit(arguments) => audit::run(*arguments, connect).await,
+        Command::Evidence(arguments) => evidence::run(arguments, &global, connect).await,
+        Command::Access(arguments) => access::run(arguments, connect).await,
+        Command::Ca(arguments) => ca::run(arguments, connect).await,
+        Command::Cluster(arguments) => cluster::run(arguments, &global, connect).await,
+        Command::Completions(arguments) => completions::run(arguments.shell),
     };
+
     if let Some(connection) = connected.get() {
         connection.finish().await;
     }
-    answer
+    output
 }
 
 #[cfg(test)]

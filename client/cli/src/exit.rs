@@ -134,6 +134,7 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     if let Some(NotFoundError { hint, .. }) = error.downcast_ref() {
         return Some(hint.as_str());
     }
+
     if let Some(call) = call_error(error) {
         return call.refusal().map_or(
             Some(
@@ -149,6 +150,7 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
              you do: `proofline contain list`, `proofline session show` or `proofline log tail`",
         );
     }
+
     if let Some(error) = error.downcast_ref::<MembershipError>() {
         return hint_of_membership(error);
     }
@@ -158,6 +160,7 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     if let Some(JournalError::InUse { .. }) = error.downcast_ref::<JournalError>() {
         return Some(HINT_IN_USE);
     }
+
     if let Some(HeldError::Undecided { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
             "was the trust policy changed? Run `proofline evidence checkpoint` with the old \
@@ -179,9 +182,11 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
              shows how far each one is. A node that does not catch up is cut off, or hides entries",
         );
     }
+
     if let Some(EvidenceExportError::Exists(_)) = error.downcast_ref() {
         return Some("name another file, or replace this one with --force");
     }
+
     if let Some(TileArchiveError::OtherLog { .. }) = error.downcast_ref() {
         return Some("name another directory: each log needs its own");
     }
@@ -196,6 +201,7 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
              interrupted run may have left entries of another node",
         );
     }
+
     error.downcast_ref().and_then(hint_of_key)
 }
 

@@ -67,9 +67,11 @@ fn tips(error: &clap::Error, words: &[String]) -> Vec<String> {
 fn is_called(argument: &Arg, name: &str) -> bool {
     match argument.get_long() {
         Some(long) => name.strip_prefix("--") == Some(long),
-        None => argument
-            .get_value_names()
-            .is_some_and(|names| names.iter().any(|it| name == format!("<{it}>"))),
+        None => argument.get_value_names().is_some_and(|names| {
+            names
+                .iter()
+                .any(|value_name| name == format!("<{value_name}>"))
+        }),
     }
 }
 

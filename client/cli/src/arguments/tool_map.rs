@@ -52,16 +52,16 @@ impl ToolMapArguments {
         let Some(rules) = client.active_rules(collector_id, 0).await? else {
             return self.load();
         };
-        let (apply_version, index) = (
-            rules.apply_version,
-            rules.rule_set.as_ref().map_or(0, |set| set.activated_index),
-        );
+
+        let apply_version = rules.apply_version;
+        let index = rules.rule_set.as_ref().map_or(0, |set| set.activated_index);
         let is_needed = rules.bundle.is_some() && !choices.is_empty();
         let bundle = if is_needed {
             client.proven_bundle(&connection.policy()?, rules).await?
         } else {
             None
         };
+
         Ok(LoadedMaps {
             selection: select(&choices, bundle.as_ref(), index)?,
             apply_version,

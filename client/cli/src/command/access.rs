@@ -51,14 +51,14 @@ pub(super) async fn run(
     connect: impl Fn() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match command {
-        AccessCommand::Join(it) => join::run(it),
-        AccessCommand::Admit(it) => admit::run(it, connect).await,
+        AccessCommand::Join(arguments) => join::run(arguments),
+        AccessCommand::Admit(arguments) => admit::run(arguments, connect).await,
         AccessCommand::List => holders::list(&connect()?).await,
-        AccessCommand::Remove(it) => holders::remove(it, &connect()?).await,
-        AccessCommand::Role(it) => role::run(it, &connect()?).await,
-        AccessCommand::Operator(it) => operator::run(it, &connect()?).await,
-        AccessCommand::Collector(it) => collector::run(it, &connect()?).await,
-        AccessCommand::Keys(it) => keys::run(it, connect),
-        AccessCommand::CommandFile(it) => command_file::run(it, connect).await,
+        AccessCommand::Remove(arguments) => holders::remove(arguments, &connect()?).await,
+        AccessCommand::Role(arguments) => role::run(arguments, &connect()?).await,
+        AccessCommand::Operator(arguments) => operator::run(arguments, &connect()?).await,
+        AccessCommand::Collector(arguments) => collector::run(arguments, &connect()?).await,
+        AccessCommand::Keys(arguments) => keys::run(arguments, connect),
+        AccessCommand::CommandFile(arguments) => command_file::run(arguments, connect).await,
     }
 }

@@ -154,7 +154,7 @@ pub(super) async fn run(
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match command {
-        AgentCommand::Register(it) => register(*it, &connect()?).await,
+        AgentCommand::Register(arguments) => register(*arguments, &connect()?).await,
         AgentCommand::Revoke {
             id,
             tenant,
@@ -185,9 +185,9 @@ pub(super) async fn run(
             submit(Action::ChangeAgentState(change), &signing, &connect()?).await
         }
         AgentCommand::List { tenant, state } => list(&tenant, state, &connect()?).await,
-        AgentCommand::Purpose(it) => purpose::run(it, &connect()?).await,
-        AgentCommand::Server(it) => server::run(it, &connect()?).await,
-        AgentCommand::Tool(it) => tool::run(it, connect).await,
+        AgentCommand::Purpose(arguments) => purpose::run(arguments, &connect()?).await,
+        AgentCommand::Server(arguments) => server::run(arguments, &connect()?).await,
+        AgentCommand::Tool(arguments) => tool::run(arguments, connect).await,
     }
 }
 
@@ -205,7 +205,7 @@ async fn register(arguments: AgentRegistration, connection: &Connection) -> Resu
         business_owner: arguments.business_owner,
         technical_owner: arguments.technical_owner,
         revocation_paths: arguments.revocation_paths,
-        deployment: Some(deployment).filter(|it| *it != v1::Deployment::default()),
+        deployment: (deployment != v1::Deployment::default()).then_some(deployment),
     });
     submit(action, &arguments.signing, connection).await
 }

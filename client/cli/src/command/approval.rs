@@ -107,8 +107,10 @@ pub(super) async fn run(
             all,
         } => list(&tenant, answered, all, connection).await,
         ApprovalCommand::Show { intent, tenant } => show(intent, &tenant, connection).await,
-        ApprovalCommand::Grant(it) => answer(it, v1::Verdict::Allow, connection).await,
-        ApprovalCommand::Deny(it) => answer(it, v1::Verdict::Deny, connection).await,
+        ApprovalCommand::Grant(arguments) => {
+            answer(arguments, v1::Verdict::Allow, connection).await
+        }
+        ApprovalCommand::Deny(arguments) => answer(arguments, v1::Verdict::Deny, connection).await,
         ApprovalCommand::Withdraw {
             intent,
             tenant,
@@ -120,6 +122,7 @@ pub(super) async fn run(
                 .value;
             let granted = granted
                 .with_context(|| format!("entry {intent} of tenant {tenant} was never approved"))?;
+
             let withdrawal = v1::WithdrawApproval {
                 tenant_id: granted.tenant_id.clone(),
                 session_id: granted.session_id.clone(),
@@ -143,7 +146,10 @@ async fn list(
     let mut list = views::approval::list(tenant, Listing::all_if(answered), connection)
         .await?
         .value;
-    let (mut rows, mut read, mut stale) = (Vec::new(), 0, Vec::new());
+
+    let mut rows = Vec::new();
+    let mut read = 0;
+    let mut stale = Vec::new();
     for request in &mut list.approvals {
         if !all && let ApprovalState::Stale(reason) = request.state() {
             stale.push(reason);
@@ -158,6 +164,7 @@ async fn list(
             rows.push(row(request, call.join("; ")));
         }
     }
+
     let headings = [
         "INTENT", "ASKED", "SESSION", "AGENT", "FOR", "RULES", "STATE", "CALL",
     ];
@@ -166,13 +173,21 @@ async fn list(
 
 /// Describes how many approval requests a list omits, and why.
 fn left_out(stale: &[StaleReason]) -> String {
-    let count = |wanted: StaleReason| stale.iter().filter(|it| **it == wanted).count();
-    let (past, lapsed) = (count(StaleReason::Imported), count(StaleReason::Expired));
+    let count = |wanted: StaleReason| stale.iter().filter(|reason| **reason == wanted).count();
+    let imported = count(StaleReason::Imported);
+    let expired = count(StaleReason::Expired);
     let reasons = [
-        (past, "happened more than a day before they were recorded"),
-        (lapsed, "expired without an answer"),
-        (stale.len() - past - lapsed, "finished without an answer"),
+        (
+            imported,
+            "happened more than a day before they were recorded",
+        ),
+        (expired, "expired without an answer"),
+        (
+            stale.len() - imported - expired,
+            "finished without an answer",
+        ),
     ];
+
     let reasons: Vec<_> = reasons
         .iter()
         .filter(|(count, _)| *count > 0)
@@ -196,10 +211,12 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Comm
              action {intent}` shows what the log has"
         )
     })?;
+
     request.read_arguments(connection).await?;
     request.read_targets(connection).await;
     request.read_prompt(connection).await?;
     request.read_scope(connection).await?;
+
     let names = [
         "intent", "asked", "session", "agent", "for", "rules", "state", "call",
     ];
@@ -207,18 +224,22 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Comm
         .answers()
         .into_iter()
         .map(|answer| ("answer", answer));
-    let text = facts(Vec::from_iter(
-        names
-            .into_iter()
-            .zip(row(&request, call_line(&request)))
-            .chain(answers),
-    )) + &details(&request);
+    let fields = names
+        .into_iter()
+        .zip(row(&request, call_line(&request)))
+        .chain(answers);
+    let text = facts(Vec::from_iter(fields)) + &details(&request);
     Ok(CommandOutput::new(text, request))
 }
 
 /// A command line is left to [`details`], which shows it as it was typed.
 fn call_line(request: &Approval) -> String {
-    if request.call.shown.as_ref().is_some_and(|it| it.is_command) {
+    if request
+        .call
+        .shown
+        .as_ref()
+        .is_some_and(|shown| shown.is_command)
+    {
         request.call.tool.clone()
     } else {
         request.call.to_string()
@@ -232,12 +253,12 @@ fn details(request: &Approval) -> String {
         .call
         .shown
         .iter()
-        .filter(|it| it.is_command)
-        .map(|it| text_block("command", it, Length::Whole));
+        .filter(|shown| shown.is_command)
+        .map(|shown| text_block("command", shown, Length::Whole));
     let prompt = request
         .prompt
         .iter()
-        .map(|it| content_block(it, Length::Excerpt));
+        .map(|prompt| content_block(prompt, Length::Excerpt));
     let scope = request.scope.iter().map(|scope| {
         scope
             .resources
@@ -257,6 +278,7 @@ fn details(request: &Approval) -> String {
             escape(&target.to_string())
         )
     });
+
     command
         .chain(prompt)
         .chain(targets)
@@ -305,6 +327,7 @@ async fn answer(
             arguments.intent, arguments.tenant
         )
     })?;
+
     // Show the call before signing, so that the approver knows what they approve.
     request.read_arguments(connection).await?;
     request.read_targets(connection).await;
@@ -323,17 +346,14 @@ async fn answer(
         escape(&call_line(&request)),
         details(&request)
     );
+
     if verdict == v1::Verdict::Allow {
-        views::approval::check_approvers(
-            &request,
-            &signer_ids(&arguments.signing.signers, connection)?,
-            connection,
-        )
-        .await?;
+        let approvers = signer_ids(&arguments.signing.signers, connection)?;
+        views::approval::check_approvers(&request, &approvers, connection).await?;
     }
-    let expires = clock::to_unix_ns(
-        connection.ledger_time().await + Duration::from_secs(arguments.holds_for * 60),
-    );
+
+    let now = connection.ledger_time().await;
+    let expires = clock::to_unix_ns(now + Duration::from_secs(arguments.holds_for * 60));
     let approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),
         session_id: request.session_id.clone(),

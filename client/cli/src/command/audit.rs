@@ -47,7 +47,7 @@ pub(crate) struct AuditArguments {
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Add a section for each control of this framework, repeatable [default: all]
-    #[arg(long, value_name = "ID", value_delimiter = ',', ignore_case = true, value_parser = PossibleValuesParser::new(frameworks().map(|it| it.id)))]
+    #[arg(long, value_name = "ID", value_delimiter = ',', ignore_case = true, value_parser = PossibleValuesParser::new(frameworks().map(|framework| framework.id)))]
     framework: Vec<String>,
     /// Draw this many of the period's actions, each with its chain from prompt to outcome
     #[arg(long, value_name = "N", requires = "seed")]
@@ -88,6 +88,7 @@ pub(super) async fn run(
         force,
         purpose,
     } = arguments;
+
     let window = period.map_or(
         Window {
             from,
@@ -97,6 +98,7 @@ pub(super) async fn run(
         Window::from,
     );
     let scope = scope(window.of_tenant(&tenant), &framework, sample.zip(seed))?;
+
     let options = ExportOptions {
         purpose,
         out,
@@ -122,6 +124,7 @@ pub(super) fn scope(
             rfc3339_of_nanoseconds(period.from_unix_ns)
         );
     }
+
     if let Some((size, seed)) = &sample {
         if !(1..=size_max).contains(&(*size as usize)) {
             bail!("a sample has 1 to {size_max} actions, not {size}");
@@ -132,6 +135,7 @@ pub(super) fn scope(
             );
         }
     }
+
     let controls = controls().filter(|control| {
         chosen.is_empty()
             || chosen
@@ -158,11 +162,13 @@ pub(super) async fn export(
 ) -> Result<(CommandOutput, Integrity)> {
     let mut file = AuditFile::fetch(scope, options, connection).await?;
     file.write(options, connection).await?;
+
     let name = &file.checked.file;
     let text = match &file.audit {
         Some(audit) => summary(audit, &file, &connection.profile.policy),
         None => format!("{name}: {} bytes\n{}", file.bytes, file.checked.report),
     };
+
     let figures = file.audit.iter().flat_map(Audit::figures);
     let pack = AuditPack {
         file: name.clone(),
@@ -174,11 +180,11 @@ pub(super) async fn export(
             .map(Into::into),
         not_proven: file.audit.as_ref().map(Audit::unproven).unwrap_or_default(),
         figures: figures
-            .map(|it| AuditFigure {
-                name: it.name,
-                value: it.value.into(),
-                detail: it.detail,
-                proven: it.is_proven,
+            .map(|figure| AuditFigure {
+                name: figure.name,
+                value: figure.value.into(),
+                detail: figure.detail,
+                proven: figure.is_proven,
             })
             .collect(),
         report: FileVerification::of(&file.checked)?,
@@ -196,6 +202,7 @@ fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
             figure.detail,
         ]
     };
+
     let report = &file.checked.report;
     let notes = report
         .facts
@@ -207,7 +214,9 @@ fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
     let notes: String = notes
         .map(|(name, text)| format!("{name}: {}\n", escape(text)))
         .collect();
+
     let name = escape(&file.checked.file);
+    let policy = policy.canonicalize().unwrap_or_else(|_| policy.to_owned());
     format!(
         "{name}: {} bytes, verified\n\
          {}\n\n\
@@ -220,11 +229,6 @@ fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
             ["FIGURE", "COUNT", "PROVEN", "DETAILS"],
             audit.figures().into_iter().map(row)
         ),
-        escape(&proofline_proto::shell::quote(
-            &policy
-                .canonicalize()
-                .unwrap_or_else(|_| policy.to_owned())
-                .to_string_lossy()
-        ))
+        escape(&proofline_proto::shell::quote(&policy.to_string_lossy()))
     )
 }

@@ -15,14 +15,13 @@ pub(super) async fn run(
     let result = command
         .run(|| Ok(connect()?.client.clone()), |step| steps.push(step))
         .await;
+
     let text = steps
         .iter()
         .map(|step| format!("{}\n", escape(&step.to_string())))
         .collect();
-    let (has_steps, output) = (
-        !steps.is_empty(),
-        CommandOutput::new(text, CaReport { steps }),
-    );
+    let has_steps = !steps.is_empty();
+    let output = CommandOutput::new(text, CaReport { steps });
     match result {
         Ok(()) => Ok(output),
         Err(error) if !has_steps => Err(error),

@@ -61,14 +61,18 @@ pub(super) async fn run(
 ) -> Result<CommandOutput> {
     match command {
         ClusterCommand::Status => status::run(&connect()?).await,
-        ClusterCommand::Node(NodeCommand::Membership(it)) => membership::run(it, &connect()?).await,
-        ClusterCommand::Node(NodeCommand::Key(it)) => node::run(it, &connect()?).await,
-        ClusterCommand::TrustPolicy(it) => trust_policy::run(&it, &connect()?).await,
-        ClusterCommand::Backup(it) => backup::run(&it, global, connect).await,
-        ClusterCommand::Upgrade(it) => upgrade::run(it, &connect()?).await,
-        ClusterCommand::Logs(it) => logs::run(it, connect).await,
-        ClusterCommand::Clock(it) => clock::run(it, &connect()?).await,
-        ClusterCommand::Outlet(it) => outlet::run(it, connect).await,
-        ClusterCommand::Genesis(it) => genesis::run(it),
+        ClusterCommand::Node(NodeCommand::Membership(arguments)) => {
+            membership::run(arguments, &connect()?).await
+        }
+        ClusterCommand::Node(NodeCommand::Key(arguments)) => {
+            node::run(arguments, &connect()?).await
+        }
+        ClusterCommand::TrustPolicy(arguments) => trust_policy::run(&arguments, &connect()?).await,
+        ClusterCommand::Backup(arguments) => backup::run(&arguments, global, connect).await,
+        ClusterCommand::Upgrade(arguments) => upgrade::run(arguments, &connect()?).await,
+        ClusterCommand::Logs(arguments) => logs::run(arguments, connect).await,
+        ClusterCommand::Clock(arguments) => clock::run(arguments, &connect()?).await,
+        ClusterCommand::Outlet(arguments) => outlet::run(arguments, connect).await,
+        ClusterCommand::Genesis(arguments) => genesis::run(arguments),
     }
 }

@@ -109,6 +109,7 @@ async fn connect(
              proofline-relay, which needs Linux"
         ));
     }
+
     let (relay, config) = arguments.relay(global)?;
     let token_file = arguments
         .token_file
@@ -123,6 +124,7 @@ async fn connect(
     let new_token = (!has_token && !arguments.print)
         .then(|| FileChange::new(token_file.clone(), Some(format!("{}\n", token.secret()))));
     let new_token = new_token.transpose()?;
+
     let probe = Hook::http(agent, &relay, &token);
     let is_known = match probe.status().await {
         Ok(_) => true,
@@ -137,6 +139,7 @@ async fn connect(
             );
         }
     };
+
     let hook = if arguments.print {
         probe.clone()
     } else {
@@ -152,30 +155,29 @@ async fn connect(
         settings: printed,
         ..empty_report(agent)
     };
+
     if !is_known && config.is_none() {
-        new_token
-            .iter()
-            .filter(|_| !arguments.dry_run)
-            .try_for_each(FileChange::apply)?;
-        let caller = arguments.caller(
-            arguments
-                .tenant
-                .clone()
-                .unwrap_or_else(|| "TENANT".to_owned()),
-            token,
-        )?;
+        if let Some(new_token) = &new_token
+            && !arguments.dry_run
+        {
+            new_token.apply()?;
+        }
+
+        let tenant = arguments
+            .tenant
+            .clone()
+            .unwrap_or_else(|| "TENANT".to_owned());
+        let caller = arguments.caller(tenant, token)?;
         report.instructions = Some(instructions(arguments, &relay, &caller)?);
-        return Ok(output(
-            ConnectReport {
-                result: ConnectResult::NeedsAdministrator,
-                ..report
-            },
-            String::new(),
-            "",
-        ));
+        report.result = ConnectResult::NeedsAdministrator;
+        return Ok(output(report, String::new(), ""));
     }
 
-    let own_config = config.as_ref().filter(|_| arguments.token_file.is_none());
+    let own_config = if arguments.token_file.is_none() {
+        config.as_ref()
+    } else {
+        None
+    };
     let caller = own_config
         .map(|config| arguments.caller(config.tenant(arguments.tenant.as_deref())?, token.clone()))
         .transpose()?;
@@ -184,36 +186,45 @@ async fn connect(
         config: config.path.clone(),
         name: caller.name.clone(),
     });
+
     let installation = (!arguments.print)
         .then(|| Installation::connect(locations, &settings, registered))
         .transpose()?;
     let earlier = installation
         .as_ref()
-        .and_then(|it| it.earlier_caller.as_ref());
-    let of_relay = caller.as_ref().map(|(config, caller)| {
+        .and_then(|installation| installation.earlier_caller.as_ref());
+    let relay_change = caller.as_ref().map(|(config, caller)| {
         config.with_caller(
             agent,
             caller,
             earlier
-                .filter(|it| it.config == config.path)
-                .map(|it| it.name.as_str()),
+                .filter(|earlier| earlier.config == config.path)
+                .map(|earlier| earlier.name.as_str()),
         )
     });
-    let of_relay = of_relay.transpose()?;
-    let cluster = match config.as_ref().filter(|_| !arguments.no_rules) {
-        Some(config) => DevelopmentCluster::without_rules(config, global).await?,
-        None => None,
+    let relay_change = relay_change.transpose()?;
+
+    let cluster = match &config {
+        Some(config) if !arguments.no_rules => {
+            DevelopmentCluster::without_rules(config, global).await?
+        }
+        _ => None,
     };
+
     report.changes.extend(
         new_token
             .iter()
-            .map(|it| without_diff(format!("Create the token {}", it.path.display()))),
+            .map(|change| without_diff(format!("Create the token {}", change.path.display()))),
     );
     report.changes.extend(
-        of_relay
+        relay_change
             .iter()
-            .chain(installation.iter().map(|it| &it.settings))
-            .filter_map(|it| described(it, Some(&token))),
+            .chain(
+                installation
+                    .iter()
+                    .map(|installation| &installation.settings),
+            )
+            .filter_map(|change| described(change, Some(&token))),
     );
     report.changes.extend(
         cluster
@@ -221,20 +232,16 @@ async fn connect(
             .map(|cluster| without_diff(cluster.summary())),
     );
     if !arguments.approve(&report.changes)? {
-        return Ok(output(
-            ConnectReport {
-                settings: None,
-                ..report
-            },
-            String::new(),
-            "",
-        ));
+        report.settings = None;
+        return Ok(output(report, String::new(), ""));
     }
 
+    // The agent's settings wait until the relay knows the token: a hook that it refuses would block
+    // every call.
     new_token
         .iter()
-        .chain(installation.iter().map(|it| &it.record))
-        .chain(&of_relay)
+        .chain(installation.iter().map(|installation| &installation.record))
+        .chain(&relay_change)
         .try_for_each(FileChange::apply)?;
     wait_for_caller(
         &probe,
@@ -244,6 +251,7 @@ async fn connect(
     if let Some(cluster) = &cluster {
         cluster.activate_rules().await?;
     }
+
     let checks = match &installation {
         Some(installation) => {
             installation.settings.apply()?;
@@ -257,8 +265,9 @@ async fn connect(
     } else {
         ConnectResult::Connected
     };
+
     let kept = installation
-        .and_then(|it| it.other_telemetry)
+        .and_then(|installation| installation.other_telemetry)
         .map(|setting| {
             format!(
                 "Telemetry was left alone, because `{setting}` sends it elsewhere. To record \
@@ -283,19 +292,20 @@ fn undo(arguments: &ConnectArguments, locations: &Locations) -> Result<CommandOu
         .earlier_caller
         .as_ref()
         .filter(|caller| caller.config.exists());
-    let of_relay = caller
+    let relay_change = caller
         .map(|caller| RelayConfig::read(&caller.config)?.without_caller(&caller.name))
         .transpose()?;
     let token_file = FileChange::new(locations.token_file(), None)?;
     let token = (!token_file.is_empty())
         .then(|| Token::read(&token_file.path))
         .transpose()?;
+
     let mut report = empty_report(arguments.agent);
     report.changes.extend(
         [&installation.settings]
             .into_iter()
-            .chain(&of_relay)
-            .filter_map(|it| described(it, token.as_ref())),
+            .chain(&relay_change)
+            .filter_map(|change| described(change, token.as_ref())),
     );
     report.changes.extend(
         token
@@ -305,25 +315,21 @@ fn undo(arguments: &ConnectArguments, locations: &Locations) -> Result<CommandOu
     if !arguments.approve(&report.changes)? {
         return Ok(output(report, String::new(), ""));
     }
+
     [&installation.settings]
         .into_iter()
-        .chain(&of_relay)
+        .chain(&relay_change)
         .chain([&token_file, &installation.record])
         .try_for_each(FileChange::apply)?;
+
     let is_managed = token.is_some() && installation.earlier_caller.is_none();
     let note = if is_managed {
         "Ask the relay's administrator to remove the caller.\n"
     } else {
         ""
     };
-    Ok(output(
-        ConnectReport {
-            result: ConnectResult::Disconnected,
-            ..report
-        },
-        note.to_owned(),
-        "",
-    ))
+    report.result = ConnectResult::Disconnected;
+    Ok(output(report, note.to_owned(), ""))
 }
 
 impl ConnectArguments {
@@ -338,6 +344,7 @@ impl ConnectArguments {
                  hooks for a Unix socket"
             );
         }
+
         let config = match &self.relay_config {
             Some(path) => Some(RelayConfig::read(path)?),
             None => local_relay::find(global, given)?,
@@ -353,7 +360,7 @@ impl ConnectArguments {
     }
 
     fn caller(&self, tenant: String, token: Token) -> Result<NewCaller> {
-        let of_home = || {
+        let home_name = || {
             Some(
                 PathBuf::from(env::var_os("HOME")?)
                     .file_name()?
@@ -365,16 +372,19 @@ impl ConnectArguments {
             env::var("USER")
                 .ok()
                 .filter(|user| !user.is_empty())
-                .or_else(of_home)
+                .or_else(home_name)
                 .context("USER is not set: give --name and --subject")
         };
+
         let suffix = if self.print { "-http" } else { "" };
         let name = self.name.clone().map_or_else(
             || user().map(|user| format!("{user}-{}{suffix}", self.agent.name())),
             Ok,
         )?;
         let subject = self.subject.clone().map_or_else(user, Ok)?;
-        let is_name = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+
+        let is_name =
+            |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
         ensure!(
             (1..=100).contains(&name.len()) && name.chars().all(is_name),
             "{name:?}: give a --name of up to 100 letters, digits, `.`, `_` and `-`"
@@ -386,6 +396,7 @@ impl ConnectArguments {
             is_subject,
             "{subject:?}: give the id of one person as --subject, in up to 200 bytes"
         );
+
         Ok(NewCaller {
             name,
             tenant,
@@ -408,12 +419,12 @@ impl ConnectArguments {
 
 /// Waits until the relay has read its changed configuration.
 async fn wait_for_caller(probe: &Hook, name: Option<&str>) -> Result<()> {
-    let until = Instant::now() + RELOAD_TIMEOUT;
+    let deadline = Instant::now() + RELOAD_TIMEOUT;
     loop {
         match probe.status().await {
             Ok(status) if name.is_none_or(|name| name == status.caller) => return Ok(()),
             Ok(_) | Err(StatusError::UnknownCaller) => ensure!(
-                Instant::now() < until,
+                Instant::now() < deadline,
                 "the relay has not taken the caller, so the agent's settings are unchanged: see \
                  its log, and whether it runs with this configuration. `--undo` removes the caller"
             ),
@@ -487,12 +498,14 @@ fn listed(changes: &[PlannedChange]) -> String {
 }
 
 fn output(report: ConnectReport, note: String, next_steps: &str) -> CommandOutput {
-    let (agent, checks) = (report.agent, doctor::lines(&report.checks));
+    let agent = report.agent;
+    let checks = doctor::lines(&report.checks);
     let limits = Agent::ALL
         .into_iter()
-        .filter(|it| it.name() == agent)
+        .filter(|known| known.name() == agent)
         .flat_map(Agent::limits);
     let limits: String = limits.map(|limit| format!("- {limit}\n")).collect();
+
     let next = match report.settings {
         Some(_) => "Merge the settings into ~/.claude/settings.json on the other machine. They \
                     contain the token."
@@ -503,6 +516,7 @@ fn output(report: ConnectReport, note: String, next_steps: &str) -> CommandOutpu
              {next_steps}"
         ),
     };
+
     let (text, exit) = match report.result {
         ConnectResult::Planned => (
             format!("{}Nothing was changed.\n", listed(&report.changes)),
@@ -532,11 +546,12 @@ fn output(report: ConnectReport, note: String, next_steps: &str) -> CommandOutpu
             Exit::Done,
         ),
     };
-    match report.settings.clone() {
+
+    let output = match report.settings.clone() {
         Some(settings) => {
             CommandOutput::new(settings, report).with_note(text.trim_end().to_owned())
         }
         None => CommandOutput::new(text, report),
-    }
-    .with_exit(exit)
+    };
+    output.with_exit(exit)
 }

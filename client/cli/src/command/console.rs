@@ -99,6 +99,7 @@ pub(super) async fn run(
         proofline_console::serve_shared(config, options(arguments, connect()?)?).await?;
         return Ok(CommandOutput::printed());
     }
+
     let default_directory = || {
         env::var_os("XDG_RUNTIME_DIR").map_or_else(identity::directory, |runtime| {
             Path::new(&runtime).join("proofline")
@@ -112,12 +113,14 @@ pub(super) async fn run(
         starts_browser: !arguments.no_browser,
         start_page,
     };
+
     let connection = connect();
     // The desktop menu entry may have no profile, while the running service has one.
-    if !proofline_console::open_running(
-        &launch,
-        connection.as_ref().ok().map(|it| it.profile.path.as_path()),
-    )? {
+    let profile = connection
+        .as_ref()
+        .ok()
+        .map(|connection| connection.profile.path.as_path());
+    if !proofline_console::open_running(&launch, profile)? {
         proofline_console::serve(launch, options(arguments, connection?)?).await?;
     }
     Ok(CommandOutput::printed())
@@ -133,6 +136,7 @@ fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<Co
             operator_id: own.id,
             file: own.key,
         });
+
     for file in &arguments.pseudonym_key {
         ensure!(
             !TenantKeys::read_file(file)?.is_empty(),
@@ -141,6 +145,7 @@ fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<Co
         );
         connection.tenant_keys = connection.tenant_keys.with_older_file(file);
     }
+
     let operations = Box::new(CommandOperations);
     Ok(ConsoleOptions {
         index_directory: arguments
@@ -165,11 +170,12 @@ fn default_index_directory(profile: &Path) -> Result<PathBuf> {
     let home = || env::var_os("HOME").map(|home| Path::new(&home).join(".cache"));
     let Some(cache) = env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
-        .filter(|it| it.is_absolute())
+        .filter(|path| path.is_absolute())
         .or_else(home)
     else {
         return Ok(profile.with_extension("index"));
     };
+
     let digest = blake3::hash(std::path::absolute(profile)?.as_os_str().as_encoded_bytes());
     Ok(cache
         .join("proofline")
@@ -193,9 +199,8 @@ impl Operations for CommandOperations {
                 empty_is_fine: true,
                 ..ExportOptions::default()
             };
-            Ok(file_status(
-                &export::export(query, None, options, &connection).await?,
-            ))
+            let exported = export::export(query, None, options, &connection).await?;
+            Ok(file_status(&exported))
         })
     }
 
@@ -216,14 +221,9 @@ impl Operations for CommandOperations {
                 out,
                 ..ExportOptions::default()
             };
-            Ok(file_status(
-                &audit::export(
-                    audit::scope(period, &frameworks, sample)?,
-                    &options,
-                    &connection,
-                )
-                .await?,
-            ))
+            let scope = audit::scope(period, &frameworks, sample)?;
+            let exported = audit::export(scope, &options, &connection).await?;
+            Ok(file_status(&exported))
         })
     }
 

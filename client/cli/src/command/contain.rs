@@ -166,36 +166,45 @@ impl StopCommand {
     /// Returns the command to sign, and its signers.
     fn into_parts(self) -> (v1::Contain, SigningArguments) {
         use v1::{ContainmentAction as Do, TargetKind as Kind};
-        let with_identities =
-            matches!(&self, Self::Suspend(it) | Self::Revoke(it) if it.with_identities);
+
+        let with_identities = matches!(&self, Self::Suspend(session) | Self::Revoke(session) if session.with_identities);
         let (kind, action, id, why) = match self {
-            Self::Suspend(SessionArguments { target: it, .. }) => {
-                (Kind::Session, Do::SuspendSession, it.id, it.why)
+            Self::Suspend(SessionArguments { target, .. }) => {
+                (Kind::Session, Do::SuspendSession, target.id, target.why)
             }
-            Self::Revoke(SessionArguments { target: it, .. }) => {
-                (Kind::Session, Do::RevokeSession, it.id, it.why)
+            Self::Revoke(SessionArguments { target, .. }) => {
+                (Kind::Session, Do::RevokeSession, target.id, target.why)
             }
-            Self::Credential(it) => (Kind::Credential, Do::RevokeCredential, it.id, it.why),
-            Self::Agent(it) => (Kind::Agent, Do::QuarantineAgent, it.id, it.why),
-            Self::Instance(it) => (Kind::AgentInstance, Do::QuarantineAgent, it.id, it.why),
-            Self::Server(it) => (Kind::Server, Do::BlockServer, it.id, it.why),
+            Self::Credential(target) => (
+                Kind::Credential,
+                Do::RevokeCredential,
+                target.id,
+                target.why,
+            ),
+            Self::Agent(target) => (Kind::Agent, Do::QuarantineAgent, target.id, target.why),
+            Self::Instance(target) => (
+                Kind::AgentInstance,
+                Do::QuarantineAgent,
+                target.id,
+                target.why,
+            ),
+            Self::Server(target) => (Kind::Server, Do::BlockServer, target.id, target.why),
             Self::Halt { why } => (Kind::Tenant, Do::HaltAgents, String::new(), why),
         };
+
         let target = Some(v1::Target {
             kind: kind.into(),
             tenant_id: why.tenant,
             id,
         });
-        (
-            v1::Contain {
-                target,
-                action: action.into(),
-                reason: why.reason,
-                incident_id: why.incident,
-                with_identities,
-            },
-            why.signing,
-        )
+        let contain = v1::Contain {
+            target,
+            action: action.into(),
+            reason: why.reason,
+            incident_id: why.incident,
+            with_identities,
+        };
+        (contain, why.signing)
     }
 }
 
@@ -214,76 +223,81 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
         .target
         .as_ref()
         .map_or_else(String::new, |target| target.tenant_id.clone());
-    let answer = match sign_and_submit(Action::Contain(contain.clone()), &signing, connection).await
+
+    let submission = match sign_and_submit(Action::Contain(contain.clone()), &signing, connection)
+        .await
     {
         // Apply version 1 always contains a session with its identities.
         Err(error)
             if contain.with_identities && refused_as(&error) == Some(Reason::LaterApplyVersion) =>
         {
-            sign_and_submit(
-                Action::Contain(v1::Contain {
-                    with_identities: false,
-                    ..contain
-                }),
-                &signing,
-                connection,
-            )
-            .await?
+            let action = Action::Contain(v1::Contain {
+                with_identities: false,
+                ..contain
+            });
+            sign_and_submit(action, &signing, connection).await?
         }
-        answer => answer?,
+        result => result?,
     };
+
+    if submission.exit != Exit::Done {
+        return Ok(submission.into());
+    }
     let Some(&CommandResult {
         index,
         proven,
         checkpoint_size,
         ..
-    }) = answer.committed().filter(|_| answer.exit == Exit::Done)
+    }) = submission.committed()
     else {
-        return Ok(answer.into());
+        return Ok(submission.into());
     };
+
     // The containment is in force: optional lookups must not delay reporting it.
-    let (patient, connection) = (connection, &connection.with_short_timeout());
+    let quick_connection = connection.with_short_timeout();
+
     // Show the number, which a release needs, and the targets.
-    let listed = views::containment::list(&tenant, Listing::Active, connection)
+    let listed = views::containment::list(&tenant, Listing::Active, &quick_connection)
         .await
         .ok();
     let Some(began) = listed.and_then(|list| {
         list.value
             .containments
             .into_iter()
-            .find(|it| it.cause_index == index.0)
+            .find(|containment| containment.cause_index == index.0)
     }) else {
-        return Ok(answer.into());
+        return Ok(submission.into());
     };
+
     let mut text = format!(
         "{}containment {} in force since entry {}, covers\n",
-        answer.text, began.containment_id, began.cause_index
+        submission.text, began.containment_id, began.cause_index
     );
     for target in &began.targets {
         text.push_str(&target_line(target));
     }
+
     if let Some(first) = began.subject() {
         if first.kind() == v1::TargetKind::Session {
             text.push_str("and every session below it\n");
             text.push_str(&in_use(&began.in_use));
         }
         let (target, incident) = tokio::join!(
-            unknown_target_warning(first, connection),
-            unknown_incident_warning(&began.incident_id, &tenant, connection)
+            unknown_target_warning(first, &quick_connection),
+            unknown_incident_warning(&began.incident_id, &tenant, &quick_connection)
         );
         text.extend(target);
         text.extend(incident);
     }
-    let (continuing, continuing_sessions) = continuing::of(&began, patient).await;
-    Ok(CommandOutput::new(
-        text + &continuing,
-        NewContainment {
-            containment: began,
-            continuing_sessions,
-            proven,
-            checkpoint_size,
-        },
-    ))
+
+    let (continuing, continuing_sessions) = continuing::of(&began, connection).await;
+    let report = NewContainment {
+        containment: began,
+        continuing_sessions,
+        proven,
+        checkpoint_size,
+    };
+    Ok(CommandOutput::new(text + &continuing, report))
 }
 
 /// Warns if the log does not know the target; `None` if that cannot be checked.
@@ -299,6 +313,7 @@ async fn unknown_target_warning(
                 session_id: id.clone(),
             };
             let error = connection.client.session_summary(&name).await.err()?;
+
             let is_unknown = error
                 .refusal()
                 .is_some_and(|refusal| refusal.code == Code::NotFound);
@@ -312,12 +327,13 @@ async fn unknown_target_warning(
                 .ok()?
                 .value
                 .agents;
+
             // An agent id may itself contain a slash; the instance id follows another.
-            let is_it = |name: &str| {
+            let matches_id = |name: &str| {
                 id.strip_prefix(name)
                     .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
             };
-            (!agents.iter().any(|it| is_it(&it.agent_id))).then_some(
+            (!agents.iter().any(|agent| matches_id(&agent.agent_id))).then_some(
                 "no agent with this id is registered, or in the log yet. Check that it is spelled \
                  right\n",
             )
@@ -359,6 +375,7 @@ async fn unknown_incident_warning(
     if id.is_empty() || tenant == "*" {
         return None;
     }
+
     let known = views::incident::list(tenant, Listing::All, connection)
         .await
         .ok()?;
@@ -378,7 +395,7 @@ pub(super) async fn run(
     format: OutputFormat,
 ) -> Result<CommandOutput> {
     match command {
-        ContainCommand::Stop(it) => stop(it, connection).await,
+        ContainCommand::Stop(command) => stop(command, connection).await,
         ContainCommand::List { tenant, released } => list(&tenant, released, connection).await,
         ContainCommand::Watch { tenant, from } => watch(&tenant, from, connection, format).await,
         ContainCommand::Effect { id, tenant } => effect::run(id, &tenant, connection).await,
@@ -410,15 +427,14 @@ async fn release(
     let id = release.containment_id;
     check_owner(id, tenant, &connection.with_short_timeout()).await?;
     let mut submission = sign_and_submit(Action::Release(release), signing, connection).await?;
+
     if submission.exit == Exit::Done
         && submission.committed().is_some()
         && let Ok(Some(released)) =
             views::containment::find(id, tenant, &connection.with_short_timeout().client).await
     {
-        let (action, reason) = (
-            describe::containment_action(released.action()),
-            escape(&released.reason),
-        );
+        let action = describe::containment_action(released.action());
+        let reason = escape(&released.reason);
         submission.text.push_str(&format!(
             "containment {id} released ({action}, {reason}); it no longer covers\n"
         ));
@@ -435,6 +451,7 @@ fn in_use(identities: &[v1::IdentityInUse]) -> String {
     if identities.is_empty() {
         return String::new();
     }
+
     let mut text = "seen with it, and NOT contained\n".to_owned();
     for identity in identities {
         let target = identity
@@ -470,7 +487,14 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
         return Ok(());
     }
     match views::containment::find_on_any_node(id, tenant, connection).await {
-        Ok(Some(it)) if it.targets.iter().all(|target| target.tenant_id == tenant) => Ok(()),
+        Ok(Some(containment))
+            if containment
+                .targets
+                .iter()
+                .all(|target| target.tenant_id == tenant) =>
+        {
+            Ok(())
+        }
         Ok(Some(_)) => {
             bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'")
         }
@@ -544,10 +568,11 @@ async fn watch(
             async move { link.control_api().watch_containment(request).await }
         };
         let mut changes = connection.client.call(call).await?;
+
         // A broken stream resumes where it ended, on any node that responds.
         loop {
-            let answer = match changes.message().await {
-                Ok(Some(answer)) => answer,
+            let response = match changes.message().await {
+                Ok(Some(response)) => response,
                 Ok(None) => break,
                 Err(status) => {
                     errln!(
@@ -558,18 +583,19 @@ async fn watch(
                     break;
                 }
             };
-            next = answer.next_index;
-            let Some(change) = &answer.containment else {
+
+            next = response.next_index;
+            let Some(change) = &response.containment else {
                 continue;
             };
             match format {
                 OutputFormat::Table => print_text(&format!(
                     "entry {}  {}",
-                    answer.index,
+                    response.index,
                     describe::containment(change)
                 ))?,
                 OutputFormat::Json => print_json(&ContainmentChange {
-                    response: Proto(answer),
+                    response: Proto(response),
                 })?,
             }
         }

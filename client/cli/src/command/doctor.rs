@@ -26,7 +26,8 @@ pub(crate) struct DoctorArguments {
 }
 
 pub(super) async fn run(arguments: DoctorArguments) -> Result<CommandOutput> {
-    let (mut text, mut checks) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut checks = Vec::new();
     for agent in arguments
         .agent
         .map_or(Agent::ALL.to_vec(), |agent| vec![agent])
@@ -51,6 +52,7 @@ pub(super) async fn run(arguments: DoctorArguments) -> Result<CommandOutput> {
         !checks.is_empty(),
         "no coding agent has settings in this home: run `proofline connect AGENT` first"
     );
+
     let exit = if has_failed(&checks) {
         Exit::Degraded
     } else {

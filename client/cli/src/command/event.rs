@@ -31,9 +31,9 @@ pub(super) async fn run(
     connect: impl Fn() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match command {
-        EventCommand::Append(it) => append::run(it, &connect()?).await,
-        EventCommand::Import(it) => import::run(it, connect).await,
-        EventCommand::Propose(it) => propose::run(it, &connect()?).await,
-        EventCommand::Outcome(it) => outcome::run(it, &connect()?).await,
+        EventCommand::Append(arguments) => append::run(arguments, &connect()?).await,
+        EventCommand::Import(arguments) => import::run(arguments, connect).await,
+        EventCommand::Propose(arguments) => propose::run(arguments, &connect()?).await,
+        EventCommand::Outcome(arguments) => outcome::run(arguments, &connect()?).await,
     }
 }

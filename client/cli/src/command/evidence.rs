@@ -47,16 +47,20 @@ pub(super) async fn run(
     connect: impl Fn() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match command {
-        EvidenceCommand::Export(it) => export::run(*it, &connect()?).await,
+        EvidenceCommand::Export(arguments) => export::run(*arguments, &connect()?).await,
         EvidenceCommand::Controls => Ok(controls::list()),
-        EvidenceCommand::Prove(it) => prove::run(it, &connect()?).await,
-        EvidenceCommand::Verify(it) => verify::run(&it, global),
-        EvidenceCommand::Checkpoint(it) => checkpoint::run(it.out.as_deref(), &connect()?).await,
-        EvidenceCommand::Decision(it) => decision::run(it, connect).await,
-        EvidenceCommand::Archive(ArchiveCommand::Export(it)) => {
-            archive::export(&it, &connect()?).await
+        EvidenceCommand::Prove(arguments) => prove::run(arguments, &connect()?).await,
+        EvidenceCommand::Verify(arguments) => verify::run(&arguments, global),
+        EvidenceCommand::Checkpoint(arguments) => {
+            checkpoint::run(arguments.out.as_deref(), &connect()?).await
         }
-        EvidenceCommand::Archive(ArchiveCommand::Check(it)) => archive::check(&it, global),
-        EvidenceCommand::Replay(it) => replay::run(&it, global, connect).await,
+        EvidenceCommand::Decision(arguments) => decision::run(arguments, connect).await,
+        EvidenceCommand::Archive(ArchiveCommand::Export(arguments)) => {
+            archive::export(&arguments, &connect()?).await
+        }
+        EvidenceCommand::Archive(ArchiveCommand::Check(arguments)) => {
+            archive::check(&arguments, global)
+        }
+        EvidenceCommand::Replay(arguments) => replay::run(&arguments, global, connect).await,
     }
 }

@@ -166,7 +166,7 @@ pub(super) async fn run(
             };
             submit(Action::OpenIncident(open), &signing, connection).await
         }
-        IncidentCommand::Advance(it) => {
+        IncidentCommand::Advance(arguments) => {
             let AdvanceArguments {
                 id,
                 stage,
@@ -175,7 +175,8 @@ pub(super) async fn run(
                 note,
                 containment,
                 signing,
-            } = *it;
+            } = *arguments;
+
             let step = v1::AdvanceIncident {
                 tenant_id: tenant,
                 incident_id: id,
@@ -194,17 +195,12 @@ pub(super) async fn run(
             to,
             purpose,
         } => {
-            scope(
-                &id,
-                &tenant,
-                &Window {
-                    from: None,
-                    to,
-                    purpose,
-                },
-                connection,
-            )
-            .await
+            let window = Window {
+                from: None,
+                to,
+                purpose,
+            };
+            scope(&id, &tenant, &window, connection).await
         }
         IncidentCommand::List { tenant, closed } => list(&tenant, closed, connection).await,
     }
@@ -221,10 +217,9 @@ async fn scope(
     let scope = views::incident::scope(id, tenant, window, connection)
         .await?
         .value;
-    let (text, exit) = (
-        query_result::blast_radius(&scope.radius) + &not_proven(&scope.not_proven),
-        query_result::exit_of(scope.radius.summary.completeness()),
-    );
+
+    let text = query_result::blast_radius(&scope.radius) + &not_proven(&scope.not_proven);
+    let exit = query_result::exit_of(scope.radius.summary.completeness());
     Ok(CommandOutput::new(text, scope).with_exit(exit))
 }
 

@@ -73,6 +73,7 @@ pub(super) async fn run(
         format: lines,
     } = arguments;
     let question = query::of_keys(&keys, &reach)?;
+
     let shown = match (lines, format) {
         (Some(LineFormat::Ocsf), _) => EntryFormat::Ocsf,
         (Some(LineFormat::Csv), _) => EntryFormat::Csv,
@@ -82,27 +83,26 @@ pub(super) async fn run(
     if shown == EntryFormat::Csv {
         print_text(&csv::heading())?;
     }
-    let (mut kept, mut rows, mut findings, mut given) = (
-        EntryCache::default(),
-        Vec::new(),
-        FindingCounts::default(),
-        0,
-    );
+
+    let mut cache = EntryCache::default();
+    let mut rows = Vec::new();
+    let mut findings = FindingCounts::default();
+    let mut given = 0;
     let traced = views::lineage::trace(
         question.clone(),
         reach.purpose.clone(),
         connection,
         |traced, origin| {
-            kept.add(traced);
-            for one in &traced.verified.found {
-                let Some(bytes) = kept.bytes(one.entry.index.0) else {
+            cache.add(traced);
+            for found in &traced.verified.found {
+                let Some(bytes) = cache.bytes(found.entry.index.0) else {
                     continue;
                 };
-                let described = DecodedEntry::new(bytes)?;
-                if matches_filter(&filter, &described) {
+                let decoded = DecodedEntry::new(bytes)?;
+                if matches_filter(&filter, &decoded) {
                     given += 1;
-                    findings.add(described.findings());
-                    show(one, &described, origin, shown, &mut rows)?;
+                    findings.add(decoded.findings());
+                    show(found, &decoded, origin, shown, &mut rows)?;
                 }
             }
             if shown == EntryFormat::Json {
@@ -114,17 +114,19 @@ pub(super) async fn run(
         },
     )
     .await?;
+
     rows.sort_by_key(|row| row.index);
     if shown == EntryFormat::Text {
         print_text(&entry_table(rows, line_width()))?;
         print_text(&findings.in_words(connection).await)?;
     }
-    let answer = ended(&traced, shown, given)?;
+
+    let output = ended(&traced, shown, given)?;
     if traced.summary.entries > 0 {
-        return Ok(answer);
+        return Ok(output);
     }
     let reason = suggestion::reason(&question, &reach.purpose, connection).await?;
-    Ok(answer.with_note(reason.unwrap_or_default()))
+    Ok(output.with_note(reason.unwrap_or_default()))
 }
 
 /// Returns whether an entry passes the filters.
@@ -151,14 +153,14 @@ impl EntryCache {
             .page
             .entries
             .iter()
-            .map(|one| (one.index, one.entry.clone()))
+            .map(|found| (found.index, found.entry.clone()))
             .collect();
         if page.page.number == 0 {
             self.first = page
                 .verified
                 .beside
                 .iter()
-                .filter_map(|one| self.own.get_key_value(&one.entry.index.0))
+                .filter_map(|found| self.own.get_key_value(&found.entry.index.0))
                 .map(|(index, bytes)| (*index, bytes.clone()))
                 .collect();
         }
@@ -171,20 +173,20 @@ impl EntryCache {
 
 /// Prints an entry, or keeps it for the table, whose columns are as wide as their contents.
 fn show(
-    one: &AnswerEntry,
-    described: &DecodedEntry,
+    found: &AnswerEntry,
+    decoded: &DecodedEntry,
     origin: &str,
     shown: EntryFormat,
     rows: &mut Vec<EntryRow>,
 ) -> Result<()> {
     match shown {
-        EntryFormat::Text => rows.push(described.into()),
-        EntryFormat::Json => print_json(described)?,
-        EntryFormat::Csv => print_text(&csv::line(one, described))?,
-        EntryFormat::Ocsf if one.entry.event.is_none() => (),
+        EntryFormat::Text => rows.push(decoded.into()),
+        EntryFormat::Json => print_json(decoded)?,
+        EntryFormat::Csv => print_text(&csv::line(found, decoded))?,
+        EntryFormat::Ocsf if found.entry.event.is_none() => (),
         EntryFormat::Ocsf => OcsfEntry {
-            entry: &one.entry,
-            leaf: one.leaf,
+            entry: &found.entry,
+            leaf: found.leaf,
             origin,
         }
         .events()
@@ -199,13 +201,15 @@ fn show(
 
 /// Prints the summary: after the rows, or to standard error if the rows are for other programs.
 fn ended(traced: &QueryResult, shown: EntryFormat, given: u64) -> Result<CommandOutput> {
-    let (mut text, summary) = (query_result::summary(traced), &traced.summary);
+    let mut text = query_result::summary(traced);
+    let summary = &traced.summary;
     if given < summary.entries {
         text.push_str(&format!(
             "shown: {given} of the {} entries that the proof covers\n",
             summary.entries
         ));
     }
+
     match shown {
         EntryFormat::Text => print_text(&format!("\n{text}"))?,
         EntryFormat::Json => print_json(&LineageLine::End {

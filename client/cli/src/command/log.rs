@@ -28,8 +28,8 @@ pub(super) async fn run(
     format: OutputFormat,
 ) -> Result<CommandOutput> {
     match command {
-        LogCommand::Query(it) => lineage::run((*it).into(), connection, format).await,
-        LogCommand::Show(it) => show::run(&it, connection).await,
-        LogCommand::Tail(it) => tail::run(it, connection, format).await,
+        LogCommand::Query(arguments) => lineage::run((*arguments).into(), connection, format).await,
+        LogCommand::Show(arguments) => show::run(&arguments, connection).await,
+        LogCommand::Tail(arguments) => tail::run(arguments, connection, format).await,
     }
 }

@@ -52,7 +52,9 @@ const ANSWER_AT: usize = 32;
 pub(super) fn template() -> String {
     let commands = Command::augment_subcommands(clap::Command::new("proofline"));
     let styles = Styles::default();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
+
     let mut text = "{before-help}{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
     text.push_str(&format!(
         "{header}Everyday questions{header:#} (of the tenant in PROOFLINE_TENANT, or --tenant):\n"
@@ -63,6 +65,7 @@ pub(super) fn template() -> String {
             width = ANSWER_AT - 2
         ));
     }
+
     for (group, names) in GROUPS {
         text.push_str(&format!("\n{header}{group}:{header:#}\n"));
         for name in names {
@@ -77,6 +80,7 @@ pub(super) fn template() -> String {
             ));
         }
     }
+
     text.push_str("\n`proofline COMMAND --help` lists the options of a command.\n\n");
     text.push_str(&format!(
         "{header}Options:{header:#}\n{{options}}{{after-help}}"
@@ -86,19 +90,20 @@ pub(super) fn template() -> String {
 
 /// Wraps text so that all its lines begin in the same column.
 fn in_column(text: &str, begin: usize) -> String {
-    let (mut broken, mut at) = (String::new(), begin);
+    let mut wrapped = String::new();
+    let mut column = begin;
     for word in text.split(' ') {
-        if at > begin && at + 1 + word.len() > WIDTH {
-            broken.push_str(&format!("\n{:begin$}", ""));
-            at = begin;
-        } else if at > begin {
-            broken.push(' ');
-            at += 1;
+        if column > begin && column + 1 + word.len() > WIDTH {
+            wrapped.push_str(&format!("\n{:begin$}", ""));
+            column = begin;
+        } else if column > begin {
+            wrapped.push(' ');
+            column += 1;
         }
-        broken.push_str(word);
-        at += word.len();
+        wrapped.push_str(word);
+        column += word.len();
     }
-    broken
+    wrapped
 }
 
 #[cfg(test)]

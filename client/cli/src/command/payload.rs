@@ -134,13 +134,13 @@ pub(super) async fn run(
     connect: impl Fn() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match command {
-        PayloadCommand::Commit(it) => commit(&it),
-        PayloadCommand::Put(it) => put(it, &connect()?).await,
-        PayloadCommand::Get(it) => get(&it, &connect()?).await,
-        PayloadCommand::Erase(it) => erasure::erase(it, &connect()?).await,
-        PayloadCommand::Status(it) => erasure::status(it, &connect()?).await,
-        PayloadCommand::Hold(it) => hold::run(it, &connect()?).await,
-        PayloadCommand::Retention(it) => retention::run(it, &connect()?).await,
+        PayloadCommand::Commit(arguments) => commit(&arguments),
+        PayloadCommand::Put(arguments) => put(arguments, &connect()?).await,
+        PayloadCommand::Get(arguments) => get(&arguments, &connect()?).await,
+        PayloadCommand::Erase(arguments) => erasure::erase(arguments, &connect()?).await,
+        PayloadCommand::Status(arguments) => erasure::status(arguments, &connect()?).await,
+        PayloadCommand::Hold(arguments) => hold::run(arguments, &connect()?).await,
+        PayloadCommand::Retention(arguments) => retention::run(arguments, &connect()?).await,
     }
 }
 
@@ -150,6 +150,7 @@ fn commit(arguments: &CommitArguments) -> Result<CommandOutput> {
     let mut salt = [0; 32];
     getrandom::fill(&mut salt)
         .map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
+
     let mut commitment = commit_to(&arguments.name, &arguments.media_type, &salt, &content);
     if let Some(subject) = &arguments.subject {
         if !subject.contains(' ') {
@@ -157,12 +158,14 @@ fn commit(arguments: &CommitArguments) -> Result<CommandOutput> {
         }
         commitment.key_ref = format!("subject:{subject}");
     }
+
     let kept = PayloadRecord {
         digest: commitment.digest.clone(),
         salt: salt.to_vec(),
         content,
     };
     kept.append(&arguments.keep, &arguments.name)?;
+
     let commitment = Proto(commitment);
     let text = format!("{}\n", serde_json::to_string(&commitment)?);
     Ok(CommandOutput::new(text, PayloadCommitment { commitment }))
@@ -173,18 +176,20 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Command
     for file in &arguments.files {
         kept.extend(PayloadRecord::read_all(file)?);
     }
-    let places = match (&arguments.session, &arguments.tenant) {
+    let indexes = match (&arguments.session, &arguments.tenant) {
         (Some(session), Some(tenant)) => committed_in(session, tenant, connection).await?,
         _ => BTreeMap::new(),
     };
-    let (mut given, mut rows) = (Vec::new(), Vec::new());
+
+    let mut uploads = Vec::new();
+    let mut rows = Vec::new();
     for PayloadRecord {
         digest,
         salt,
         content,
     } in kept
     {
-        let index = arguments.index.or_else(|| places.get(&digest).copied());
+        let index = arguments.index.or_else(|| indexes.get(&digest).copied());
         let index = index.with_context(|| {
             format!(
                 "no published entry of the session commits to {}",
@@ -192,6 +197,7 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Command
             )
         })?;
         let bytes = content.len();
+
         let request = v1::PutPayloadRequest {
             collector_id: arguments.collector.clone(),
             index,
@@ -199,13 +205,14 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Command
             salt,
             content,
         };
-        let answer = connection.client.put_payload(request).await?;
-        let on = format!("{} of {} voters", answer.voters_holding, answer.voters);
-        given.push(PayloadUpload {
+        let response = connection.client.put_payload(request).await?;
+
+        let on = format!("{} of {} voters", response.voters_holding, response.voters);
+        uploads.push(PayloadUpload {
             index: index.into(),
             digest: hex::encode(&digest),
-            voters_holding: answer.voters_holding,
-            voters: answer.voters,
+            voters_holding: response.voters_holding,
+            voters: response.voters,
         });
         rows.push([
             index.to_string(),
@@ -214,9 +221,11 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Command
             on,
         ]);
     }
+
+    let text = table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows);
     Ok(CommandOutput::new(
-        table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows),
-        PayloadUploads { payloads: given },
+        text,
+        PayloadUploads { payloads: uploads },
     ))
 }
 
@@ -247,25 +256,34 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
     let index = EntryIndex(arguments.index);
     let entry = LogEntry::parse_at(&connection.client.entry(index).await?, index)?;
     let purpose = proofline_views::names::free_text(
-        entry.event.as_ref().map_or("", |it| &it.tenant_id),
+        entry.event.as_ref().map_or("", |event| &event.tenant_id),
         &arguments.purpose,
         connection,
     )?;
+
     let commitments = entry.event.map(|event| event.payloads).unwrap_or_default();
     if commitments.is_empty() {
         bail!("entry {index} commits to no payload");
     }
-    let is_wanted =
-        |it: &&v1::Commitment| arguments.name.as_ref().is_none_or(|name| *name == it.name);
+    let is_wanted = |commitment: &&v1::Commitment| {
+        arguments
+            .name
+            .as_ref()
+            .is_none_or(|name| *name == commitment.name)
+    };
     let wanted: Vec<_> = commitments.iter().filter(is_wanted).collect();
     let [commitment] = wanted[..] else {
-        let names: Vec<_> = commitments.iter().map(|it| escape(&it.name)).collect();
+        let names: Vec<_> = commitments
+            .iter()
+            .map(|commitment| escape(&commitment.name))
+            .collect();
         bail!(
             "entry {index} commits to {} payloads: {}; choose one with --name",
             names.len(),
             names.join(", ")
         );
     };
+
     match connection
         .client
         .payload(index, commitment, &purpose)
@@ -278,13 +296,11 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
                 arguments.out.display(),
                 content.len()
             );
-            Ok(CommandOutput::new(
-                text,
-                PayloadDownload::Written {
-                    index: index.into(),
-                    bytes: content.len().into(),
-                },
-            ))
+            let written = PayloadDownload::Written {
+                index: index.into(),
+                bytes: content.len().into(),
+            };
+            Ok(CommandOutput::new(text, written))
         }
         PayloadRead::Erased { by } => {
             let erased = PayloadDownload::Erased {
@@ -308,14 +324,11 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
                     reason.as_str()
                 ),
             };
-            Ok(CommandOutput::new(
-                text,
-                PayloadDownload::NotHeld {
-                    index: index.into(),
-                    not_held: reason.as_str(),
-                },
-            )
-            .with_exit(Exit::Failed))
+            let not_held = PayloadDownload::NotHeld {
+                index: index.into(),
+                not_held: reason.as_str(),
+            };
+            Ok(CommandOutput::new(text, not_held).with_exit(Exit::Failed))
         }
     }
 }

@@ -15,8 +15,10 @@ pub(super) async fn derive(
     mut earlier: Vec<Vec<u8>>,
     connection: &Connection,
 ) -> Result<(PolicyOverTime, Checkpoint)> {
-    let (present, held) = (connection.own_policy()?, connection.held_checkpoints()?);
+    let present = connection.own_policy()?;
+    let held = connection.held_checkpoints()?;
     let newest = newest_note(connection).await?;
+
     // These belong to a log that may not be served. The new policy names the same end, so they can
     // be compared later.
     let waiting = connection.unproven()?;
@@ -24,6 +26,7 @@ pub(super) async fn derive(
         .extend(held.into_iter().filter(|note| {
             !Checkpoint::parse_note(note).is_ok_and(|held| waiting.contains(&held))
         }));
+
     let checkpoint = Checkpoint::parse_note(&newest)?;
     let bar = if connection.client.newest_log() == 0 {
         progress::bar(checkpoint.size.0, "entries")

@@ -87,8 +87,8 @@ fn question(starts: Vec<v1::Key>, reach: &ScopeArguments) -> v1::LineageQuestion
 
 /// Describes a query.
 pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -> String {
-    let control = control.map_or_else(String::new, |it| {
-        format!("for control {} ({}): ", it.id, it.source)
+    let control = control.map_or_else(String::new, |control| {
+        format!("for control {} ({}): ", control.id, control.source)
     });
     let starts: Vec<_> = query
         .starts
@@ -101,6 +101,7 @@ pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -
     } else {
         starts.join(", ")
     };
+
     let way = match query.direction() {
         v1::LineageDirection::Unspecified => String::new(),
         way => format!(
@@ -117,6 +118,7 @@ pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -
             proofline_verifier::rfc3339_of_nanoseconds(unix_ns)
         ),
     };
+
     format!(
         "{control}{what}{way}{}{}",
         end("from", query.from_index, query.from_unix_ns),

@@ -45,12 +45,13 @@ pub(crate) fn summary(result: &QueryResult) -> String {
         "completeness",
         format!("{}: {}", result.completeness().as_str(), result.detail()),
     ));
-    facts(rows)
-        + if result.completeness() == Completeness::Complete {
-            nothing_found(summary)
-        } else {
-            ""
-        }
+
+    let note = if result.completeness() == Completeness::Complete {
+        nothing_found(summary)
+    } else {
+        ""
+    };
+    facts(rows) + note
 }
 
 pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
@@ -74,6 +75,7 @@ pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
             table(["KIND", "BLOCKED", "WHICH"], radius.blocked.iter().map(row))
         );
     }
+
     let quantities = [
         ("records", radius.records),
         ("minor units paid", radius.amount_minor),
@@ -84,6 +86,7 @@ pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
             .filter(|(_, count)| count.0 > 0)
             .map(|(name, count)| (name, grouped(count.0))),
     );
+
     let gap = if quantities.is_empty() { "" } else { "\n" };
     format!(
         "{}{gap}{tables}\n{}",

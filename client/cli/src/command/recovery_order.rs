@@ -61,6 +61,7 @@ pub(super) fn next_step(order: &CommandFile, file: &Path) -> String {
 pub(super) fn in_words(command: &CommandFile) -> Result<String> {
     let order = command.end_log().context("it does not end a log")?;
     let loss = order.loss.as_ref().context("it names no loss")?;
+
     let mut lines = vec![
         ("log that ends", command.origin().to_owned()),
         (
@@ -87,26 +88,28 @@ pub(super) fn in_words(command: &CommandFile) -> Result<String> {
         ),
         ("begins at", describe::time(loss.at_unix_ns)),
     ];
-    lines.extend(loss.nodes.iter().map(|it| {
+
+    lines.extend(loss.nodes.iter().map(|node| {
         (
             "with node",
             format!(
                 "{} {}, key {}",
-                it.node_id,
-                it.name,
-                hex::encode(&it.public_key)
+                node.node_id,
+                node.name,
+                hex::encode(&node.public_key)
             ),
         )
     }));
     lines.extend(
         loss.later_commands
             .iter()
-            .map(|it| ("still counts", describe::command_detail(it))),
+            .map(|command| ("still counts", describe::command_detail(command))),
     );
     lines.extend([
         ("reason", order.reason.clone()),
         ("signed by", command.signers().join(", ")),
     ]);
+
     Ok(facts(lines))
 }
 

@@ -129,23 +129,16 @@ Example:
 pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         ReviewCommand::Action { index, to, purpose } => {
-            let explanation = views::review::action(
-                index,
-                &Window {
-                    from: None,
-                    to,
-                    purpose,
-                },
-                connection,
-            )
-            .await?
-            .value;
-            Ok(output(
-                action(&explanation, connection).await,
-                explanation.summary.clone(),
-                &[],
-                explanation,
-            ))
+            let window = Window {
+                from: None,
+                to,
+                purpose,
+            };
+            let explanation = views::review::action(index, &window, connection)
+                .await?
+                .value;
+            let text = action(&explanation, connection).await;
+            Ok(output(text, explanation.summary.clone(), &[], explanation))
         }
         ReviewCommand::Authority {
             session,
@@ -183,10 +176,11 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
             {
                 return Ok(output);
             }
+
             // A period that has not ended is reviewed so far.
-            window.to = window.to.filter(|_| {
-                period.is_none_or(|period| period.to_unix_ns <= views::clock::now_ns())
-            });
+            if period.is_some_and(|period| period.to_unix_ns > views::clock::now_ns()) {
+                window.to = None;
+            }
             let report = views::review::access(&agent, &tenant, &window, connection)
                 .await?
                 .value;
@@ -229,7 +223,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
                 report,
             ))
         }
-        ReviewCommand::Unresolved(it) => unresolved::run(it, connection).await,
+        ReviewCommand::Unresolved(arguments) => unresolved::run(arguments, connection).await,
     }
 }
 
@@ -260,20 +254,22 @@ async fn action(explanation: &ActionExplanation, connection: &Connection) -> Str
         )
     });
     let answers = || {
-        let approvals = explanation.approvals.iter().map(|it| {
+        let approvals = explanation.approvals.iter().map(|approval| {
             [
                 "approval".to_owned(),
-                it.decision.index.to_string(),
-                it.to_string(),
+                approval.decision.index.to_string(),
+                approval.to_string(),
             ]
         });
-        approvals.chain(
-            explanation
-                .containments
-                .iter()
-                .map(|it| ["containment".to_owned(), "-".to_owned(), it.clone()]),
-        )
+        approvals.chain(explanation.containments.iter().map(|containment| {
+            [
+                "containment".to_owned(),
+                "-".to_owned(),
+                containment.clone(),
+            ]
+        }))
     };
+
     let rows = explanation.links.iter().flat_map(|link| {
         let detail = match &link.detail {
             Some(detail) => detail.clone(),
@@ -282,7 +278,7 @@ async fn action(explanation: &ActionExplanation, connection: &Connection) -> Str
                 && explanation
                     .approvals
                     .iter()
-                    .any(|it| it.answer == "approved") =>
+                    .any(|approval| approval.answer == "approved") =>
             {
                 "none: this attempt was held. An approved call runs as a later entry, which \
                  `approval show` names"
@@ -300,13 +296,19 @@ async fn action(explanation: &ActionExplanation, connection: &Connection) -> Str
         ];
         std::iter::once(row).chain(answers().filter(|_| link.name == LinkName::PolicyDecision))
     });
+
     let mut findings = FindingCounts::default();
-    explanation
-        .decision
-        .iter()
-        .for_each(|decision| findings.add(&decision.findings));
-    let block =
-        |it: &Content| format!("\nentry {}\n{}", it.index, content_block(it, Length::Whole));
+    if let Some(decision) = &explanation.decision {
+        findings.add(&decision.findings);
+    }
+
+    let block = |content: &Content| {
+        format!(
+            "\nentry {}\n{}",
+            content.index,
+            content_block(content, Length::Whole)
+        )
+    };
     let content: String = explanation.content.0.iter().map(block).collect();
     table(["LINK", "ENTRY", "WHAT"], rows) + &findings.in_words(connection).await + &content
 }
@@ -343,23 +345,29 @@ fn authority(report: &AuthorityReport) -> String {
         ],
         [counts.map(|count| count.to_string())],
     );
-    let rows = credentials.iter().map(|it| {
-        let end = if it.not_after_unix_ns.0 == 0 {
+
+    let rows = credentials.iter().map(|credential| {
+        let end = if credential.not_after_unix_ns.0 == 0 {
             "none named".to_owned()
         } else {
-            rfc3339_of_nanoseconds(it.not_after_unix_ns.0)
+            rfc3339_of_nanoseconds(credential.not_after_unix_ns.0)
         };
-        let scopes = it.scopes.iter().cloned().collect::<Vec<_>>().join(" ");
-        let used = it.first_used.zip(it.last_used).map_or_else(
+        let scopes = credential
+            .scopes
+            .iter()
+            .cloned()
+            .collect::<Vec<_>>()
+            .join(" ");
+        let used = credential.first_used.zip(credential.last_used).map_or_else(
             || "never".to_owned(),
             |(first, last)| format!("{first} to {last}"),
         );
         [
-            it.credential_id.clone(),
-            it.audience.clone(),
+            credential.credential_id.clone(),
+            credential.audience.clone(),
             scopes,
             end,
-            or_dash(it.issued),
+            or_dash(credential.issued),
             used,
         ]
     });
@@ -373,15 +381,19 @@ fn authority(report: &AuthorityReport) -> String {
 }
 
 fn access(report: &AccessReport) -> String {
-    let purposes = report.purposes.iter().map(|it| {
+    let purposes = report.purposes.iter().map(|purpose| {
         format!(
             "{}{}",
-            escape(&it.id),
-            if it.declared { "" } else { " (not declared)" }
+            escape(&purpose.id),
+            if purpose.declared {
+                ""
+            } else {
+                " (not declared)"
+            }
         )
     });
     let mut text = format!("purposes: {}\n", purposes.collect::<Vec<_>>().join(", "));
-    if !report.purposes.iter().any(|it| it.declared) {
+    if !report.purposes.iter().any(|purpose| purpose.declared) {
         text.push_str(
             "no declared purpose applied, so nothing is granted: `proofline agent purpose \
              propose` drafts one from these uses\n",
@@ -394,11 +406,10 @@ fn access(report: &AccessReport) -> String {
             ));
         }
     }
-    let (ungranted, unused, mut rows) = (
-        &report.used_not_granted,
-        &report.granted_not_used,
-        Vec::new(),
-    );
+
+    let ungranted = &report.used_not_granted;
+    let unused = &report.granted_not_used;
+    let mut rows = Vec::new();
     for (kind, names, uses) in [
         ("tool", &ungranted.tools, &report.tools_used),
         ("resource", &ungranted.resources, &report.resources_used),
@@ -417,6 +428,7 @@ fn access(report: &AccessReport) -> String {
                 }),
         );
     }
+
     for (kind, names) in [
         ("tool", &unused.tools),
         ("resource", &unused.resources),
@@ -440,6 +452,7 @@ fn coverage(report: &CoverageReport) -> String {
         };
         [name.to_owned(), count.to_string(), share]
     };
+
     let mut rows = vec![
         row("events", report.events),
         row("initiator and agent named", report.attributed),
@@ -466,28 +479,34 @@ fn coverage(report: &CoverageReport) -> String {
         report.rejected.to_string(),
         String::new(),
     ]);
+
     table(["WHAT", "EVENTS", "SHARE"], rows)
 }
 
 fn collector_gaps(report: &CollectorReport) -> String {
-    let rows = report.epochs.iter().map(|it| {
-        let missing = it
+    let rows = report.epochs.iter().map(|epoch_report| {
+        let missing = epoch_report
             .missing
             .iter()
             .map(ToString::to_string)
             .collect::<Vec<_>>()
             .join(" ");
-        let end = if it.closed {
+        let end = if epoch_report.closed {
             "closed"
         } else {
             "no closing batch"
         };
-        let [epoch, batches, events, rejected] =
-            [it.epoch, it.batches, it.events, it.rejected].map(|number| number.to_string());
+        let [epoch, batches, events, rejected] = [
+            epoch_report.epoch,
+            epoch_report.batches,
+            epoch_report.events,
+            epoch_report.rejected,
+        ]
+        .map(|number| number.to_string());
         [
-            it.lane.to_string(),
+            epoch_report.lane.to_string(),
             epoch,
-            or_dash(it.opened),
+            or_dash(epoch_report.opened),
             batches,
             events,
             rejected,
@@ -501,22 +520,23 @@ fn collector_gaps(report: &CollectorReport) -> String {
         ],
         rows,
     );
+
     text.push_str(&format!(
         "\nheartbeats: {}, events reported as dropped: {}\n",
         report.heartbeats, report.dropped
     ));
-    for it in &report.silences {
+    for silence in &report.silences {
         text.push_str(&format!(
             "no entry for {} s between entries {} and {}\n",
-            it.ns.0 / SECOND_NS,
-            it.before,
-            it.after
+            silence.ns.0 / SECOND_NS,
+            silence.before,
+            silence.after
         ));
     }
-    for it in &report.miscounted {
+    for heartbeat in &report.miscounted {
         text.push_str(&format!(
             "the heartbeat at entry {} counts {} events, but the log has {}\n",
-            it.index, it.claimed, it.recorded
+            heartbeat.index, heartbeat.claimed, heartbeat.recorded
         ));
     }
     for index in &report.equivocations {

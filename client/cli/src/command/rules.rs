@@ -176,15 +176,15 @@ pub(super) async fn run(
             denies_everything,
         } => check(&file, denies_everything),
         RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
-        RulesCommand::Explain(it) => explain::run(&it, connect).await,
+        RulesCommand::Explain(arguments) => explain::run(&arguments, connect).await,
         RulesCommand::Schema => Ok(CommandOutput::new(
             RuleSet::schema().to_owned(),
             RuleSchema {
                 schema_text: RuleSet::schema(),
             },
         )),
-        RulesCommand::Simulate(it) => simulate::run(&it, &connect()?).await,
-        RulesCommand::Activate(it) => activate(it, &connect()?).await,
+        RulesCommand::Simulate(arguments) => simulate::run(&arguments, &connect()?).await,
+        RulesCommand::Activate(arguments) => activate(arguments, &connect()?).await,
         RulesCommand::Show {
             rule,
             activated,
@@ -202,18 +202,19 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
                 .with_exit(Exit::ProvenWrong));
         }
     };
+
     let digest = hex::encode(set.digest().0);
     let headings = ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"];
     let mut text = table(headings, set.rules().map(|rule| row(&rule.into())));
     let _ = writeln!(text, "{} rules, digest {digest}", set.rules().count());
-    let answer = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
+    let output = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
     if set.denies_everything() && !denies_everything {
-        return Ok(answer.with_error(anyhow::anyhow!(
+        return Ok(output.with_error(anyhow::anyhow!(
             "the set denies every event, even the most harmless one. If that is intended, give \
              --denies-everything"
         )));
     }
-    Ok(answer)
+    Ok(output)
 }
 
 fn warnings(set: &RuleSet) -> String {
@@ -272,15 +273,17 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
              --denies-everything"
         );
     }
+
     let mut maps = bundle::read_maps(&arguments.tools)?;
     let active = views::rules::activated(None, connection).await?.value;
     if maps.is_empty() && !arguments.no_tools {
-        maps.extend(active.tool_map_files.into_iter().map(|it| BundleFile {
-            name: it.name,
-            tool_maps: it.tool_maps,
-            text: it.text,
+        maps.extend(active.tool_map_files.into_iter().map(|file| BundleFile {
+            name: file.name,
+            tool_maps: file.tool_maps,
+            text: file.text,
         }));
     }
+
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
         bundle::pack(set.text(), maps)?
     } else if !maps.is_empty() {
@@ -291,14 +294,11 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
     } else {
         let too_large =
             |problems: Vec<_>| anyhow::anyhow!("{}", format_problems("the rules", &problems));
-        (
-            RuleSet::parse_under(set.text(), Feature::RuleBundles.version() - 1)
-                .map_err(too_large)?
-                .text()
-                .to_owned(),
-            None,
-        )
+        let parsed = RuleSet::parse_under(set.text(), Feature::RuleBundles.version() - 1)
+            .map_err(too_large)?;
+        (parsed.text().to_owned(), None)
     };
+
     err!("{}", warnings(&set));
     let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::report_digest(file, &set, connection)?, None),
@@ -311,6 +311,7 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
             (found.digest, Some(found))
         }
     };
+
     if let Some(bundle) = &mut bundle {
         bundle::stage(bundle, &arguments.signing, connection).await?;
     }
@@ -338,22 +339,17 @@ async fn show(
     only_text: bool,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let found = views::rules::activated(
-        Some(activated_index).filter(|index| *index != 0),
-        connection,
-    )
-    .await?
-    .value;
+    let index = (activated_index != 0).then_some(activated_index);
+    let found = views::rules::activated(index, connection).await?.value;
     if only_text {
-        return Ok(CommandOutput::new(
-            found
-                .rules
-                .lines()
-                .map(|line| format!("{}\n", escape(line)))
-                .collect(),
-            found,
-        ));
+        let text = found
+            .rules
+            .lines()
+            .map(|line| format!("{}\n", escape(line)))
+            .collect();
+        return Ok(CommandOutput::new(text, found));
     }
+
     let set = found.parse()?;
     if let Some(id) = rule {
         return show::show(id, set.as_ref());
@@ -364,12 +360,17 @@ async fn show(
             found,
         ));
     };
+
     let rules = table(
         ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"],
         set.rules().map(|rule| row(&rule.into())),
     );
-    let file = |it: &views::rules::ToolMapFile| {
-        [it.name.clone(), it.tool_maps.join(" "), it.sha256.clone()]
+    let file = |file: &views::rules::ToolMapFile| {
+        [
+            file.name.clone(),
+            file.tool_maps.join(" "),
+            file.sha256.clone(),
+        ]
     };
     let maps = if found.tool_map_files.is_empty() {
         String::new()
@@ -379,6 +380,7 @@ async fn show(
             found.tool_map_files.iter().map(file),
         )
     };
+
     let views::rules::Activation {
         activated_index,
         activated,

@@ -81,10 +81,12 @@ pub(super) async fn run(
         case_sensitive,
         purpose,
     } = arguments;
+
     let text = if text == "-" { read_text()? } else { text };
     if !(1..=TEXT_BYTES_MAX).contains(&text.len()) {
         return Err(UsageError("the text must have 1 to 1024 bytes").into());
     }
+
     let from_unix_ns =
         from.unwrap_or_else(|| to.unwrap_or_else(now_ns).saturating_sub(DEFAULT_PERIOD_NS));
     if to.is_some_and(|to| to <= from_unix_ns) {
@@ -94,6 +96,7 @@ pub(super) async fn run(
         .into_iter()
         .chain(results.then_some(ContentKind::Result))
         .collect();
+
     let connection = &connect()?;
     let purpose = views::names::free_text(&tenant, &purpose, connection)?;
     let query = SearchQuery {
@@ -107,6 +110,7 @@ pub(super) async fn run(
         limit,
         purpose,
     };
+
     let bar = progress::bar(0, "entries");
     let show = |done, total| {
         bar.set_length(total);
@@ -132,21 +136,21 @@ fn read_text() -> Result<String> {
 }
 
 fn render(found: &SearchResult) -> String {
-    let rows = found.matches.iter().cloned().map(|it| {
-        let tool = it.tool.unwrap_or_else(|| "-".to_owned());
-        let (what, verdict) = match it.kind {
+    let rows = found.matches.iter().cloned().map(|hit| {
+        let tool = hit.tool.unwrap_or_else(|| "-".to_owned());
+        let (what, verdict) = match hit.kind {
             SearchedKind::Prompt => ("(prompt)".to_owned(), "-".to_owned()),
-            SearchedKind::Arguments => (tool, it.verdict),
+            SearchedKind::Arguments => (tool, hit.verdict),
             SearchedKind::Result => (format!("{tool} (result)"), "-".to_owned()),
         };
         [
-            it.index.to_string(),
-            it.time,
-            it.session,
-            it.agent,
+            hit.index.to_string(),
+            hit.time,
+            hit.session,
+            hit.agent,
             what,
             verdict,
-            it.excerpt,
+            hit.excerpt,
         ]
     });
     let mut text = table(
@@ -155,6 +159,7 @@ fn render(found: &SearchResult) -> String {
         ],
         rows,
     );
+
     let count = match found.matches.len() {
         0 => "No matches".to_owned(),
         1 => "\n1 match".to_owned(),
@@ -175,14 +180,13 @@ fn render(found: &SearchResult) -> String {
         "Not proven: this list is the report of {}\n",
         escape(&found.node)
     );
+
     let gaps = found.gaps();
     if !gaps.is_empty() {
         text += &format!("Not searched: {}\n", gaps.join(", "));
     }
-    text.extend(
-        found
-            .continue_before
-            .map(|index| format!("To continue, add --before {index}\n")),
-    );
+    if let Some(index) = found.continue_before {
+        text += &format!("To continue, add --before {index}\n");
+    }
     text
 }

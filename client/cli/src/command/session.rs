@@ -124,6 +124,7 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
             {
                 errln!("{doubt}");
             }
+
             let SessionName {
                 tenant_id,
                 session_id,
@@ -133,14 +134,10 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
                 session_id,
                 reason,
             };
-            suggestion::with_suggestion(
-                submit(Action::SealSession(seal), &signing, connection).await,
-                &name,
-                connection,
-            )
-            .await
+            let submitted = submit(Action::SealSession(seal), &signing, connection).await;
+            suggestion::with_suggestion(submitted, &name, connection).await
         }
-        SessionCommand::BlastRadius(it) => blast_radius::run(it, connection).await,
+        SessionCommand::BlastRadius(arguments) => blast_radius::run(arguments, connection).await,
     }
 }
 
@@ -156,6 +153,7 @@ async fn list(
         .await?
         .iter()
         .for_each(|lost| errln!("{lost}"));
+
     let mut notes = Vec::from_iter(list.basis.size().map(|size| {
         format!(
             "as of the newest checkpoint, which covers {}",
@@ -173,6 +171,7 @@ async fn list(
             "THERE ARE MORE: only {limit} are listed; raise --limit"
         ));
     }
+
     Ok(CommandOutput::new(
         lines(
             HEADINGS,
@@ -192,7 +191,7 @@ fn row(session: &Session) -> [String; 8] {
         session
             .initiator
             .as_ref()
-            .map(|it| it.subject.clone())
+            .map(|initiator| initiator.subject.clone())
             .unwrap_or_default(),
         session.parent_session_id.clone(),
         session.entries.to_string(),
@@ -209,21 +208,20 @@ async fn show(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let name = views::names::session(&selector.tenant, &selector.session, connection).await?;
-    let mut detail = suggestion::with_suggestion(
-        views::session::detail(&name, connection).await,
-        &name,
-        connection,
-    )
-    .await?
-    .value;
+    let fetched = views::session::detail(&name, connection).await;
+    let mut detail = suggestion::with_suggestion(fetched, &name, connection)
+        .await?
+        .value;
     if let Some(purpose) = purpose {
         detail.read_content(purpose, connection).await?;
     }
+
     let session = &detail.session;
     views::session::losses(&session.tenant_id, session.open_during(), connection)
         .await?
         .iter()
         .for_each(|lost| errln!("{lost}"));
+
     let mut rows = vec![
         ("session", session.session_id.clone()),
         ("tenant", session.tenant_id.clone()),
@@ -244,44 +242,52 @@ async fn show(
             as_of(TreeSize(detail.checkpoint_size.0), connection),
         ),
     ];
+
     let mut tally = QuantityTally::default();
-    detail.log_entries.iter().for_each(|entry| tally.add(entry));
-    rows.extend(
-        Some(tally.total().phrases())
-            .filter(|it| !it.is_empty())
-            .map(|phrases| ("reported", phrases.join(", "))),
-    );
-    rows.extend(
-        session
-            .sealed
-            .then(|| ("rejected since", detail.rejections.to_string())),
-    );
+    for entry in &detail.log_entries {
+        tally.add(entry);
+    }
+    let phrases = tally.total().phrases();
+    if !phrases.is_empty() {
+        rows.push(("reported", phrases.join(", ")));
+    }
+
+    if session.sealed {
+        rows.push(("rejected since", detail.rejections.to_string()));
+    }
     rows.extend(watch_rows(&detail.watched));
     rows.extend(
         approval_answers(&detail.log_entries, &session.tenant_id, connection)
             .await
             .into_iter()
-            .map(|it| ("approval", it)),
+            .map(|answer| ("approval", answer)),
     );
-    let met = detail
+
+    let from_findings = detail
         .entries
         .iter()
         .flat_map(|entry| entry.findings())
         .map(|finding| finding.containment_id);
-    let ids: Vec<_> = met
-        .chain(session.containment().main().map(|it| it.containment_id))
+    let ids: Vec<_> = from_findings
+        .chain(
+            session
+                .containment()
+                .main()
+                .map(|containment| containment.containment_id),
+        )
         .collect();
     rows.extend(
         views::containment::accounts(ids, &session.tenant_id, connection)
             .await
             .into_iter()
-            .map(|it| ("containment", it)),
+            .map(|account| ("containment", account)),
     );
+
     let mut findings = FindingCounts::default();
-    detail
-        .entries
-        .iter()
-        .for_each(|entry| findings.add(entry.findings()));
+    for entry in &detail.entries {
+        findings.add(entry.findings());
+    }
+
     let entries = entry_table(
         detail.entries.iter().map(EntryRow::from).collect(),
         line_width(),
@@ -308,7 +314,7 @@ async fn approval_answers(
         entry
             .decision
             .as_ref()
-            .is_some_and(|it| it.verdict() == v1::Verdict::RequireApproval)
+            .is_some_and(|decision| decision.verdict() == v1::Verdict::RequireApproval)
     };
     let held: Vec<_> = entries
         .iter()
@@ -316,6 +322,7 @@ async fn approval_answers(
         .map(|entry| entry.index.0)
         .collect();
     let (earlier, latest) = held.split_at(held.len().saturating_sub(READ_MAX));
+
     let mut lines = Vec::from_iter((!earlier.is_empty()).then(|| {
         format!(
             "`approval list --answered` has {} earlier ones",
@@ -339,8 +346,8 @@ async fn approval_answers(
 
 fn watch_rows(report: &WatchReport) -> impl Iterator<Item = (&'static str, String)> {
     let time = |unix_ns: Decimal| describe::time(unix_ns.0);
-    let periods = report.by.iter().map(move |it| {
-        let how = match it.state {
+    let periods = report.by.iter().map(move |period| {
+        let how = match period.state {
             WatchStatus::Watching => "at least",
             WatchStatus::Ended => "when it stopped watching",
             WatchStatus::Lost => "then silent",
@@ -349,10 +356,10 @@ fn watch_rows(report: &WatchReport) -> impl Iterator<Item = (&'static str, Strin
             "watched by",
             format!(
                 "{} ({}), {} to {}, {how}",
-                it.connector,
-                it.collector_id,
-                time(it.from_unix_ns),
-                time(it.to_unix_ns)
+                period.connector,
+                period.collector_id,
+                time(period.from_unix_ns),
+                time(period.to_unix_ns)
             ),
         )
     });

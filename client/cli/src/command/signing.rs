@@ -106,9 +106,10 @@ pub(super) async fn sign_and_submit(
         // Signing also works offline, for the newest log that the profile knows.
         drop(connection.with_short_timeout().client.learn_logs().await);
     }
+
     loop {
         let logs = connection.client.known_logs();
-        let answer = submit_for(
+        let result = submit_for(
             logs.newest_origin(),
             action.clone(),
             &signatories,
@@ -116,14 +117,17 @@ pub(super) async fn sign_and_submit(
             connection,
         )
         .await;
-        let is_refused = answer.as_ref().is_err_and(|error| {
+
+        // A command is signed for one log. If a successor began meanwhile, sign it again for that
+        // one.
+        let is_refused = result.as_ref().is_err_and(|error| {
             matches!(
                 error.downcast_ref(),
                 Some(CommandError::Call(CallError::Refused(_)))
             )
         });
         if !is_refused || connection.client.known_logs().newest_origin() == logs.newest_origin() {
-            return answer;
+            return result;
         }
     }
 }
@@ -166,8 +170,8 @@ pub(super) fn signer_ids(given: &[SignerFile], connection: &Connection) -> Resul
     };
     Ok(given
         .iter()
-        .map(|it| it.operator_id.clone())
-        .chain(own.map(|it| it.id))
+        .map(|signer| signer.operator_id.clone())
+        .chain(own.map(|operator| operator.id))
         .collect())
 }
 
@@ -176,32 +180,36 @@ pub(super) fn signer_ids(given: &[SignerFile], connection: &Connection) -> Resul
 pub(super) async fn submit_for(
     origin: &str,
     action: Action,
-    by: &[Signatory],
+    signatories: &[Signatory],
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<Submission> {
     if let Some(file) = &signing.sign_to {
         let life = Duration::from_secs(signing.valid_for * 3_600) - CLOCK_SKEW;
-        let command = sign_command(origin, action, connection.ledger_time().await + life, by)?;
+        let command = sign_command(
+            origin,
+            action,
+            connection.ledger_time().await + life,
+            signatories,
+        )?;
         return write(&CommandFile::new(command)?, file);
     }
 
     // Asking for the ledger's time first would make every containment wait for the slowest node.
-    let refusal = match send(
-        sign_command(origin, action.clone(), clock::now() + COMMAND_LIFETIME, by)?,
-        connection,
-    )
-    .await
-    {
+    let command = sign_command(
+        origin,
+        action.clone(),
+        clock::now() + COMMAND_LIFETIME,
+        signatories,
+    )?;
+    let refusal = match send(command, connection).await {
         Err(error) if is_refused_for_its_time(&error) => error,
         other => return other,
     };
+
     let now = connection.deviating_time().await.ok_or(refusal)?;
-    send(
-        sign_command(origin, action, now + COMMAND_LIFETIME, by)?,
-        connection,
-    )
-    .await
+    let command = sign_command(origin, action, now + COMMAND_LIFETIME, signatories)?;
+    send(command, connection).await
 }
 
 /// Such a command had no effect, so signing it again does not repeat it.
@@ -255,6 +263,7 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
             ..answer(&committed, ProofStatus::NotYet, String::new())
         });
     }
+
     let error = match prove(&connection.client, &command, &committed, connection).await {
         Ok(proven) => {
             return Ok(answer(
@@ -265,6 +274,7 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
         }
         Err(error) => error,
     };
+
     let doubt = format!(
         "{node} acknowledged the command as entry {}, without proof: {error:#}\n",
         committed.index
@@ -279,6 +289,7 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
         (false, Some(_)) => Exit::Done,
         (false, None) => Exit::Undecided,
     };
+
     let is_unread = matches!(error.downcast_ref(), Some(ProofError::NotAllowed { .. }));
     let submission = match found {
         Some((committed, proven)) => answer(&committed, ProofStatus::Proven(&proven), doubt),
@@ -364,10 +375,8 @@ fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> 
     let index = committed.index;
     let text = match found {
         ProofStatus::Proven(proven) => {
-            let (size, by) = (
-                proven.checkpoint.size.within_log(),
-                cosigners(&proven.checkpoint),
-            );
+            let size = proven.checkpoint.size.within_log();
+            let by = cosigners(&proven.checkpoint);
             format!(
                 "{doubt}committed as entry {index}, proven in the tree of {size} entries, \
                  cosigned by {by}\n"
@@ -391,6 +400,7 @@ fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> 
             )
         }
     };
+
     let proven = match found {
         ProofStatus::Proven(proven) => Some(proven),
         ProofStatus::NotAllowed | ProofStatus::NotYet | ProofStatus::Unproven => None,
@@ -460,12 +470,14 @@ impl PublicKeyArguments {
 
 /// Describes what is signed, by whom, and what is missing.
 pub(crate) fn command_text(command: &CommandFile) -> Result<String> {
-    let (document, (role, needed)) = (command.document(), command_authority(command.action()));
+    let document = command.document();
+    let (role, needed) = command_authority(command.action());
     let role = match role {
         v1::OperatorRole::Registrar => "registrar",
         v1::OperatorRole::Responder => "responder",
         v1::OperatorRole::Unspecified => "?",
     };
+
     let facts = facts([
         ("ledger", document.origin),
         ("command", document.summary),
@@ -485,13 +497,12 @@ pub(crate) fn command_text(command: &CommandFile) -> Result<String> {
 /// Waits for the successor that a committed order names, and adds it to the output.
 pub(crate) async fn await_successor(
     order: &v1::EndLog,
-    mut answer: Submission,
+    mut submission: Submission,
     connection: &Connection,
 ) -> CommandOutput {
-    let (origin, until) = (
-        &order.successor_origin,
-        Instant::now() + connection.client.retry().within,
-    );
+    let origin = &order.successor_origin;
+    let deadline = Instant::now() + connection.client.retry().within;
+
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the successor");
     while !connection
@@ -500,25 +511,26 @@ pub(crate) async fn await_successor(
         .await
         .is_ok_and(|known| known.has(origin))
     {
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             let late = anyhow!(
                 "the log has ended, but {origin} has not begun yet. It needs a majority of the \
                  nodes: see `proofline cluster status`"
             );
-            return CommandOutput::from(answer)
+            return CommandOutput::from(submission)
                 .with_error(late)
                 .with_exit(Exit::Unreachable);
         }
         progress.inc(1);
         tokio::time::sleep(SUCCESSOR_POLL_INTERVAL).await;
     }
-    answer.details().successor = Some(origin.clone());
-    answer.text.push_str(&format!(
+
+    submission.details().successor = Some(origin.clone());
+    submission.text.push_str(&format!(
         "log {0} has begun: {1}. Clients follow by themselves; witnesses and offline verifiers \
          need a new trust policy\n\n\
          next: proofline cluster trust-policy --out log-{0}.policy\n",
         logs::number(origin),
         escape(origin)
     ));
-    answer.into()
+    submission.into()
 }

@@ -108,7 +108,7 @@ async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>> {
                 .await?
                 .value
                 .agents;
-            Ok(agents.iter().map(|it| it.agent_id.clone()).collect())
+            Ok(agents.iter().map(|agent| agent.agent_id.clone()).collect())
         }
         _ => Ok(Vec::new()),
     }
@@ -116,7 +116,10 @@ async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>> {
 
 async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>> {
     let (sessions, _) = connection.client.sessions(tenant, usize::MAX).await?;
-    Ok(sessions.into_iter().map(|it| it.session_id).collect())
+    Ok(sessions
+        .into_iter()
+        .map(|session| session.session_id)
+        .collect())
 }
 
 /// Returns the closest known name; `None` if none is close, or if the name itself is known.
@@ -135,11 +138,11 @@ fn edit_distance(one: &str, other: &str) -> usize {
     for (read, character) in one.chars().enumerate() {
         let mut next = vec![read + 1];
         let mut before = read + 1;
-        for ((replaced, removed), same) in row
-            .iter()
-            .zip(row.iter().skip(1))
-            .zip(other.chars().map(|it| it == character))
-        {
+        for ((replaced, removed), same) in row.iter().zip(row.iter().skip(1)).zip(
+            other
+                .chars()
+                .map(|other_character| other_character == character),
+        ) {
             before = (replaced + usize::from(!same))
                 .min(removed + 1)
                 .min(before + 1);

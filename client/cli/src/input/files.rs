@@ -80,21 +80,24 @@ fn contents(begins: &[u8], input: Box<dyn BufRead>) -> Result<FileContents> {
     {
         bail!("this is {what}");
     }
+
     let after_length = begins.get(4..).unwrap_or_default();
     if begins.first() == Some(&0)
         && (after_length.starts_with(ZSTD)
             || after_length
                 .first()
-                .is_some_and(|it| [b'\n', b'{'].contains(it)))
+                .is_some_and(|byte| [b'\n', b'{'].contains(byte)))
     {
         return Ok(FileContents::Messages(input));
     }
+
     // A message begins with the tag of its first field, which is also a line feed; what follows is
     // a length.
     let rest = begins.trim_ascii_start();
-    if begins.first() == Some(&b'\n') && rest.first().is_some_and(|it| !b"{[".contains(it)) {
+    if begins.first() == Some(&b'\n') && rest.first().is_some_and(|byte| !b"{[".contains(byte)) {
         return Ok(FileContents::Message(input));
     }
+
     let text = DecodeReaderBytesBuilder::new()
         .bom_sniffing(true)
         .utf8_passthru(true)

@@ -49,16 +49,17 @@ impl<R: Read> Iterator for JsonValues<R> {
             Ok(document) => document,
             Err(error) => return Some((self.splitter.line_number(), Err(error))),
         };
-        let (first_line, value) = (document.line, self.parse(document));
+
+        let first_line = document.line;
+        let value = self.parse(document);
         self.last_line = self.splitter.line_number();
-        Some((
-            if value.is_ok() {
-                self.last_line
-            } else {
-                first_line
-            },
-            value,
-        ))
+
+        let line = if value.is_ok() {
+            self.last_line
+        } else {
+            first_line
+        };
+        Some((line, value))
     }
 }
 

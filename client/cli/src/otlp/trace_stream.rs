@@ -59,7 +59,7 @@ impl TraceStream {
     pub(crate) async fn open(files: &[PathBuf], progress: &ProgressBar) -> Result<Self> {
         let is_file = |path: &PathBuf| {
             path.metadata()
-                .map(|it| it.is_file())
+                .map(|metadata| metadata.is_file())
                 .with_context(|| path.display().to_string())
         };
         let are_files = files
@@ -67,20 +67,22 @@ impl TraceStream {
             .filter(|path| path.as_path() != Path::new("-"))
             .map(is_file)
             .collect::<Result<Vec<_>>>()?;
-        let taking = if are_files.len() == files.len() && are_files.into_iter().all(|it| it) {
-            FlushPolicy::After(ends(files, progress).await?)
-        } else {
-            FlushPolicy::Idle {
-                waited: Duration::ZERO,
-                touched: HashMap::new(),
-            }
-        };
+        let flush_policy =
+            if are_files.len() == files.len() && are_files.into_iter().all(|is_file| is_file) {
+                FlushPolicy::After(ends(files, progress).await?)
+            } else {
+                FlushPolicy::Idle {
+                    waited: Duration::ZERO,
+                    touched: HashMap::new(),
+                }
+            };
+
         Ok(Self {
             files: files.to_owned(),
             input: read(files, parse)?,
             traces: TraceAssembler::default(),
             ready: VecDeque::new(),
-            flush_policy: taking,
+            flush_policy,
             signals: SignalCounts::default(),
             has_agents: false,
             has_ended: false,
@@ -97,6 +99,7 @@ impl TraceStream {
             if self.has_ended {
                 return None;
             }
+
             let waiting = IdleTimer {
                 since: Instant::now(),
                 flush_policy: &mut self.flush_policy,
@@ -109,7 +112,7 @@ impl TraceStream {
                     self.has_ended = true;
                     self.ready.extend(self.traces.take_all());
                 }
-                Err(_) => self.take_quiet(),
+                Err(_) => self.take_idle(),
             }
         }
     }
@@ -128,6 +131,7 @@ impl TraceStream {
                             .push(self.problem(place, String::new(), format!("{error:#}")))
                     }
                 }
+
                 if let FlushPolicy::After(ends) = &mut self.flush_policy {
                     let whole = ends.remove(&number).unwrap_or_default();
                     self.ready.extend(
@@ -144,7 +148,11 @@ impl TraceStream {
                 };
                 let signals = std::mem::take(&mut self.signals);
                 let has_agents = std::mem::take(&mut self.has_agents);
-                let has_problems = self.problems.iter().any(|it| it.file == self.name(place));
+                let has_problems = self
+                    .problems
+                    .iter()
+                    .any(|problem| problem.file == self.name(place));
+
                 match ended {
                     Err(error) => {
                         self.problems
@@ -175,20 +183,21 @@ impl TraceStream {
         }
     }
 
-    fn take_quiet(&mut self) {
+    fn take_idle(&mut self) {
         let FlushPolicy::Idle { waited, touched } = &mut self.flush_policy else {
             return;
         };
         let is_due = |trace: &TraceId, since: &Duration| {
-            let quiet = waited.saturating_sub(*since);
-            quiet >= ORPHAN_TIMEOUT
-                || (quiet >= IDLE_TIMEOUT && self.traces.waiting(*trace).next().is_none())
+            let idle = waited.saturating_sub(*since);
+            idle >= ORPHAN_TIMEOUT
+                || (idle >= IDLE_TIMEOUT && self.traces.waiting(*trace).next().is_none())
         };
         let due: Vec<TraceId> = touched
             .iter()
             .filter(|(trace, since)| is_due(trace, since))
             .map(|(trace, _)| *trace)
             .collect();
+
         for trace in due {
             touched.remove(&trace);
             self.ready.extend(self.traces.take_early(trace));
@@ -199,7 +208,7 @@ impl TraceStream {
     pub(crate) fn report(&mut self, troubles: Vec<SkippedSpan>) {
         let problems: Vec<_> = troubles
             .into_iter()
-            .map(|it| self.problem(it.place, it.span, it.fault.to_string()))
+            .map(|skipped| self.problem(skipped.place, skipped.span, skipped.fault.to_string()))
             .collect();
         self.problems.extend(problems);
     }
@@ -272,6 +281,7 @@ async fn ends(files: &[PathBuf], progress: &ProgressBar) -> Result<HashMap<u64, 
         progress.tick();
     }
     progress.set_message("");
+
     let mut ends: HashMap<u64, Vec<TraceId>> = HashMap::new();
     for (trace, number) in last {
         ends.entry(number).or_default().push(trace);

@@ -32,17 +32,22 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
             "\nno prompts, arguments or results are stored for this session\n".to_owned()
         };
     }
-    let mut outcomes = BTreeMap::<&[u8], Vec<&LogEntry>>::new();
+
     // A later report of a call that has no arguments of its own only adds its outcome to the first.
     let first_report = |entry: &LogEntry| {
         let first = entry
             .same_call_as()
             .filter(|_| content.of(entry.index.0).is_none())?;
         entries
-            .get(entries.binary_search_by_key(&first, |it| it.index).ok()?)?
+            .get(
+                entries
+                    .binary_search_by_key(&first, |candidate| candidate.index)
+                    .ok()?,
+            )?
             .event
             .as_ref()
     };
+    let mut outcomes = BTreeMap::<&[u8], Vec<&LogEntry>>::new();
     let mut first_ids = BTreeMap::<&[u8], &[u8]>::new();
     for entry in entries {
         match (
@@ -62,10 +67,11 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
             _ => {}
         }
     }
+
     let block = |index: u64| {
         content
             .of(index)
-            .map(|it| content_block(it, Length::Excerpt))
+            .map(|content| content_block(content, Length::Excerpt))
             .unwrap_or_default()
     };
     let outcome = |entry: &LogEntry| {
@@ -76,46 +82,49 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
             block(entry.index.0)
         )
     };
-    let (mut text, mut shown, mut last_prompt) = (
-        "\nTRANSCRIPT (the log records that you read it)\n".to_owned(),
-        BTreeSet::new(),
-        None,
-    );
+
+    let mut text = "\nTRANSCRIPT (the log records that you read it)\n".to_owned();
+    let mut shown = BTreeSet::new();
+    let mut last_prompt = None;
     for entry in entries {
-        let (index, Some(event)) = (entry.index.0, &entry.event) else {
+        let Some(event) = &entry.event else {
             continue;
         };
+        let index = entry.index.0;
         let own = content.of(index);
+
         // A prompt comes before its first call, even if it entered the log later, or belongs to the
         // parent session.
         let prompt = own
-            .and_then(|it| {
-                if it.is_prompt() {
-                    Some(it.index)
+            .and_then(|own| {
+                if own.is_prompt() {
+                    Some(own.index)
                 } else {
-                    it.prompt_index
+                    own.prompt_index
                 }
             })
-            .map(|it| it.0);
+            .map(|index| index.0);
         if let Some(new) = prompt.filter(|prompt| shown.insert(*prompt)) {
-            let is_inherited = entries.binary_search_by_key(&new, |it| it.index.0).is_err();
-            text += &format!(
-                "\nentry {new}{}\n{}",
-                if is_inherited {
-                    ", in the parent session"
-                } else {
-                    ""
-                },
-                block(new)
-            );
+            let is_inherited = entries
+                .binary_search_by_key(&new, |candidate| candidate.index.0)
+                .is_err();
+            let origin = if is_inherited {
+                ", in the parent session"
+            } else {
+                ""
+            };
+            text += &format!("\nentry {new}{}\n{}", origin, block(new));
             last_prompt = prompt;
         }
+
         match &event.body {
             Some(Body::ActionIntent(_)) if !first_ids.contains_key(event.event_id.as_slice()) => {
-                let cause = prompt
-                    .filter(|_| prompt != last_prompt)
-                    .map(|it| format!(" (for the prompt in entry {it})"))
-                    .unwrap_or_default();
+                let cause = match prompt {
+                    Some(prompt_index) if prompt != last_prompt => {
+                        format!(" (for the prompt in entry {prompt_index})")
+                    }
+                    _ => String::new(),
+                };
                 let described = DecodedEntry::of(entry);
                 let title = format!(
                     "entry {index}: {}  {}{cause}",
@@ -132,8 +141,8 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
                 );
             }
             // An outcome whose intent is not in this session.
-            Some(Body::ActionOutcome(it))
-                if outcomes.contains_key(it.intent_event_id.as_slice())
+            Some(Body::ActionOutcome(reported))
+                if outcomes.contains_key(reported.intent_event_id.as_slice())
                     && content.of(index).is_some() =>
             {
                 text += &format!("\n{}", outcome(entry));
@@ -158,6 +167,7 @@ pub(crate) fn text_block(label: &str, content: &ContentText, length: Length) -> 
         (Length::Excerpt, "result") => content.excerpt(8, 800),
         (Length::Excerpt, _) => content.excerpt(40, 4_000),
     };
+
     let caveats: String = content
         .caveats()
         .iter()
@@ -167,6 +177,7 @@ pub(crate) fn text_block(label: &str, content: &ContentText, length: Length) -> 
         "  {label}{caveats}:{}\n",
         if shown.is_empty() { " empty" } else { "" }
     );
+
     block.extend(
         shown
             .split_terminator('\n')

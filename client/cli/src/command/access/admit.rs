@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use proofline_joining::{
-    Fingerprint, JoinRequest, JoinResponse as Given, Member, NodePlacement, RequestedIdentity,
+    Fingerprint, JoinRequest, JoinResponse, Member, NodePlacement, RequestedIdentity,
 };
 use proofline_proto::v1;
 use proofline_views::{
@@ -90,7 +90,9 @@ pub(crate) struct RequestFile {
 
 impl RequestFile {
     fn read(path: &Path) -> Result<Self> {
-        let (request, shown) = (JoinRequest::read(path)?, || path.display().to_string());
+        let request = JoinRequest::read(path)?;
+        let shown = || path.display().to_string();
+
         let signing_key = hex::decode(request.keys.signing.as_deref().unwrap_or(""))
             .context("the signing key is not hex")
             .with_context(shown)?;
@@ -101,6 +103,7 @@ impl RequestFile {
                 .collect(),
             RequestedIdentity::Person { .. } | RequestedIdentity::Node { .. } => Ok(Vec::new()),
         };
+
         Ok(Self {
             path: path.to_owned(),
             request,
@@ -128,38 +131,41 @@ pub(super) async fn run(
     if let Some(plan) = &arguments.recovers {
         return recovery::admit(plan, &arguments, connect);
     }
-    let mut asked = arguments
+
+    let mut files = arguments
         .requests
         .iter()
         .map(|path| RequestFile::read(path))
         .collect::<Result<Vec<_>>>()?;
-    ensure_no_name_twice(&asked)?;
-    confirm_requests(&asked, "Admit all of them?", arguments.yes)?;
-    let certifier = Certifier::sign(&mut asked, &arguments)?;
+    ensure_no_name_twice(&files)?;
+    confirm_requests(&files, "Admit all of them?", arguments.yes)?;
+
+    let certifier = Certifier::sign(&mut files, &arguments)?;
     let outcomes = match (&arguments.new_log, &arguments.restores) {
-        (Some(origin), _) => write_answers(&asked, &new_log::found(&asked, origin)?, &certifier)?,
+        (Some(origin), _) => write_answers(&files, &new_log::found(&files, origin)?, &certifier)?,
         (None, Some(backup)) => write_answers(
-            &asked,
-            &[restore::admit(&asked, backup, arguments.node_id)?],
+            &files,
+            &[restore::admit(&files, backup, arguments.node_id)?],
             &certifier,
         )?,
-        (None, None) => commands::admit(&mut asked, &certifier, &arguments, &connect()?).await?,
+        (None, None) => commands::admit(&mut files, &certifier, &arguments, &connect()?).await?,
     };
-    Ok(report(&asked, &outcomes))
+    Ok(report(&files, &outcomes))
 }
 
-fn confirm_requests(asked: &[RequestFile], question: &str, yes: bool) -> Result<()> {
-    let row = |it: &RequestFile| {
+fn confirm_requests(files: &[RequestFile], question: &str, yes: bool) -> Result<()> {
+    let row = |file: &RequestFile| {
         [
-            it.request.name.clone(),
-            it.request.summary(),
-            it.request.fingerprint().to_string(),
+            file.request.name.clone(),
+            file.request.summary(),
+            file.request.fingerprint().to_string(),
         ]
     };
     err!(
         "{}",
-        table(["NAME", "ASKS TO BE", "FINGERPRINT"], asked.iter().map(row))
+        table(["NAME", "ASKS TO BE", "FINGERPRINT"], files.iter().map(row))
     );
+
     if !yes && !confirm(question, "use --yes to admit without a confirmation")? {
         bail!("no request was admitted");
     }
@@ -168,7 +174,7 @@ fn confirm_requests(asked: &[RequestFile], question: &str, yes: bool) -> Result<
 
 fn write_answers(
     files: &[RequestFile],
-    answers: &[Given],
+    answers: &[JoinResponse],
     certifier: &Certifier,
 ) -> Result<Vec<AdmissionResult>> {
     certifier.record(files)?;
@@ -180,7 +186,7 @@ fn write_answers(
 }
 
 /// Writes the answer beside the request.
-pub(crate) fn write_answer(file: &RequestFile, answer: &Given) -> Result<AdmissionResult> {
+pub(crate) fn write_answer(file: &RequestFile, answer: &JoinResponse) -> Result<AdmissionResult> {
     let path = file
         .path
         .with_file_name(format!("{}.answer", file.request.name));
@@ -197,14 +203,14 @@ pub(crate) fn answer(
     origin: &str,
     policy: &str,
     endpoints: &[String],
-) -> Result<Given> {
+) -> Result<JoinResponse> {
     let certificates = file
         .request
         .certificates
         .clone()
         .context("the request has no certificates")?;
     let JoinRequest { name, wants, .. } = &file.request;
-    Ok(Given::new(
+    Ok(JoinResponse::new(
         name.clone(),
         wants.clone(),
         origin.to_owned(),
@@ -216,10 +222,8 @@ pub(crate) fn answer(
 
 /// Places a node in a ledger that exists already.
 fn placement(node_id: u64, genesis: &v1::Genesis, members: Vec<Member>) -> NodePlacement {
-    let (genesis, log_public_key) = (
-        hex::encode(genesis.encode_to_vec()),
-        hex::encode(&genesis.log_public_key),
-    );
+    let log_public_key = hex::encode(&genesis.log_public_key);
+    let genesis = hex::encode(genesis.encode_to_vec());
     NodePlacement {
         node_id,
         founds: false,
@@ -229,36 +233,38 @@ fn placement(node_id: u64, genesis: &v1::Genesis, members: Vec<Member>) -> NodeP
     }
 }
 
-fn report(asked: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput {
-    let row = |(asked, outcome): (&RequestFile, &AdmissionResult)| match outcome {
+fn report(files: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput {
+    let row = |(file, outcome): (&RequestFile, &AdmissionResult)| match outcome {
         AdmissionResult::Admitted {
             answer,
             fingerprint,
         } => [
-            asked.request.name.clone(),
+            file.request.name.clone(),
             answer.display().to_string(),
             fingerprint.to_string(),
         ],
         AdmissionResult::Pending { whom } => [
-            asked.request.name.clone(),
-            asked.path.display().to_string(),
+            file.request.name.clone(),
+            file.path.display().to_string(),
             format!("goes to {whom}"),
         ],
     };
     let mut text = table(
         ["NAME", "FILE", "FINGERPRINT"],
-        asked.iter().zip(outcomes).map(row),
+        files.iter().zip(outcomes).map(row),
     );
+
     let has_answers = outcomes
         .iter()
-        .any(|it| matches!(it, AdmissionResult::Admitted { .. }));
+        .any(|outcome| matches!(outcome, AdmissionResult::Admitted { .. }));
     if has_answers {
         text.push_str(
             "\nsend each answer to its requester, and tell the fingerprint by phone or in person: \
              anyone who can replace the file can forge the log\n",
         );
     }
-    for (file, outcome) in asked.iter().zip(outcomes) {
+
+    for (file, outcome) in files.iter().zip(outcomes) {
         if let AdmissionResult::Pending { .. } = outcome {
             text.push_str(&format!(
                 "\nnext: proofline access admit {}\n",
@@ -266,7 +272,8 @@ fn report(asked: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput 
             ));
         }
     }
-    let requests = asked.iter().zip(outcomes).map(|(file, outcome)| {
+
+    let requests = files.iter().zip(outcomes).map(|(file, outcome)| {
         let name = file.request.name.clone();
         match outcome {
             AdmissionResult::Admitted {
@@ -284,12 +291,10 @@ fn report(asked: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput 
             },
         }
     });
-    CommandOutput::new(
-        text,
-        AdmissionReport {
-            requests: requests.collect(),
-        },
-    )
+    let report = AdmissionReport {
+        requests: requests.collect(),
+    };
+    CommandOutput::new(text, report)
 }
 
 /// Returns the node's host and ports.
@@ -304,6 +309,7 @@ pub(crate) fn addresses(wants: &RequestedIdentity) -> Option<(String, String)> {
         return None;
     };
     // An address of IPv6 needs brackets before a port.
+
     let host = if host.contains(':') {
         format!("[{host}]")
     } else {
@@ -317,15 +323,15 @@ pub(crate) fn addresses(wants: &RequestedIdentity) -> Option<(String, String)> {
 
 /// Fails if two requests have the same name.
 fn ensure_no_name_twice(files: &[RequestFile]) -> Result<()> {
-    for (at, it) in files.iter().enumerate() {
+    for (position, file) in files.iter().enumerate() {
         let is_twice = files
             .iter()
-            .take(at)
-            .any(|other| other.request.name == it.request.name);
+            .take(position)
+            .any(|other| other.request.name == file.request.name);
         ensure!(
             !is_twice,
             "two requests have the same name: {}",
-            it.request.name
+            file.request.name
         );
     }
     Ok(())

@@ -91,7 +91,7 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     match command {
-        CollectorCommand::Register(it) => register(*it, connection).await,
+        CollectorCommand::Register(arguments) => register(*arguments, connection).await,
         CollectorCommand::Revoke {
             id,
             reason,

@@ -77,20 +77,17 @@ pub(super) async fn run(
                 Some(signer) => signer.load()?,
                 None => signatories(&[], &connect()?)?.pop().context("no signer")?,
             };
+
             if !yes {
                 if io::stdin().is_terminal() {
                     errln!("{}", command_text(&command)?);
                 }
                 let instead =
                     "check the command with `proofline access command show`, then give --yes";
-                ensure!(
-                    confirm(
-                        &format!("Sign this as {}?", escape(&signatory.operator_id)),
-                        instead
-                    )?,
-                    "not signed"
-                );
+                let question = format!("Sign this as {}?", escape(&signatory.operator_id));
+                ensure!(confirm(&question, instead)?, "not signed");
             }
+
             command.sign(&signatory)?;
             command.replace(&file)?;
             if submits && command.is_signed_by_enough() {
@@ -108,6 +105,7 @@ async fn submit(command: CommandFile, connection: &Connection) -> Result<Command
     if matches!(command.action(), Action::ConfirmRecovery(_)) {
         install_after_recovery(connection).await;
     }
+
     let order = command.end_log().cloned();
     let answer = send(command.into_signed(), connection).await?;
     Ok(match order {

@@ -58,11 +58,13 @@ pub(super) async fn list(connection: &Connection) -> Result<CommandOutput> {
         let passkeys = holder
             .passkeys
             .iter()
-            .map(|it| format!("passkey for {}", enrolment::tenants(it).join(" and ")));
-        let appends = holder
-            .collectors
-            .iter()
-            .map(|it| format!("events of {} as {}", it.tenant_id, it.collector_id));
+            .map(|passkey| format!("passkey for {}", enrolment::tenants(passkey).join(" and ")));
+        let appends = holder.collectors.iter().map(|collector| {
+            format!(
+                "events of {} as {}",
+                collector.tenant_id, collector.collector_id
+            )
+        });
         let joined = |parts: Vec<String>| {
             if parts.is_empty() {
                 "-".to_owned()
@@ -76,6 +78,7 @@ pub(super) async fn list(connection: &Connection) -> Result<CommandOutput> {
             joined(signs.chain(passkeys).chain(appends).collect()),
         ]
     };
+
     Ok(CommandOutput::new(
         table(["NAME", "CALLS AS", "SIGNS"], list.holders.iter().map(row)),
         list,
@@ -143,14 +146,12 @@ pub(super) async fn remove(
         .newest_origin()
         .to_owned();
 
-    let (mut removal, mut exit) = (
-        Removal {
-            name: holder.name.clone(),
-            done: Vec::new(),
-            left: Vec::new(),
-        },
-        Exit::Done,
-    );
+    let mut removal = Removal {
+        name: holder.name.clone(),
+        done: Vec::new(),
+        left: Vec::new(),
+    };
+    let mut exit = Exit::Done;
     let at_once = SigningArguments {
         sign_to: None,
         ..signing.clone()
@@ -203,8 +204,12 @@ pub(super) async fn remove(
         });
         let registrars = others
             .iter()
-            .filter_map(|it| it.operator.as_ref())
-            .filter(|it| it.roles().any(|it| it == v1::OperatorRole::Registrar));
+            .filter_map(|summary| summary.operator.as_ref())
+            .filter(|operator| {
+                operator
+                    .roles()
+                    .any(|role| role == v1::OperatorRole::Registrar)
+            });
         if registrars.count() < 2 {
             removal.left.push(describe::action_detail(&action));
             failure = Some(anyhow!(
@@ -234,8 +239,8 @@ pub(super) async fn remove(
     let lines = removal
         .done
         .iter()
-        .map(|it| ("done", it))
-        .chain(removal.left.iter().map(|it| ("LEFT", it)));
+        .map(|step| ("done", step))
+        .chain(removal.left.iter().map(|step| ("LEFT", step)));
     let text = lines
         .map(|(state, what)| format!("{state}  {}\n", escape(what)))
         .collect::<String>()
@@ -253,15 +258,19 @@ fn revocations(holder: &Holder, reason: &str, with_key: bool) -> Vec<Action> {
             grant: Some(grant.0.clone()),
         })
     });
-    let collectors = holder.collectors.iter().map(|it| v1::RevokeCollector {
-        collector_id: it.collector_id.clone(),
-        reason: reason.to_owned(),
-    });
+    let collectors = holder
+        .collectors
+        .iter()
+        .map(|collector| v1::RevokeCollector {
+            collector_id: collector.collector_id.clone(),
+            reason: reason.to_owned(),
+        });
     let key = holder.operator.iter().filter(|_| with_key);
-    let key = key.map(|it| v1::RevokeOperator {
-        operator_id: it.operator_id.clone(),
+    let key = key.map(|operator| v1::RevokeOperator {
+        operator_id: operator.operator_id.clone(),
         reason: reason.to_owned(),
     });
+
     grants
         .chain(collectors.map(Action::RevokeCollector))
         .chain(key.map(Action::RevokeOperator))

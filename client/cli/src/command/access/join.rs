@@ -12,8 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
 use proofline_client::IfExists;
 use proofline_joining::{
-    Fingerprint, JoinRequest, JoinResponse as Given, KeyFiles, RequestedIdentity, Role,
-    write_private,
+    Fingerprint, JoinRequest, JoinResponse, KeyFiles, RequestedIdentity, Role, write_private,
 };
 use proofline_proto::shell::quote;
 use proofline_views::report::admin::{JoinReport, JoinRequestReport};
@@ -52,10 +51,11 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
             let tenant = tenant.or_else(everywhere).context(
                 "give the tenant whose records you need as --tenant, or '*' for all tenants",
             )?;
+
             let wants = RequestedIdentity::Person {
                 roles,
                 tenant,
-                signs: signs.iter().map(|it| (*it).into()).collect(),
+                signs: signs.iter().map(|role| (*role).into()).collect(),
                 subject,
                 serves_at: None,
             };
@@ -70,29 +70,24 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
             place,
         } => {
             let vantages = vantages.into_iter().map(spelled).collect();
-            create_request(
-                &name,
-                RequestedIdentity::Collector {
-                    tenant,
-                    vantages,
-                    agents,
-                    relay,
-                },
-                place,
-                &identity::directory(),
-            )
+            let wants = RequestedIdentity::Collector {
+                tenant,
+                vantages,
+                agents,
+                relay,
+            };
+            create_request(&name, wants, place, &identity::directory())
         }
         JoinCommand::Console {
             name,
             tenant,
             place,
         } => {
-            let (roles, subject) = (vec![Role::Console], String::new());
             let wants = RequestedIdentity::Person {
-                roles,
+                roles: vec![Role::Console],
                 tenant,
                 signs: Vec::new(),
-                subject,
+                subject: String::new(),
                 serves_at: None,
             };
             create_request(&name, wants, place, &identity::directory())
@@ -106,29 +101,25 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
             tiles_listen,
             place,
         } => {
-            let machine = || {
+            let hostname = || {
                 fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
             };
-            let host = host.map_or_else(machine, Ok)?;
-            let name = name.map_or_else(machine, Ok)?;
-            create_request(
-                &name,
-                RequestedIdentity::Node {
-                    host,
-                    aliases,
-                    peer_port,
-                    client_port,
-                    tiles_listen,
-                },
-                place,
-                Path::new(NODE),
-            )
+            let host = host.map_or_else(hostname, Ok)?;
+            let name = name.map_or_else(hostname, Ok)?;
+
+            let wants = RequestedIdentity::Node {
+                host,
+                aliases,
+                peer_port,
+                client_port,
+                tiles_listen,
+            };
+            create_request(&name, wants, place, Path::new(NODE))
         }
         JoinCommand::LogServer { name, host, place } => {
-            let (roles, tenant) = (vec![Role::Auditor], EVERY_TENANT.to_owned());
             let wants = RequestedIdentity::Person {
-                roles,
-                tenant,
+                roles: vec![Role::Auditor],
+                tenant: EVERY_TENANT.to_owned(),
                 signs: Vec::new(),
                 subject: String::new(),
                 serves_at: Some(host),
@@ -155,57 +146,52 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
 fn spelled(vantage: VantageName) -> String {
     vantage
         .to_possible_value()
-        .map(|it| it.get_name().to_owned())
-        .unwrap_or_default()
+        .expect("no vantage is skipped on the command line")
+        .get_name()
+        .to_owned()
 }
 
 fn create_request(
     name: &str,
     wants: RequestedIdentity,
     paths: JoinPaths,
-    usual: &Path,
+    default_directory: &Path,
 ) -> Result<CommandOutput> {
     let option = paths
         .dir
         .as_ref()
         .map(|given| format!(" --dir {}", quote(&given.to_string_lossy())))
         .unwrap_or_default();
-    let directory = paths.dir.unwrap_or_else(|| usual.to_owned());
+    let directory = paths.dir.unwrap_or_else(|| default_directory.to_owned());
     fs::create_dir_all(&directory)
         .with_context(|| format!("{}: name another directory with --dir", directory.display()))?;
+
     let out = paths
         .out
         .unwrap_or_else(|| PathBuf::from(format!("{name}.request")));
+    let keys = KeyFiles {
+        directory: &directory,
+        name,
+    };
+
     // A person who asks for more replaces the earlier request, which has the same keys.
     let is_own = matches!(wants, RequestedIdentity::Person { .. })
         && JoinRequest::read(&out).is_ok_and(|earlier| earlier.name == name);
-    let asks_again = is_own
-        && KeyFiles {
-            directory: &directory,
-            name,
-        }
-        .tls()
-        .exists();
+    let asks_again = is_own && keys.tls().exists();
     ensure!(
         asks_again || !out.exists(),
         "{} exists already",
         out.display()
     );
-    let request = JoinRequest::new(
-        wants,
-        &KeyFiles {
-            directory: &directory,
-            name,
-        },
-    )?;
-    request.write(
-        &out,
-        if asks_again {
-            IfExists::Replaced
-        } else {
-            IfExists::Kept
-        },
-    )?;
+
+    let request = JoinRequest::new(wants, &keys)?;
+    let if_exists = if asks_again {
+        IfExists::Replaced
+    } else {
+        IfExists::Kept
+    };
+    request.write(&out, if_exists)?;
+
     let fingerprint = request.fingerprint().to_string();
     let mut text = facts([
         ("request", out.display().to_string()),
@@ -217,27 +203,26 @@ fn create_request(
         "\nnext: send the request to a registrar. When you have the answer, run: proofline access \
          join answer{option}\n"
     ));
-    Ok(CommandOutput::new(
-        text,
-        JoinRequestReport {
-            request: out.display().to_string(),
-            summary: request.summary(),
-            fingerprint,
-            directory: directory.display().to_string(),
-        },
-    ))
+
+    let report = JoinRequestReport {
+        request: out.display().to_string(),
+        summary: request.summary(),
+        fingerprint,
+        directory: directory.display().to_string(),
+    };
+    Ok(CommandOutput::new(text, report))
 }
 
 /// Returns the directory of the keys that an answer is for.
-fn keys_of(answer: &Given, directory: Option<&PathBuf>) -> PathBuf {
-    let usual = || {
+fn keys_of(answer: &JoinResponse, directory: Option<&PathBuf>) -> PathBuf {
+    let default_directory = || {
         if answer.place.is_some() {
             PathBuf::from(NODE)
         } else {
             identity::directory()
         }
     };
-    directory.cloned().unwrap_or_else(usual)
+    directory.cloned().unwrap_or_else(default_directory)
 }
 
 /// Finds the answer in the working directory that matches local keys: a registrar also has other
@@ -246,9 +231,11 @@ fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
     let files = fs::read_dir(".")?
         .map(|entry| Ok(entry?.path()))
         .collect::<Result<Vec<_>>>()?;
+
     let is_own = |path: &PathBuf| {
-        path.extension().is_some_and(|it| it == "answer")
-            && Given::read(path).is_ok_and(|(answer, _)| {
+        path.extension()
+            .is_some_and(|extension| extension == "answer")
+            && JoinResponse::read(path).is_ok_and(|(answer, _)| {
                 KeyFiles {
                     directory: &keys_of(&answer, directory),
                     name: &answer.name,
@@ -257,12 +244,9 @@ fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
                 .exists()
             })
     };
-    match files
-        .into_iter()
-        .filter(is_own)
-        .collect::<Vec<_>>()
-        .as_slice()
-    {
+
+    let own_answers: Vec<_> = files.into_iter().filter(is_own).collect();
+    match own_answers.as_slice() {
         [one] => Ok(one.clone()),
         [] => bail!(
             "no answer in this directory is for your keys: give the answer file, and the \
@@ -282,12 +266,13 @@ fn install_answer(
     step: NodeStep,
 ) -> Result<CommandOutput> {
     let file = file.map_or_else(|| own_answer(directory.as_ref()), Ok)?;
-    let (answer, found) = Given::read(&file)?;
+    let (answer, found) = JoinResponse::read(&file)?;
     let is_node = answer.place.is_some();
     ensure!(
         is_node || step != NodeStep::Start,
         "--start is for nodes, and this answer is for none"
     );
+
     let directory = keys_of(&answer, directory.as_ref());
     let keys = KeyFiles {
         directory: &directory,
@@ -298,6 +283,7 @@ fn install_answer(
         "{} does not exist: give the directory of the request's keys with --dir",
         keys.tls().display()
     );
+
     // An attacker who can replace the trust policy can forge the log.
     match expected {
         Some(expected) => {
@@ -324,6 +310,7 @@ fn install_answer(
             }
         }
     }
+
     if is_node {
         node::take(&answer, &keys, step)
     } else {
@@ -331,12 +318,12 @@ fn install_answer(
     }
 }
 
-fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
+fn write_profile(answer: &JoinResponse, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
     let path = keys.directory.join(identity::PROFILE);
     if let Ok(text) = fs::read_to_string(&path) {
         let origin = toml::from_str::<toml::Table>(&text)
             .ok()
-            .and_then(|it| Some(it.get("origin")?.as_str()?.to_owned()));
+            .and_then(|profile| Some(profile.get("origin")?.as_str()?.to_owned()));
         let is_same = origin.as_ref() == Some(&answer.origin);
         ensure!(
             is_same,
@@ -344,11 +331,13 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
             path.display()
         );
     }
+
     let file = |name: &str| keys.directory.join(name);
     let certificate = format!("{}.tls.pem", answer.name);
     write_private(&file("ledger.policy"), &answer.policy)?;
     write_private(&file("clients-root.pem"), &answer.certificates.clients_root)?;
     write_private(&file(&certificate), &answer.certificates.client)?;
+
     let name = |path: PathBuf| path.file_name().map(PathBuf::from).unwrap_or_default();
     let named = |tenant: Option<&String>, vantage: Option<&String>| NamedKey {
         id: answer.name.clone(),
@@ -356,7 +345,7 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
         tenant: tenant.cloned(),
         vantage: vantage.cloned(),
     };
-    let own = match &answer.wants {
+    let own_identity = match &answer.wants {
         RequestedIdentity::Collector {
             tenant, vantages, ..
         } => ProfileIdentity {
@@ -369,6 +358,7 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
         },
         _ => ProfileIdentity::default(),
     };
+
     let mut profile = toml::Table::new();
     profile.insert("origin".to_owned(), answer.origin.clone().into());
     profile.insert("endpoints".to_owned(), answer.endpoints.clone().into());
@@ -382,8 +372,9 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
         "tls".to_owned(),
         toml::Table::from_iter(tls.map(|(key, value)| (key.to_owned(), value.into()))).into(),
     );
-    profile.extend(toml::Table::try_from(&own)?);
+    profile.extend(toml::Table::try_from(&own_identity)?);
     write_private(&path, toml::to_string(&profile)?)?;
+
     let next = match &answer.wants {
         RequestedIdentity::Collector { relay: true, .. } => {
             "proofline-relay run --config FILE, with this profile as its tenant's".to_owned()
@@ -398,8 +389,9 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
         }
         _ => "proofline cluster status".to_owned(),
     };
-    let usual = identity::directory() == keys.directory;
-    let profile = if usual {
+
+    let is_default_directory = identity::directory() == keys.directory;
+    let profile = if is_default_directory {
         String::new()
     } else {
         format!(
@@ -407,18 +399,15 @@ fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
             fs::canonicalize(&path)?.display()
         )
     };
-    let text = format!(
-        "{}\nnext:\n{profile}{next}\n",
-        facts([
-            ("ledger", answer.origin.clone()),
-            ("profile", path.display().to_string())
-        ])
-    );
-    Ok(CommandOutput::new(
-        text,
-        JoinReport::Client {
-            origin: answer.origin.clone(),
-            profile: path.display().to_string(),
-        },
-    ))
+    let summary = facts([
+        ("ledger", answer.origin.clone()),
+        ("profile", path.display().to_string()),
+    ]);
+    let text = format!("{summary}\nnext:\n{profile}{next}\n");
+
+    let report = JoinReport::Client {
+        origin: answer.origin.clone(),
+        profile: path.display().to_string(),
+    };
+    Ok(CommandOutput::new(text, report))
 }

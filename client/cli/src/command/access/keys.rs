@@ -62,15 +62,17 @@ pub(super) fn run(
         }
         KeysCommand::Lock { file } => {
             // Through a link, the file that it points to is replaced: no plain copy may stay.
-            let (key, file) = (read_key(&file)?, file.canonicalize()?);
+            let key = read_key(&file)?;
+            let file = file.canonicalize()?;
             let pem = locked(&file, &key)?;
+
             let mut new = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(Path::new("/")))?;
             new.write_all(pem.as_bytes())?;
             new.as_file().sync_all()?;
             new.persist(&file)?;
             Ok(show(&file, &key))
         }
-        KeysCommand::Tenant(it) => tenant_keys::run(&it, &connect()?),
+        KeysCommand::Tenant(arguments) => tenant_keys::run(&arguments, &connect()?),
         KeysCommand::Show { file } => Ok(show(&file, &read_key(&file)?)),
     }
 }

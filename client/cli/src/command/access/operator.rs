@@ -94,6 +94,7 @@ impl PasskeyArguments {
         else {
             return Ok(None);
         };
+
         let (named, passkey) = enrolment::parse(&text)?;
         ensure!(
             named == operator_id,
@@ -157,6 +158,7 @@ pub(super) async fn run(
                         tenants.iter().all(|tenant| tenant != "*"),
                         UsageError("a passkey is for named tenants, not for '*'")
                     );
+
                     let tenants = views::names::passkey_subjects(&tenants, &subject, connection)?;
                     Action::RegisterPasskey(v1::RegisterPasskey {
                         operator_id: id,
@@ -169,6 +171,7 @@ pub(super) async fn run(
                         tenants.len() <= 1,
                         UsageError("a signing key has one subject: give --tenant once")
                     );
+
                     let subject = views::names::operator_subject(
                         tenants.first().map(String::as_str),
                         &subject,
@@ -197,15 +200,11 @@ pub(super) async fn run(
             reason,
             signing,
         } => {
-            submit(
-                Action::RevokeOperator(v1::RevokeOperator {
-                    operator_id: id,
-                    reason,
-                }),
-                &signing,
-                connection,
-            )
-            .await
+            let revocation = v1::RevokeOperator {
+                operator_id: id,
+                reason,
+            };
+            submit(Action::RevokeOperator(revocation), &signing, connection).await
         }
         OperatorCommand::Revoke {
             id,
@@ -219,13 +218,14 @@ pub(super) async fn run(
                 .operators;
             let mut own = operators
                 .iter()
-                .flat_map(|it| &it.passkeys)
-                .filter(|it| it.operator_id == id)
-                .filter_map(|it| it.passkey.as_ref());
+                .flat_map(|operator| &operator.passkeys)
+                .filter(|registration| registration.operator_id == id)
+                .filter_map(|registration| registration.passkey.as_ref());
             let found = own.find(|passkey| enrolment::has_fingerprint(passkey, &fingerprint));
             let found = found.with_context(|| {
                 format!("{id} has no passkey {fingerprint}: see `proofline access operator list`")
             })?;
+
             let revocation = v1::RevokePasskey {
                 operator_id: id,
                 credential_id: found.credential_id.clone(),
@@ -242,20 +242,18 @@ pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let active = list
         .operators
         .iter()
-        .filter(|it| it.revoked_at_index == 0)
-        .filter_map(|it| it.operator.as_ref());
+        .filter(|summary| summary.revoked_at_index == 0)
+        .filter_map(|summary| summary.operator.as_ref());
     let note = active
         .filter_map(clear_subject_warning)
         .collect::<Vec<_>>()
         .join("\n");
-    Ok(CommandOutput::new(
-        table(
-            HEADINGS,
-            list.operators.iter().flat_map(|operator| rows(operator)),
-        ),
-        list,
-    )
-    .with_note(note))
+
+    let text = table(
+        HEADINGS,
+        list.operators.iter().flat_map(|operator| rows(operator)),
+    );
+    Ok(CommandOutput::new(text, list).with_note(note))
 }
 
 /// Warns of an operator whose subject is an address, which the ledger cannot match with the
@@ -284,28 +282,32 @@ fn rows(summary: &v1::OperatorSummary) -> Vec<[String; 5]> {
     let key: String = hex::encode(&operator.public_key).chars().take(16).collect();
     let state = match summary.revoked_at_index {
         0 => "registered".to_owned(),
-        at => format!("revoked at {at}"),
+        index => format!("revoked at {index}"),
     };
-    let of_passkey = |it: &v1::RegisterPasskey| {
-        let subjects: BTreeSet<_> = it.tenants.iter().map(|it| it.subject.as_str()).collect();
-        let (tenants, subjects) = (
-            enrolment::tenants(it).join(" "),
-            Vec::from_iter(subjects).join(" "),
-        );
-        let fingerprint = it
+
+    let passkey_row = |registration: &v1::RegisterPasskey| {
+        let tenants = enrolment::tenants(registration).join(" ");
+        let subjects: BTreeSet<_> = registration
+            .tenants
+            .iter()
+            .map(|tenant| tenant.subject.as_str())
+            .collect();
+        let subjects = Vec::from_iter(subjects).join(" ");
+        let fingerprint = registration
             .passkey
             .as_ref()
             .map_or_else(|| "?".to_owned(), enrolment::fingerprint);
         [
-            it.operator_id.clone(),
+            registration.operator_id.clone(),
             format!("passkey for {tenants}"),
             subjects,
             fingerprint,
             state.clone(),
         ]
     };
+
     let has_row = !key.is_empty() || summary.passkeys.is_empty();
-    let of_key = has_row.then(|| {
+    let key_row = has_row.then(|| {
         [
             operator.operator_id,
             roles.join(" "),
@@ -314,8 +316,8 @@ fn rows(summary: &v1::OperatorSummary) -> Vec<[String; 5]> {
             state.clone(),
         ]
     });
-    of_key
+    key_row
         .into_iter()
-        .chain(summary.passkeys.iter().map(of_passkey))
+        .chain(summary.passkeys.iter().map(passkey_row))
         .collect()
 }

@@ -65,17 +65,17 @@ impl From<RoleName> for v1::Role {
 
 pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result<CommandOutput> {
     let (action, signing) = match command {
-        RoleCommand::Grant(it) => (
+        RoleCommand::Grant(arguments) => (
             Action::GrantRole(v1::GrantRole {
-                grant: Some(grant(&it)),
+                grant: Some(grant(&arguments)),
             }),
-            it.signing,
+            arguments.signing,
         ),
-        RoleCommand::Revoke(it) => (
+        RoleCommand::Revoke(arguments) => (
             Action::RevokeRole(v1::RevokeRole {
-                grant: Some(grant(&it)),
+                grant: Some(grant(&arguments)),
             }),
-            it.signing,
+            arguments.signing,
         ),
         RoleCommand::List => return list(connection).await,
     };

@@ -48,11 +48,13 @@ pub(super) fn run(
     arguments: &TenantKeysArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let (tenant, keys) = (arguments.tenant.as_str(), &connection.tenant_keys);
+    let tenant = arguments.tenant.as_str();
+    let keys = &connection.tenant_keys;
     ensure!(
         !matches!(tenant, "" | "*"),
         "each tenant has its own keys: give one as --tenant"
     );
+
     for file in &arguments.add {
         let older = TenantKeys::read_file(file)?;
         ensure!(!older.is_empty(), "{} does not exist", file.display());
@@ -68,21 +70,23 @@ pub(super) fn run(
         }
         keys.ensure_digest_key(tenant)?;
     }
+
     let found = keys.report(tenant)?;
-    let file = |purpose, it: KeyFile| TenantKeyFile {
+    let file = |purpose, key_file: KeyFile| TenantKeyFile {
         purpose,
-        file: it.path.display().to_string(),
-        fingerprints: it.fingerprints,
+        file: key_file.path.display().to_string(),
+        fingerprints: key_file.fingerprints,
     };
     let older = found
         .older
         .into_iter()
-        .map(|it| file("older_pseudonym", it));
+        .map(|key_file| file("older_pseudonym", key_file));
     let files = [file("pseudonym", found.pseudonym)]
         .into_iter()
         .chain(older)
         .chain([file("digest", found.digest)])
         .collect();
+
     let pseudonym = arguments
         .pseudonym_of
         .as_ref()
@@ -93,29 +97,31 @@ pub(super) fn run(
         files,
         pseudonym,
     };
-    let row = |it: &TenantKeyFile| {
-        let fingerprints = if it.fingerprints.is_empty() {
+
+    let row = |file: &TenantKeyFile| {
+        let fingerprints = if file.fingerprints.is_empty() {
             "missing".to_owned()
         } else {
-            it.fingerprints.join(" ")
+            file.fingerprints.join(" ")
         };
-        [it.purpose.replace('_', " "), fingerprints, it.file.clone()]
+        [
+            file.purpose.replace('_', " "),
+            fingerprints,
+            file.file.clone(),
+        ]
     };
     let mut text = table(
         ["KEY", "FINGERPRINTS, CURRENT FIRST", "FILE"],
         report.files.iter().map(row),
     );
-    text.extend(
-        report
-            .pseudonym
-            .iter()
-            .map(|pseudonym| format!("\n{}", facts([("pseudonym", pseudonym.clone())]))),
-    );
-    Ok(
-        CommandOutput::new(text, report).with_note(if arguments.rotate {
-            AFTER_ROTATION.to_owned()
-        } else {
-            String::new()
-        }),
-    )
+    if let Some(pseudonym) = &report.pseudonym {
+        text += &format!("\n{}", facts([("pseudonym", pseudonym.clone())]));
+    }
+
+    let note = if arguments.rotate {
+        AFTER_ROTATION.to_owned()
+    } else {
+        String::new()
+    };
+    Ok(CommandOutput::new(text, report).with_note(note))
 }

@@ -102,7 +102,7 @@ pub(crate) struct PurposeArguments {
 
 pub(super) async fn run(command: PurposeCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
-        PurposeCommand::Declare(it) => declare(*it, connection).await,
+        PurposeCommand::Declare(arguments) => declare(*arguments, connection).await,
         PurposeCommand::Propose {
             agent,
             tenant,
@@ -142,7 +142,9 @@ fn amount(purpose: &v1::DeclarePurpose) -> String {
 }
 
 fn proposal_text(proposal: &PurposeProposal) -> String {
-    let (purpose, stopped) = (&proposal.purpose.0, &proposal.stopped);
+    let purpose = &proposal.purpose.0;
+    let stopped = &proposal.stopped;
+
     let classification = purpose
         .classification_max()
         .label()
@@ -160,23 +162,20 @@ fn proposal_text(proposal: &PurposeProposal) -> String {
             format!("{} of {} calls", stopped.len(), proposal.calls_checked),
         ),
     ]);
+
     if !stopped.is_empty() {
-        let row = |it: &StoppedCall| {
+        let row = |call: &StoppedCall| {
             [
-                it.index.to_string(),
-                it.session_id.clone(),
-                it.tool.clone(),
-                it.verdict.to_owned(),
-                it.limits.join(", "),
+                call.index.to_string(),
+                call.session_id.clone(),
+                call.tool.clone(),
+                call.verdict.to_owned(),
+                call.limits.join(", "),
             ]
         };
-        text += &format!(
-            "\n{}",
-            table(
-                ["ENTRY", "SESSION", "TOOL", "VERDICT THEN", "OUTSIDE BY"],
-                stopped.iter().take(STOPPED_SHOWN).map(row)
-            )
-        );
+        let headings = ["ENTRY", "SESSION", "TOOL", "VERDICT THEN", "OUTSIDE BY"];
+        let rows = stopped.iter().take(STOPPED_SHOWN).map(row);
+        text += &format!("\n{}", table(headings, rows));
     }
     if stopped.len() > STOPPED_SHOWN {
         text += &format!(
@@ -184,6 +183,7 @@ fn proposal_text(proposal: &PurposeProposal) -> String {
             stopped.len() - STOPPED_SHOWN
         );
     }
+
     format!(
         "{text}\n{}\n{}\n",
         query_result::summary(&proposal.summary),
@@ -193,22 +193,23 @@ fn proposal_text(proposal: &PurposeProposal) -> String {
 
 async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let list = views::registry::purposes(tenant, connection).await?.value;
-    let rows = list.purposes.iter().map(|it| {
-        let ends = if it.expires_unix_ns == 0 {
+    let rows = list.purposes.iter().map(|purpose| {
+        let ends = if purpose.expires_unix_ns == 0 {
             "never".to_owned()
         } else {
-            rfc3339_of_nanoseconds(it.expires_unix_ns)
+            rfc3339_of_nanoseconds(purpose.expires_unix_ns)
         };
         [
-            it.purpose_id.clone(),
-            any(&it.allowed_tools),
-            any(&it.allowed_resources),
-            any(&it.regions),
-            amount(it),
+            purpose.purpose_id.clone(),
+            any(&purpose.allowed_tools),
+            any(&purpose.allowed_resources),
+            any(&purpose.regions),
+            amount(purpose),
             ends,
-            it.description.clone(),
+            purpose.description.clone(),
         ]
     });
+
     let headings = [
         "PURPOSE",
         "TOOLS",
@@ -234,6 +235,7 @@ async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result
         description,
         signing,
     } = arguments;
+
     let expires_unix_ns = match valid_days {
         Some(days) => clock::unix_ns_after(DAY * days),
         None => 0,
@@ -245,6 +247,7 @@ async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result
             ClassificationName::Confidential => v1::Classification::Confidential,
             ClassificationName::Restricted => v1::Classification::Restricted,
         });
+
     let declared = v1::DeclarePurpose {
         tenant_id: tenant,
         purpose_id: id,

@@ -52,7 +52,7 @@ pub(crate) struct ServerArguments {
 
 pub(super) async fn run(command: ServerCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
-        ServerCommand::Register(it) => register(*it, connection).await,
+        ServerCommand::Register(arguments) => register(*arguments, connection).await,
         ServerCommand::List { tenant } => list(&tenant, connection).await,
     }
 }
@@ -99,7 +99,7 @@ async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
 fn row(summary: v1::ServerSummary) -> [String; 5] {
     let state = match &summary.registration {
         None => "unregistered",
-        Some(it) if it.approved => "approved",
+        Some(registration) if registration.approved => "approved",
         Some(_) => "registered",
     };
     let seen = describe::time(summary.first_seen_unix_ns);

@@ -72,12 +72,22 @@ pub(super) async fn run(
 ) -> Result<CommandOutput> {
     match command {
         ToolCommand::List { tenant, drifted } => list(&tenant, drifted, &connect()?).await,
-        ToolCommand::Draft(it) => draft::run(&it).await,
-        ToolCommand::Pin(it) => {
-            submit(Action::PinTool(pin(&it, false)), &it.signing, &connect()?).await
+        ToolCommand::Draft(arguments) => draft::run(&arguments).await,
+        ToolCommand::Pin(arguments) => {
+            submit(
+                Action::PinTool(pin(&arguments, false)),
+                &arguments.signing,
+                &connect()?,
+            )
+            .await
         }
-        ToolCommand::Accept(it) => {
-            submit(Action::PinTool(pin(&it, true)), &it.signing, &connect()?).await
+        ToolCommand::Accept(arguments) => {
+            submit(
+                Action::PinTool(pin(&arguments, true)),
+                &arguments.signing,
+                &connect()?,
+            )
+            .await
         }
     }
 }

@@ -113,7 +113,8 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     let CheckedCheckpoint {
         note, checkpoint, ..
     } = connection.checked_checkpoint().await?;
-    let (policy, bar) = (connection.policy()?, progress::bar(0, "entries"));
+    let policy = connection.policy()?;
+    let bar = progress::bar(0, "entries");
     let report = backup
         .update(
             &connection.client,
@@ -154,7 +155,8 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         report_finished(connection).await;
     }
     let directory = arguments.directory.display().to_string();
-    let (reread, old) = (HumanBytes(reread_bytes), HumanBytes(bytes - written_bytes));
+    let reread = HumanBytes(reread_bytes);
+    let old = HumanBytes(bytes - written_bytes);
     let mut rows = vec![
         ("backup", format!("{directory}, verified")),
         ("origin", checkpoint.origin.to_string()),
@@ -175,12 +177,12 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         ),
         ("repaired", named(&repaired)),
     ];
-    rows.extend(payloads.iter().map(|it| {
+    rows.extend(payloads.iter().map(|counts| {
         (
             "payloads",
             format!(
                 "{} added, {} destroyed, {} not uploaded yet; {} files repaired",
-                it.added, it.destroyed, it.waiting, it.repaired_files
+                counts.added, counts.destroyed, counts.waiting, counts.repaired_files
             ),
         )
     }));
@@ -355,14 +357,12 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
             Exit::Done,
         )
     };
-    let (logs, entries) = (
-        found.checkpoints.len(),
-        found
-            .checkpoints
-            .iter()
-            .map(|it| it.size.within_log().0)
-            .sum::<u64>(),
-    );
+    let logs = found.checkpoints.len();
+    let entries = found
+        .checkpoints
+        .iter()
+        .map(|checkpoint| checkpoint.size.within_log().0)
+        .sum::<u64>();
     let rows = [
         ("backup", directory.clone()),
         ("verdict", verdict.clone()),

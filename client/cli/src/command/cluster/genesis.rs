@@ -145,54 +145,60 @@ pub(super) fn run(command: GenesisCommand) -> Result<CommandOutput> {
 fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<CommandOutput> {
     let text = proofline_client::read_text(plan).with_context(|| plan.display().to_string())?;
     let genesis = genesis(toml::from_str(&text).with_context(|| plan.display().to_string())?)?;
+
     // Validate now: a node would only reject it at its first start.
     check_genesis(&genesis)?;
-    let of_auditors = policy_of(&genesis)?.encode();
+    let auditor_policy = policy_of(&genesis)?.encode();
     check_callers(&genesis)?;
     genesis
         .operators
         .iter()
         .filter_map(crate::command::access::operator::clear_subject_warning)
         .for_each(|line| errln!("{line}"));
+
     write_new(out, &genesis.encode_to_vec())?;
-    policy.map_or(Ok(()), |path| write_new(path, of_auditors.as_bytes()))?;
+    if let Some(path) = policy {
+        write_new(path, auditor_policy.as_bytes())?;
+    }
     show(&genesis, out)
 }
 
 fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
-    let operator = |it: Operator| -> Result<v1::OperatorKey> {
-        let public_key =
-            public_key(&it.public_key).with_context(|| format!("operator {:?}", it.id))?;
+    let operator = |operator: Operator| -> Result<v1::OperatorKey> {
+        let public_key = public_key(&operator.public_key)
+            .with_context(|| format!("operator {:?}", operator.id))?;
         Ok(v1::OperatorKey {
-            operator_id: it.id,
+            operator_id: operator.id,
             public_key,
-            roles: it
+            roles: operator
                 .roles
                 .into_iter()
                 .map(|role| role.of_contract().into())
                 .collect(),
-            subject: it.subject,
+            subject: operator.subject,
         })
     };
-    let node = |it: Node| -> Result<v1::NodeKey> {
+    let node = |node: Node| -> Result<v1::NodeKey> {
         let public_key =
-            public_key(&it.public_key).with_context(|| format!("node {:?}", it.name))?;
+            public_key(&node.public_key).with_context(|| format!("node {:?}", node.name))?;
         Ok(v1::NodeKey {
-            node_id: it.id,
-            name: it.name,
+            node_id: node.id,
+            name: node.name,
             public_key,
         })
     };
-    let grant = |it: Grant| v1::RoleGrant {
-        spiffe_id: it.spiffe_id,
-        role: it.role.of_contract().into(),
-        tenant_id: it.tenant,
+    let grant = |grant: Grant| v1::RoleGrant {
+        spiffe_id: grant.spiffe_id,
+        role: grant.role.of_contract().into(),
+        tenant_id: grant.tenant,
     };
+
     let apply_version = plan.apply_version.unwrap_or(APPLY_VERSION_FINAL);
     ensure!(
         (1..=APPLY_VERSION_FINAL).contains(&apply_version),
         "apply_version is {apply_version}: give 1 to {APPLY_VERSION_FINAL}, or leave it out"
     );
+
     Ok(v1::Genesis {
         origin: plan.origin,
         predecessor: None,
@@ -243,6 +249,7 @@ fn show(genesis: &v1::Genesis, file: &Path) -> Result<CommandOutput> {
         ),
         ("nodes", genesis.nodes.len().to_string()),
     ]);
+
     let whole = Proto(genesis.clone());
     text.push_str(&format!(
         "\n{}\n",

@@ -78,28 +78,27 @@ pub(super) async fn run(
                 client_address,
                 name,
             };
-            (
-                v1::ChangeMembershipRequest {
-                    add: vec![member],
-                    lose_payloads,
-                    ..Default::default()
-                },
-                within,
-            )
+            let change = v1::ChangeMembershipRequest {
+                add: vec![member],
+                lose_payloads,
+                ..Default::default()
+            };
+            (change, within)
         }
         MembershipCommand::Remove {
             node_ids,
             within,
             lose_payloads,
-        } => (
-            v1::ChangeMembershipRequest {
+        } => {
+            let change = v1::ChangeMembershipRequest {
                 remove: node_ids,
                 lose_payloads,
                 ..Default::default()
-            },
-            within,
-        ),
+            };
+            (change, within)
+        }
     };
+
     let catch_up_within_s = u32::try_from(within.as_secs())
         .unwrap_or(u32::MAX)
         .clamp(1, CATCH_UP_MAX_S);
@@ -107,22 +106,16 @@ pub(super) async fn run(
         catch_up_within_s,
         ..change
     };
+
     // Leave time for the response after the node's own timeout.
     let within = within + RESPONSE_TIMEOUT;
     let voters = connection.client.change_membership(change, within).await?;
     connection.client.learn_members().await;
-    let text = format!(
-        "voters: {}\n",
-        voters
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(", ")
-    );
-    Ok(CommandOutput::new(
-        text,
-        MembershipReport {
-            voters: voters.into_iter().map(Decimal).collect(),
-        },
-    ))
+
+    let ids: Vec<_> = voters.iter().map(ToString::to_string).collect();
+    let text = format!("voters: {}\n", ids.join(", "));
+    let report = MembershipReport {
+        voters: voters.into_iter().map(Decimal).collect(),
+    };
+    Ok(CommandOutput::new(text, report))
 }

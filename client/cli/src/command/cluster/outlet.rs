@@ -166,8 +166,8 @@ pub(crate) enum OutletRegistration {
 
 Example:\n  proofline cluster outlet register slack on-call --tenant acme --key-id on-call --console https://console.example.com \\
     --approvals --findings-from high --signer alice=alice.key.pem --sign-to on-call.command",
-        mut_arg("endpoint", |it| it.required(false).default_value("https://hooks.slack.com").help("Scheme and host of the secret address")),
-        mut_arg("key_id", |it| it.help("Secret address: the name of its file on the nodes, without .url"))
+        mut_arg("endpoint", |argument| argument.required(false).default_value("https://hooks.slack.com").help("Scheme and host of the secret address")),
+        mut_arg("key_id", |argument| argument.help("Secret address: the name of its file on the nodes, without .url"))
     )]
     Slack {
         #[command(flatten)]
@@ -247,6 +247,7 @@ impl OutletRegistration {
         } else {
             v1::WebhookFormat::Unspecified
         };
+
         Ok(match self {
             Self::Webhook {
                 common,
@@ -261,12 +262,14 @@ impl OutletRegistration {
                 // The ledger refuses it too, but by then the secret is on the disk of every node.
                 ensure!(
                     format != v1::WebhookFormat::Slack
-                        || Endpoint::parse(&common.endpoint).is_some_and(|it| it.path.is_empty()),
+                        || Endpoint::parse(&common.endpoint)
+                            .is_some_and(|endpoint| endpoint.path.is_empty()),
                     UsageError(
                         "give only the scheme and host as --endpoint: the whole address is a \
                          secret, for the file <KEY_ID>.url"
                     )
                 );
+
                 let webhook = v1::Webhook {
                     endpoint: common.endpoint.clone(),
                     key_id: common.key_id.clone(),
@@ -276,14 +279,12 @@ impl OutletRegistration {
                 let findings_from = findings_from
                     .map_or(v1::Severity::Unspecified, Into::into)
                     .into();
-                (
-                    v1::Outlet {
-                        approvals,
-                        findings_from,
-                        ..outlet
-                    },
-                    signing,
-                )
+                let outlet = v1::Outlet {
+                    approvals,
+                    findings_from,
+                    ..outlet
+                };
+                (outlet, signing)
             }
             Self::Stream {
                 common,
@@ -306,6 +307,7 @@ impl OutletRegistration {
                 } else {
                     v1::ReceiverAuthorization::None
                 };
+
                 let stream = v1::SharedSignals {
                     issuer,
                     audience,
@@ -345,14 +347,10 @@ pub(super) async fn run(
         OutletCommand::Key { file, kind } => key(&file, kind),
         OutletCommand::Register(registration) => {
             let (outlet, signing) = registration.into_parts()?;
-            submit(
-                Action::RegisterOutlet(v1::RegisterOutlet {
-                    outlet: Some(outlet),
-                }),
-                &signing,
-                &connect()?,
-            )
-            .await
+            let action = Action::RegisterOutlet(v1::RegisterOutlet {
+                outlet: Some(outlet),
+            });
+            submit(action, &signing, &connect()?).await
         }
         OutletCommand::List { tenant } => list(&tenant, &connect()?).await,
         OutletCommand::Deliveries {
@@ -360,16 +358,12 @@ pub(super) async fn run(
             containment,
             tenant,
         } => deliveries(&tenant, outlet.as_deref(), containment, &connect()?).await,
-        OutletCommand::Resume(it) => {
-            submit(
-                Action::ResumeOutlet(v1::ResumeOutlet {
-                    outlet_id: it.id,
-                    reason: it.reason,
-                }),
-                &it.signing,
-                &connect()?,
-            )
-            .await
+        OutletCommand::Resume(change) => {
+            let action = Action::ResumeOutlet(v1::ResumeOutlet {
+                outlet_id: change.id,
+                reason: change.reason,
+            });
+            submit(action, &change.signing, &connect()?).await
         }
         OutletCommand::Verify {
             id,
@@ -382,27 +376,20 @@ pub(super) async fn run(
                 Some(state) => state,
                 None => default_state(&connection).await?,
             };
-            submit(
-                Action::VerifyOutlet(v1::VerifyOutlet {
-                    outlet_id: id,
-                    state,
-                    reason,
-                }),
-                &signing,
-                &connection,
-            )
-            .await
+
+            let action = Action::VerifyOutlet(v1::VerifyOutlet {
+                outlet_id: id,
+                state,
+                reason,
+            });
+            submit(action, &signing, &connection).await
         }
-        OutletCommand::Remove(it) => {
-            submit(
-                Action::RemoveOutlet(v1::RemoveOutlet {
-                    outlet_id: it.id,
-                    reason: it.reason,
-                }),
-                &it.signing,
-                &connect()?,
-            )
-            .await
+        OutletCommand::Remove(change) => {
+            let action = Action::RemoveOutlet(v1::RemoveOutlet {
+                outlet_id: change.id,
+                reason: change.reason,
+            });
+            submit(action, &change.signing, &connect()?).await
         }
     }
 }
@@ -410,7 +397,7 @@ pub(super) async fn run(
 /// Returns an empty state, as the framework specifies. Apply version 1 requires one, and gets a
 /// random one.
 async fn default_state(connection: &Connection) -> Result<String> {
-    let ask = |link: Link| async move {
+    let call = |link: Link| async move {
         link.browse_api()
             .get_own_roles(v1::GetOwnRolesRequest {})
             .await
@@ -418,12 +405,13 @@ async fn default_state(connection: &Connection) -> Result<String> {
     if connection
         .with_short_timeout()
         .client
-        .call(ask)
+        .call(call)
         .await
         .is_ok_and(|own| Feature::SharedSignalsStreams.is_in(own.apply_version))
     {
         return Ok(String::new());
     }
+
     errln!(
         "note: no node confirms apply version 2, so the event gets a random state, which a strict \
          receiver refuses"
@@ -445,6 +433,7 @@ fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
         .and_then(|name| name.strip_suffix(suffix));
     let id =
         id.with_context(|| format!("name the file <KEY_ID>{suffix}, so that the nodes find it"))?;
+
     let public_key = match kind {
         KeyKind::Rsa => {
             write_pem(file, &generate_rsa_key()?)?;
@@ -476,20 +465,19 @@ fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
             )
         }
     };
+
     let shown = file.display().to_string();
     let text = facts([
         ("file", shown.clone()),
         ("key id", id.to_owned()),
         ("public key", public_key.clone()),
     ]);
-    Ok(CommandOutput::new(
-        text,
-        OutletKeyReport {
-            file: shown,
-            key_id: id.to_owned(),
-            public_key,
-        },
-    ))
+    let report = OutletKeyReport {
+        file: shown,
+        key_id: id.to_owned(),
+        public_key,
+    };
+    Ok(CommandOutput::new(text, report))
 }
 
 async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
@@ -500,26 +488,30 @@ async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
         ],
         list.outlets.iter().map(|outlet| views::outlet::row(outlet)),
     );
-    for it in &list.outlets {
-        let id = it.outlet.as_ref().map_or("", |outlet| &outlet.outlet_id);
-        for node in it.nodes.iter().filter(|node| !node.problem.is_empty()) {
+
+    for status in &list.outlets {
+        let id = status
+            .outlet
+            .as_ref()
+            .map_or("", |outlet| &outlet.outlet_id);
+        for node in status.nodes.iter().filter(|node| !node.problem.is_empty()) {
             text += &proofline_verifier::escape(&format!(
                 "{id}: node {}: {}",
                 node.node_id, node.problem
             ));
             text.push('\n');
         }
-        if it.dropped > 0 {
+        if status.dropped > 0 {
             text += &proofline_verifier::escape(&format!(
                 "{id}: {} messages were dropped, because too many waited",
-                it.dropped
+                status.dropped
             ));
             text.push('\n');
         }
-        if it.not_addressable > 0 {
+        if status.not_addressable > 0 {
             text += &proofline_verifier::escape(&format!(
                 "{id}: {} changes have no subject that this stream can name",
-                it.not_addressable
+                status.not_addressable
             ));
             text.push('\n');
         }
@@ -556,19 +548,23 @@ async fn deliveries(
 }
 
 fn delivery_row(recorded: &v1::RecordedDelivery) -> [String; 8] {
-    let it = recorded.delivery.clone().unwrap_or_default();
+    let delivery = recorded.delivery.clone().unwrap_or_default();
     [
         recorded.index.to_string(),
-        it.outlet_id.clone(),
-        about(it.containment_id, recorded.of_event, it.entry_index),
-        describe::delivery_result(it.result()),
-        if it.http_status == 0 {
+        delivery.outlet_id.clone(),
+        about(
+            delivery.containment_id,
+            recorded.of_event,
+            delivery.entry_index,
+        ),
+        describe::delivery_result(delivery.result()),
+        if delivery.http_status == 0 {
             "-".to_owned()
         } else {
-            it.http_status.to_string()
+            delivery.http_status.to_string()
         },
-        it.error.clone(),
-        it.attempts.to_string(),
+        delivery.error.clone(),
+        delivery.attempts.to_string(),
         describe::delay(
             recorded
                 .committed_unix_ns

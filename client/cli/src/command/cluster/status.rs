@@ -16,6 +16,7 @@ use crate::{
 pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
     let report = views::cluster::status(connection).await?.value;
     let status = &report.status;
+
     let leader = status
         .nodes
         .iter()
@@ -41,22 +42,23 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
         ),
         ("apply version", views::cluster::version(status)),
     ];
-    if let Some(found) = &status.redundancy {
+    if let Some(reserves) = &status.redundancy {
         rows.push((
             "signing keys",
             format!(
                 "{} registrars, {} responders",
-                found.registrars, found.responders
+                reserves.registrars, reserves.responders
             ),
         ));
-        rows.push(("last backup", redundancy::last_backup(found)));
-        rows.extend(found.ended_logs.iter().map(|ended| {
+        rows.push(("last backup", redundancy::last_backup(reserves)));
+        rows.extend(reserves.ended_logs.iter().map(|ended| {
             (
                 "ended log",
                 format!("{}: {}", ended.log, redundancy::copies(ended)),
             )
         }));
     }
+
     let mut text = facts(rows);
     text.push('\n');
     let headings = [
@@ -74,6 +76,7 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
         headings,
         status.nodes.iter().map(views::cluster::row),
     ));
+
     text.extend(
         views::cluster::node_problems(&status.nodes)
             .iter()
@@ -89,6 +92,7 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
                 .map(|expiry| format!("{}\n", escape(&expiry.in_words()))),
         );
     }
+
     text.extend(
         report
             .warnings
@@ -96,10 +100,8 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
             .map(|warning| format!("\nwarning: {}\n", escape(warning))),
     );
     for tenant in &status.tenants_without_retention {
-        let (tenant, argument) = (
-            escape(tenant),
-            escape(&proofline_proto::shell::quote(tenant)),
-        );
+        let argument = escape(&proofline_proto::shell::quote(tenant));
+        let tenant = escape(tenant);
         text.push_str(&format!(
             "\nwarning: tenant {tenant} stores content without a retention, so it is never \
              deleted. Set one with `proofline payload retention set DAYS --tenant {argument} \
@@ -109,6 +111,7 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
     if report.unconfirmed {
         text.push_str(UNCONFIRMED);
     }
+
     let exit = match report.health {
         ClusterHealth::Healthy if !report.unconfirmed => Exit::Done,
         ClusterHealth::Healthy | ClusterHealth::Degraded(_) | ClusterHealth::Unhealthy(_) => {

@@ -47,6 +47,7 @@ pub(super) async fn run(
         .map(|path| read_note(path).with_context(|| path.display().to_string()))
         .collect::<Result<Vec<_>>>()?;
     let (derived, checkpoint) = profile_policy::derive(earlier, connection).await?;
+
     match out {
         Some(out) => write_new(out, derived.policy.encode().as_bytes())?,
         None => errln!(
@@ -54,23 +55,21 @@ pub(super) async fn run(
             profile_policy::install(&derived, connection)?.display()
         ),
     }
-    let (
-        out,
-        PolicyOverTime {
-            policy: found,
-            vouched,
-            ..
-        },
-    ) = (out.as_ref().unwrap_or(&connection.profile.policy), derived);
-    let (nodes, mut left_out) = (
-        names(&found, |_| true),
-        names(&present, |key| !holds(&found, key)),
-    );
+
+    let out = out.as_ref().unwrap_or(&connection.profile.policy);
+    let PolicyOverTime {
+        policy: found,
+        vouched,
+        ..
+    } = derived;
+    let nodes = names(&found, |_| true);
+    let mut left_out = names(&present, |key| !holds(&found, key));
     left_out.extend(present.uncounted().map(str::to_owned));
     let ended: Vec<_> = found
         .ended_logs(checkpoint.origin.as_str())
         .cloned()
         .collect();
+
     let changed = if ended.is_empty() {
         "nodes"
     } else {

@@ -39,6 +39,7 @@ pub(super) fn find(global: &GlobalOptions, address: Option<&str>) -> Result<Opti
     let default = state
         .filter(|_| global.profile.is_none() || address.is_some())
         .map(|state| state.join("proofline/cluster").join(OF_CLUSTER));
+
     for path in of_profile
         .into_iter()
         .chain(default)
@@ -51,7 +52,7 @@ pub(super) fn find(global: &GlobalOptions, address: Option<&str>) -> Result<Opti
         if address.is_none()
             || config.address()?.as_deref()
                 == address
-                    .map(|it| it.replace("//localhost:", "//127.0.0.1:"))
+                    .map(|address| address.replace("//localhost:", "//127.0.0.1:"))
                     .as_deref()
         {
             return Ok(Some(config));
@@ -69,7 +70,7 @@ pub(super) fn program() -> Result<PathBuf> {
         .into_iter()
         .chain(env::split_paths(&path))
         .map(|directory| directory.join("proofline-relay"))
-        .find(|it| it.is_file());
+        .find(|program| program.is_file());
     found.context(
         "hooks need the program proofline-relay, which is neither beside this one nor in PATH: \
          install it",

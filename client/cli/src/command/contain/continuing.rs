@@ -19,11 +19,13 @@ pub(super) async fn of(
 ) -> (String, Option<Vec<String>>) {
     let credential = containment
         .subject()
-        .filter(|it| it.kind() == v1::TargetKind::Credential && containment.is_in_force());
+        .filter(|target| target.kind() == v1::TargetKind::Credential && containment.is_in_force());
     let Some(credential) = credential else {
         return (String::new(), None);
     };
-    let (id, tenant) = (quote(&credential.id), quote(&credential.tenant_id));
+    let id = quote(&credential.id);
+    let tenant = quote(&credential.tenant_id);
+
     let found = tokio::time::timeout(
         LOOKUP_TIMEOUT,
         continuing_sessions(credential, containment.cause_index + 1, connection),
@@ -43,6 +45,7 @@ pub(super) async fn of(
             Some(sessions),
         );
     }
+
     let mut text = format!(
         "NOT STOPPED: {} of the sessions that reported using it continue. To stop them:\n",
         sessions.len()
@@ -54,6 +57,8 @@ pub(super) async fn of(
         )
     };
     text.extend(sessions.iter().take(SESSIONS_SHOWN).map(command));
-    text.extend((sessions.len() > SESSIONS_SHOWN).then_some("  --output json lists the others\n"));
+    if sessions.len() > SESSIONS_SHOWN {
+        text.push_str("  --output json lists the others\n");
+    }
     (text, Some(sessions))
 }

@@ -19,6 +19,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         continuing_sessions,
         ..report
     };
+
     let rows = report.entries.iter().map(|after| {
         let [index, _, kind, what, actor, decision] = after.entry.row();
         let what = after
@@ -35,14 +36,13 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         ]
     });
     let entries = table(["AFTER", "ENTRY", "KIND", "WHAT", "WHO", "DECISION"], rows);
-    Ok(CommandOutput::new(
-        format!(
-            "{}{}{continuing}\n{entries}",
-            violations_line(&report.effect.carried_out),
-            summary(&report.effect)
-        ),
-        report,
-    ))
+
+    let text = format!(
+        "{}{}{continuing}\n{entries}",
+        violations_line(&report.effect.carried_out),
+        summary(&report.effect)
+    );
+    Ok(CommandOutput::new(text, report))
 }
 
 /// The first line says what a responder needs first: whether the agent continued despite the
@@ -51,7 +51,9 @@ fn violations_line(carried_out: &[BlockedAction]) -> String {
     let Some(first) = carried_out.iter().min_by_key(|action| action.index) else {
         return "no denied action was reported as carried out\n".to_owned();
     };
-    let (outcome, what) = (first.index, in_words(first));
+
+    let outcome = first.index;
+    let what = in_words(first);
     let line = match carried_out.len() {
         1 => format!("1 action was carried out although it was denied: entry {outcome} ({what})"),
         count => format!(
@@ -63,7 +65,9 @@ fn violations_line(carried_out: &[BlockedAction]) -> String {
 }
 
 fn summary(effect: &ContainmentEffect) -> String {
-    let (containment, none) = (&effect.containment, || "none".to_owned());
+    let containment = &effect.containment;
+    let none = || "none".to_owned();
+
     let target = containment
         .subject()
         .map_or_else(String::new, describe::target);
@@ -82,6 +86,7 @@ fn summary(effect: &ContainmentEffect) -> String {
         entries: effect.rejected.iter().map(|index| index.0).collect(),
         is_unknown: effect.rejected_unknown,
     };
+
     facts([
         (
             "containment",

@@ -71,23 +71,27 @@ pub(super) async fn run(
         arguments.vantage = own.vantage()?;
     }
     arguments.tenant = arguments.tenant.or(own.tenant);
+
     let collector = arguments.lane.open(connection)?;
     let mut collector = if arguments.no_privacy_filter {
         collector.without_privacy_filter()
     } else {
         collector
     };
+
     let scope = CollectorScope::of(&own.id, connection).await;
     check(&arguments, &scope)?;
+
     let mut appending = AppendProgress {
         scope,
         ..AppendProgress::default()
     };
-    let ended = appending.append_all(&arguments, &mut collector).await;
+    let result = appending.append_all(&arguments, &mut collector).await;
     warn_of_loss(&collector);
-    let ended = ended.and(appending.take(&collector.take_untold()));
+    let result = result.and(appending.take(&collector.take_untold()));
+
     // Report the committed events even if the rest could not be read or sent.
-    let Err(error) = ended else {
+    let Err(error) = result else {
         let answer = appending.answer();
         return Ok(match collector.close().await {
             Ok(_) => answer,
@@ -97,11 +101,12 @@ pub(super) async fn run(
             ),
         });
     };
-    let how_far = match error.downcast_ref() {
+
+    let progress = match error.downcast_ref() {
         Some(AppendError::Journal(_)) => appending.progress_message_after_journal_error(),
         Some(_) | None => appending.progress_message(&collector),
     };
-    Ok(appending.answer().with_error(error.context(how_far)))
+    Ok(appending.answer().with_error(error.context(progress)))
 }
 
 /// Validates every line before any is sent: a half-appended file is hard to resume.
@@ -109,6 +114,7 @@ fn check(arguments: &AppendArguments, scope: &CollectorScope) -> Result<()> {
     if is_standard_input(&arguments.file) || !arguments.file.is_file() {
         return Ok(());
     }
+
     for (number, json) in events(&arguments.file)? {
         let event = json.and_then(|json| read(&json, arguments, scope));
         event
@@ -173,6 +179,7 @@ impl CollectorScope {
         let Some(registered) = &self.0 else {
             return Ok(());
         };
+
         let id = &registered.collector_id;
         if !registered.vantages.contains(&event.vantage) {
             let spelled =
@@ -185,6 +192,7 @@ impl CollectorScope {
                 allowed.join(", ")
             );
         }
+
         ensure!(
             registered.tenant_id == event.tenant_id,
             "collector {id} is registered for tenant {}, not {}",
@@ -198,6 +206,7 @@ impl CollectorScope {
 /// Parses an event, and fills in defaults from the flags and the clock.
 fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Result<SourceEvent> {
     let mut event: v1::Event = form::from_json("Event", json)?;
+
     if event.tenant_id.is_empty() {
         event.tenant_id = arguments
             .tenant
@@ -214,6 +223,7 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Re
     if event.event_id.is_empty() {
         event.event_id = uuid::Uuid::now_v7().as_bytes().to_vec();
     }
+
     scope.check(&event)?;
     let bytes = event.encoded_len();
     ensure!(
@@ -221,6 +231,7 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Re
         "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}: move content into \
          payloads"
     );
+
     let source = SourceKey::of("event", &[event.tenant_id.as_bytes(), &event.event_id]);
     Ok(SourceEvent::read_from(source, &event))
 }
@@ -247,18 +258,20 @@ impl AppendProgress {
     ) -> Result<()> {
         let mut events = events(&arguments.file)?;
         loop {
-            let (mut some, mut unreadable) = (Vec::new(), None);
+            let mut batch = Vec::new();
+            let mut unreadable = None;
             for (number, json) in events.by_ref().take(BATCH_EVENTS) {
                 match json.and_then(|json| read(&json, arguments, &self.scope)) {
-                    Ok(event) => some.push((number, event)),
+                    Ok(event) => batch.push((number, event)),
                     Err(error) => {
                         unreadable = Some(error.context(format!("line {number}")));
                         break;
                     }
                 }
             }
-            let is_end = some.is_empty();
-            self.append(some, collector).await?;
+
+            let is_end = batch.is_empty();
+            self.append(batch, collector).await?;
             match unreadable {
                 Some(error) => return Err(error),
                 None if is_end => return Ok(()),
@@ -270,16 +283,17 @@ impl AppendProgress {
     /// Appends events, given with their line numbers. With no events, flushes the journal.
     async fn append(
         &mut self,
-        some: Vec<(u64, SourceEvent)>,
+        batch: Vec<(u64, SourceEvent)>,
         collector: &mut Collector,
     ) -> Result<()> {
-        self.in_flight = some
+        self.in_flight = batch
             .iter()
             .filter_map(|(number, event)| Some((*number, event.source?)))
             .collect();
-        let last = some.last().map(|(number, _)| *number);
+        let last = batch.last().map(|(number, _)| *number);
+
         let appended = collector
-            .append(some.into_iter().map(|(_, event)| event).collect())
+            .append(batch.into_iter().map(|(_, event)| event).collect())
             .await?;
         self.taken = last.unwrap_or(self.taken);
         self.in_flight.clear();
@@ -324,11 +338,9 @@ impl AppendProgress {
 
     fn take(&mut self, appended: &AppendReport) -> Result<()> {
         self.summary.add(appended);
-        let mut all = appended
-            .earlier
-            .iter()
-            .map(|it| (it, true))
-            .chain(appended.receipts.iter().map(|it| (it, false)));
+        let earlier = appended.earlier.iter().map(|receipt| (receipt, true));
+        let current = appended.receipts.iter().map(|receipt| (receipt, false));
+        let mut all = earlier.chain(current);
         all.try_for_each(|(receipt, is_earlier)| self.receipts.push(receipt, is_earlier))
             .context("cannot keep the receipts in a temporary file")
     }
@@ -350,14 +362,14 @@ impl AppendProgress {
             "\n{} appended{waited}, {} known before{but}\n",
             self.summary.appended, self.summary.known
         );
-        let (result, receipts) = (
-            AppendResult {
-                receipts: Vec::new(),
-                earlier: Vec::new(),
-                summary: self.summary.counts(),
-            },
-            self.receipts,
-        );
+
+        let result = AppendResult {
+            receipts: Vec::new(),
+            earlier: Vec::new(),
+            summary: self.summary.counts(),
+        };
+        let receipts = self.receipts;
+
         let output = CommandOutput::streamed(move |format| match format {
             OutputFormat::Json => receipts.print_json(&result),
             OutputFormat::Table => receipts.print_table(&summary),

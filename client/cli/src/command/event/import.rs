@@ -45,13 +45,25 @@ pub(super) async fn run(
     connect: impl Fn() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match command {
-        ImportCommand::Otlp(it) => {
-            import::<traces::OtlpReader>(&it, &it.common, &it.map, it.payloads.as_deref(), connect)
-                .await
+        ImportCommand::Otlp(arguments) => {
+            import::<traces::OtlpReader>(
+                &arguments,
+                &arguments.common,
+                &arguments.map,
+                arguments.payloads.as_deref(),
+                connect,
+            )
+            .await
         }
-        ImportCommand::Ocsf(it) => {
-            import::<ocsf::OcsfReader>(&it, &it.common, &ToolMapArguments::default(), None, connect)
-                .await
+        ImportCommand::Ocsf(arguments) => {
+            import::<ocsf::OcsfReader>(
+                &arguments,
+                &arguments.common,
+                &ToolMapArguments::default(),
+                None,
+                connect,
+            )
+            .await
         }
     }
 }
@@ -66,17 +78,14 @@ async fn import<R: ImportReader>(
     if arguments.dry_run {
         return dry_run::run::<R>(input, arguments, map, connect().ok().as_ref()).await;
     }
+
     let connection = connect()?;
     let since = Instant::now();
     let mut import = Import::new(arguments, payloads, &connection)?;
-    let whose = EventOwner::of(
-        arguments,
-        privacy::pseudonyms(
-            arguments,
-            arguments.tenant.as_deref().unwrap_or_default(),
-            &connection,
-        )?,
-    );
+    let tenant = arguments.tenant.as_deref().unwrap_or_default();
+    let pseudonyms = privacy::pseudonyms(arguments, tenant, &connection)?;
+    let owner = EventOwner::of(arguments, pseudonyms);
+
     if !arguments.new_journal && import.collector.is_behind_its_lane().await? {
         bail!(
             "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not \
@@ -87,35 +96,41 @@ async fn import<R: ImportReader>(
             arguments.lane.journals(&connection).display(),
         );
     }
+
     let registration = import
-        .ask_ledger(arguments, map, &connection)
+        .load_ledger_state(arguments, map, &connection)
         .await
         .context("nothing was imported")?;
     let mut reader = R::open(
         input,
-        whose,
+        owner,
         import.maps.selection.tools.clone(),
         &import.progress,
     )
     .await?;
-    registration
-        .iter()
-        .try_for_each(|registration| reader.check(registration))?;
+    if let Some(registration) = &registration {
+        reader.check(registration)?;
+    }
+
     match import.collector.follow().await {
         Ok(followed) => import.report.appended.add(&followed),
         Err(error) => return Err(anyhow::Error::from(error).context("nothing was imported")),
     }
-    let ended = import.import_all(&mut reader).await;
+
+    // The summary is completed even if the import fails, because some events may be in the log by
+    // then.
+    let result = import.import_all(&mut reader).await;
     import.report.read = reader.tally(import.report.appended.known);
     import.report.note_history(&import.history);
     warn_of_loss(&import.collector);
     import.report.appended.add(&import.collector.take_untold());
     import.progress.finish_and_clear();
-    let answer = import.report.answer(since);
-    Ok(match ended {
+
+    let output = import.report.answer(since);
+    Ok(match result {
         Ok(()) => match import.collector.close().await {
-            Ok(_) => import.report.judge(answer),
-            Err(error) => answer.with_error(
+            Ok(_) => import.report.judge(output),
+            Err(error) => output.with_error(
                 anyhow::Error::from(error)
                     .context("every event is in the log, but closing the lane got no answer"),
             ),
@@ -129,7 +144,7 @@ async fn import<R: ImportReader>(
                 (0, _) | (_, Some(AppendError::Journal(_))) => String::new(),
                 (events, _) => format!("{events} events wait in the journal; "),
             };
-            answer.with_error(error.context(format!(
+            output.with_error(error.context(format!(
                 "{waiting}fix this, then repeat the import: it continues where this one ended"
             )))
         }
@@ -175,7 +190,7 @@ impl Import {
 
     /// Learns the log's maps and whether it takes history, and returns the collector's
     /// registration.
-    async fn ask_ledger(
+    async fn load_ledger_state(
         &mut self,
         arguments: &ImportArguments,
         map: &ToolMapArguments,
@@ -191,6 +206,7 @@ impl Import {
                 link.ingest_api().get_collector_head(request.clone()).await
             })
             .await?;
+
         self.maps = map
             .load_from_log(connection, &connection.client, &self.collector_id)
             .await?;
@@ -215,6 +231,7 @@ impl Import {
         {
             return read;
         }
+
         // Count what was committed so far, even if the rest fails.
         self.report.appended.add(&self.collector.take_untold());
         self.send().await?;
@@ -247,15 +264,18 @@ impl Import {
         self.history.mark(&mut items);
         let was_imported_by_first_release = items
             .iter()
-            .filter_map(|it| it.first_release)
-            .any(|it| self.collector.knows(&it.key));
+            .filter_map(|item| item.first_release)
+            .any(|first| self.collector.knows(&first.key));
+
         for mut event in items {
             self.progress.inc(1);
-            let first = event
-                .first_release
-                .filter(|_| was_imported_by_first_release);
+            let first = if was_imported_by_first_release {
+                event.first_release
+            } else {
+                None
+            };
             let is_known = self.collector.knows(&event.key)
-                || first.is_some_and(|it| !it.made_event || self.collector.knows(&it.key));
+                || first.is_some_and(|first| !first.made_event || self.collector.knows(&first.key));
             if is_known {
                 // Known events get no new salts: the commitments in the log need the first ones.
                 self.report.appended.known += 1;
@@ -281,15 +301,17 @@ impl Import {
         self.privacy
             .filter_names(&self.collector_id, &mut event)
             .await?;
+
         let bound = privacy::key_digest(&self.privacy, &mut event, &content)?;
-        match self.payloads.as_mut().filter(|_| !content.is_empty()) {
-            Some(payloads) => {
+        match &mut self.payloads {
+            Some(payloads) if !content.is_empty() => {
                 let kept = privacy::commit(&self.privacy, &mut event, &content, bound)?;
                 payloads.keep(&event, &kept)?;
                 self.report.committed += kept.len() as u64;
             }
-            None => event.payloads.clear(),
+            _ => event.payloads.clear(),
         }
+
         // A pseudonym may be longer than its address.
         let event = proofline_client::truncate_event(event);
         self.batch.push(SourceEvent::read_from(key, &event));
@@ -301,9 +323,11 @@ impl Import {
     }
 
     async fn send(&mut self) -> Result<()> {
+        // Content and salts must be on disk before the events that commit to them are.
         if let Some(payloads) = &mut self.payloads {
             payloads.sync()?;
         }
+
         let appended = self
             .collector
             .enqueue(std::mem::take(&mut self.batch))

@@ -106,16 +106,18 @@ pub(super) async fn run(
         status,
         identity,
     } = arguments;
-    let until = Instant::now() + connection.client.retry().within;
+
+    let deadline = Instant::now() + connection.client.retry().within;
     let mut collector: Collector = loop {
         match identity.open(permit.lane(), connection) {
             // Another `propose` briefly locks each lane.
-            Err(error) if is_in_use(&error) && Instant::now() < until => {
+            Err(error) if is_in_use(&error) && Instant::now() < deadline => {
                 tokio::time::sleep(RETRY_INTERVAL).await
             }
             opened => break opened?,
         }
     };
+
     let outcome = v1::ActionOutcome {
         status: OutcomeStatus::from(status).into(),
         ..Default::default()
@@ -131,13 +133,12 @@ pub(super) async fn run(
         }
     }
     collector.close().await?;
+
     let text = format!("reported {}\n", OutcomeStatus::from(status).label());
-    Ok(CommandOutput::new(
-        text,
-        OutcomeReport {
-            permit: permit.to_string(),
-        },
-    ))
+    let report = OutcomeReport {
+        permit: permit.to_string(),
+    };
+    Ok(CommandOutput::new(text, report))
 }
 
 /// Appends the outcome of an action that was not allowed. Repeating a report is idempotent.

@@ -202,8 +202,9 @@ pub(super) async fn run(
         intent,
         unreadable,
     } = proposal(&arguments, own, &maps)?;
+
     let proposer = arguments.identity.proposer(connection)?;
-    let answer = match proposer.propose(&proposal).await {
+    let output = match proposer.propose(&proposal).await {
         Ok(ProposalResult::Allowed(permit))
             if needs_refusal(&intent, &permit.decided().receipt.findings) =>
         {
@@ -219,10 +220,11 @@ pub(super) async fn run(
         }
         Err(error) => Err(no_verdict(error)),
     };
+
     match tokio::time::timeout(CLOSE_TIMEOUT, proposer.close()).await {
         Ok(Ok(())) => {}
         // The missing verdict is the error to report.
-        Ok(Err(_)) | Err(_) if answer.is_err() => {}
+        Ok(Err(_)) | Err(_) if output.is_err() => {}
         Ok(Err(_)) | Err(_) => {
             errln!(
                 "note: the journal still has events for the log; the next `proofline event \
@@ -230,7 +232,7 @@ pub(super) async fn run(
             )
         }
     }
-    answer
+    output
 }
 
 /// A proposal, and what it was made of.
@@ -259,6 +261,7 @@ fn proposal(
     } else {
         own.vantage()?
     };
+
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
         issuer: options.issuer.clone(),
@@ -288,13 +291,16 @@ fn proposal(
         ..Default::default()
     };
     maps.name_in(&mut event);
+
     // The ledger would record a permanent rejection.
-    if let Some(part) = misformed(&v1::Event {
+    let with_id = v1::Event {
         event_id: vec![0; 16],
         ..event.clone()
-    }) {
+    };
+    if let Some(part) = misformed(&with_id) {
         bail!("the event is malformed: {part}");
     }
+
     let proposal = Proposal::new(event.clone())?
         .within(options.within)
         .waiting_for_approval(options.wait);
@@ -307,6 +313,7 @@ fn proposal(
         Some(text) => proposal.with_arguments(&text)?,
         None => proposal,
     };
+
     Ok(PreparedProposal {
         proposal,
         event,
@@ -323,15 +330,15 @@ async fn refuse(permit: Permit, event: v1::Event, unreadable: &[UnreadableValue]
         ..proposal_report("deny", permit.decided())
     };
     let values: Vec<_> = unreadable.iter().map(ToString::to_string).collect();
-    report(
-        permit,
-        v1::ActionOutcome {
-            status: v1::OutcomeStatus::Denied.into(),
-            error_type: UNREADABLE.to_owned(),
-            ..Default::default()
-        },
-    )
-    .await;
+
+    // The log says ALLOW, so it must also say that the call did not run.
+    let outcome = v1::ActionOutcome {
+        status: v1::OutcomeStatus::Denied.into(),
+        error_type: UNREADABLE.to_owned(),
+        ..Default::default()
+    };
+    report(permit, outcome).await;
+
     let error = anyhow!(
         "refused, because the rules cannot judge it: {}. Give a plain number or id. Nothing was \
          run",
@@ -349,20 +356,18 @@ async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> 
     let mut child = match Command::new(program).args(arguments).spawn() {
         Ok(child) => child,
         Err(error) => {
-            report(
-                permit,
-                v1::ActionOutcome {
-                    status: OutcomeStatus::Cancelled.into(),
-                    ..Default::default()
-                },
-            )
-            .await;
+            let outcome = v1::ActionOutcome {
+                status: OutcomeStatus::Cancelled.into(),
+                ..Default::default()
+            };
+            report(permit, outcome).await;
             return Err(Error::from(error).context(format!(
                 "{} was allowed, but cannot be run",
                 program.display()
             )));
         }
     };
+
     let status = loop {
         tokio::select! {
             status = child.wait() => break status?,
@@ -371,6 +376,7 @@ async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> 
         }
     };
     report(permit, outcome_of(status, began.elapsed())).await;
+
     let code = status
         .code()
         .or_else(|| Some(128 + status.signal()?))
@@ -384,14 +390,14 @@ fn outcome_of(status: ExitStatus, took: Duration) -> v1::ActionOutcome {
         (Some(code), _) => format!("exit code {code}"),
         (None, signal) => format!("signal {}", signal.unwrap_or_default()),
     };
-    let of = if status.success() {
+    let outcome_status = if status.success() {
         OutcomeStatus::Succeeded
     } else {
         OutcomeStatus::Failed
     };
     let duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     v1::ActionOutcome {
-        status: of.into(),
+        status: outcome_status.into(),
         error_type,
         duration_ms,
         ..Default::default()
@@ -433,53 +439,53 @@ fn permitted(permit: &Permit) -> CommandOutput {
 /// Explains why nothing runs, and what to do next.
 fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<CommandOutput> {
     let has_intent = !matches!(proposed, ProposalResult::Rejected(_));
-    let (word, decided, exit, said) = match proposed {
+    let (word, decided, exit, message) = match proposed {
         ProposalResult::Allowed(_) => bail!("what is allowed is run"),
-        ProposalResult::Denied(of) => {
-            let said = format!(
+        ProposalResult::Denied(decision) => {
+            let message = format!(
                 "denied by {} (entry {}); nothing was run",
-                reasons(&of),
-                of.index
+                reasons(&decision),
+                decision.index
             );
-            ("deny", of, Exit::Denied, said)
+            ("deny", decision, Exit::Denied, message)
         }
-        ProposalResult::ApprovalNeeded(of) => {
-            let how = if of.receipt.action_digest.is_empty() {
+        ProposalResult::ApprovalNeeded(decision) => {
+            let how = if decision.receipt.action_digest.is_empty() {
                 "which is impossible without the arguments of the call: give --arguments".to_owned()
             } else {
                 format!(
                     "a person with a responder key can grant it with `proofline approval grant \
                      {}`. Then propose the same call again, or wait for the approval with --wait",
-                    of.index
+                    decision.index
                 )
             };
-            let said = format!(
+            let message = format!(
                 "{} requires an approval; {how}. Nothing was run",
-                reasons(&of)
+                reasons(&decision)
             );
-            ("require_approval", of, Exit::ApprovalNeeded, said)
+            ("require_approval", decision, Exit::ApprovalNeeded, message)
         }
-        ProposalResult::StepUpNeeded(of) => {
-            let said = format!(
+        ProposalResult::StepUpNeeded(decision) => {
+            let message = format!(
                 "{} requires that the person signs in again; then propose the same call again. \
                  Nothing was run",
-                reasons(&of)
+                reasons(&decision)
             );
-            ("step_up", of, Exit::SignInNeeded, said)
+            ("step_up", decision, Exit::SignInNeeded, message)
         }
-        ProposalResult::Rejected(of) => {
-            let reason = of.receipt.rejection().label().to_ascii_lowercase();
-            let field = if of.receipt.field.is_empty() {
+        ProposalResult::Rejected(decision) => {
+            let reason = decision.receipt.rejection().label().to_ascii_lowercase();
+            let field = if decision.receipt.field.is_empty() {
                 String::new()
             } else {
-                format!(", {}", of.receipt.field)
+                format!(", {}", decision.receipt.field)
             };
-            let said = format!(
+            let message = format!(
                 "the ledger rejected the description of the call: {reason}{field} (entry {}). \
                  Nothing was run",
-                of.index
+                decision.index
             );
-            ("rejected", of, Exit::Failed, said)
+            ("rejected", decision, Exit::Failed, message)
         }
     };
 
@@ -489,7 +495,7 @@ fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<Com
         ..proposal_report(word, &decided)
     };
     Ok(CommandOutput::new(String::new(), report)
-        .with_error(anyhow!(said))
+        .with_error(anyhow!(message))
         .with_exit(exit))
 }
 

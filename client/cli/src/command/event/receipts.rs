@@ -99,7 +99,9 @@ impl ReceiptSpool {
                 .collect();
             format!("{}\n", padded.join("  ").trim_end())
         };
-        let (mut text, mut headings) = (String::new(), Some(HEADINGS.map(str::to_owned)));
+
+        let mut text = String::new();
+        let mut headings = Some(HEADINGS.map(str::to_owned));
         self.each(|_, index, event| {
             text.extend(
                 headings

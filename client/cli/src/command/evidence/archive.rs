@@ -77,16 +77,18 @@ pub(super) async fn export(
         note, checkpoint, ..
     } = connection.checked_checkpoint().await?;
     let archive = TileArchive::at(&arguments.directory);
+
     let is_wanted = |log| arguments.log.is_none_or(|wanted| wanted == log);
     let ended: Vec<_> = connection
         .ended_logs()?
         .into_iter()
-        .filter(|it| is_wanted(it.number()) && it.number() < checkpoint.log())
+        .filter(|log| is_wanted(log.number()) && log.number() < checkpoint.log())
         .collect();
     ensure!(
         arguments.log.is_some() || ended.len() == checkpoint.log() as usize,
         EVERY_END
     );
+
     let mut runs = Vec::new();
     for log in &ended {
         runs.push((log.last().clone(), finish(&archive, log, connection).await?));
@@ -97,12 +99,14 @@ pub(super) async fn export(
             extend(&archive, &checkpoint, &note, connection).await?,
         ));
     }
+
     let archived = ArchiveReport {
-        kept: runs.iter().map(|(_, it)| it.kept).sum(),
-        fetched: runs.iter().map(|(_, it)| it.fetched).sum(),
+        kept: runs.iter().map(|(_, report)| report.kept).sum(),
+        fetched: runs.iter().map(|(_, report)| report.fetched).sum(),
     };
     let (checkpoint, _) = runs.last().context("the trust policy names no such log")?;
     let entries = archived.kept + archived.fetched;
+
     let directory = arguments.directory.display().to_string();
     let rows = [
         ("archive", directory.clone()),
@@ -148,9 +152,12 @@ async fn finish(
     ended: &EndedLog,
     connection: &Connection,
 ) -> Result<ArchiveReport> {
-    let (log, is_last) = (ended.number(), |note: &[u8]| {
-        Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last())
-    });
+    let log = ended.number();
+    let is_last = |note: &[u8]| {
+        Checkpoint::parse_note(note).is_ok_and(|checkpoint| &checkpoint == ended.last())
+    };
+
+    // An archive that is complete already needs no node.
     if let Some(note) = archive
         .of_log(log)
         .checkpoint()
@@ -176,12 +183,14 @@ async fn finish(
             ArchiveFinding::Missing(_) => {}
         }
     }
+
     let note = connection.client.of_log(log).checkpoint().await?;
     let checkpoint = connection.policy()?.verify_checkpoint(&note)?;
     ensure!(
         is_last(&note),
         "the node does not show log {log} up to its end"
     );
+
     if let Some(aside) = archive.set_aside_lost(ended)? {
         errln!(
             "the archive has entries of log {log} that the ledger lost: they are kept in {}",
@@ -202,13 +211,14 @@ pub(crate) fn checkpoints(
         let missing = || TileArchiveError::Missing {
             file: in_log(log, "checkpoint"),
         };
-        let note = archive.of_log(log).checkpoint().map_err(|it| {
-            if matches!(it, TileArchiveError::Missing { .. }) {
+        let note = archive.of_log(log).checkpoint().map_err(|error| {
+            if matches!(error, TileArchiveError::Missing { .. }) {
                 missing()
             } else {
-                it
+                error
             }
         })?;
+
         let checkpoint = policy.verify_checkpoint(&note)?;
         ensure!(
             checkpoint.log() == log,
@@ -218,6 +228,7 @@ pub(crate) fn checkpoints(
         );
         Ok(checkpoint)
     };
+
     let first = read(only.unwrap_or(0))?;
     let newest = only.unwrap_or_else(|| {
         archive
@@ -228,10 +239,14 @@ pub(crate) fn checkpoints(
     let all = std::iter::once(Ok(first))
         .chain(later)
         .collect::<Result<Vec<_>>>()?;
-    match all.iter().find(|it| {
-        it.end
-            .map_or(it.log() < newest, |end| end.size() != it.size)
-    }) {
+
+    // Every log but the newest must be archived up to its end.
+    let is_short = |checkpoint: &VerifiedCheckpoint| {
+        checkpoint.end.map_or(checkpoint.log() < newest, |end| {
+            end.size() != checkpoint.size
+        })
+    };
+    match all.iter().find(|checkpoint| is_short(checkpoint)) {
         Some(short) => Err(TileArchiveError::Missing {
             file: format!("the end of log {}", short.log()),
         }
@@ -255,14 +270,13 @@ fn find<'a>(
 ) -> Result<(ArchiveFinding, &'a VerifiedCheckpoint)> {
     let mut whole = 0;
     for checkpoint in all {
-        let (log, bar) = (
-            checkpoint.log(),
-            progress::bar(checkpoint.size.within_log().0, "entries"),
-        );
+        let log = checkpoint.log();
+        let bar = progress::bar(checkpoint.size.within_log().0, "entries");
         let finding = archive
             .of_log(log)
             .check(checkpoint, |entries| bar.inc(entries));
         bar.finish_and_clear();
+
         let mut finding = finding?;
         match &mut finding {
             ArchiveFinding::Whole { files } => {
@@ -290,12 +304,17 @@ pub(crate) fn check(
     let policy = verify::policy(arguments.policy.as_deref(), global)?;
     let archive = TileArchive::at(&arguments.directory);
     let all = checkpoints(&archive, &policy, arguments.log)?;
+
     let ended: Vec<_> = all
         .iter()
-        .filter_map(|it| policy.ended(&it.origin))
+        .filter_map(|checkpoint| policy.ended(&checkpoint.origin))
         .cloned()
         .collect();
-    let entries: u64 = all.iter().map(|it| it.size.within_log().0).sum();
+    let entries: u64 = all
+        .iter()
+        .map(|checkpoint| checkpoint.size.within_log().0)
+        .sum();
+
     let (finding, checkpoint) = find(&archive, &all)?;
     let (verdict, file, exit) = match finding {
         ArchiveFinding::Whole { files } => (
@@ -324,6 +343,7 @@ pub(crate) fn check(
             Exit::Undecided,
         ),
     };
+
     let rows = [
         ("verdict", verdict.clone()),
         ("origin", checkpoint.origin.to_string()),

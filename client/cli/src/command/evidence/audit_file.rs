@@ -32,6 +32,7 @@ impl AuditFile {
         connection: &Connection,
     ) -> Result<Self> {
         check_free([&*options.out], options.existing())?;
+
         let tenant = scope.query.as_ref().map_or("", |query| &query.tenant_id);
         let purpose = proofline_views::names::free_text(tenant, &options.purpose, connection)?;
         let held = options.held_checkpoint()?;
@@ -43,6 +44,7 @@ impl AuditFile {
             consistent_with,
             payloads: options.payloads(),
         };
+
         let held_before = connection.held_sizes()?;
         let counter = progress::counter("entries");
         let exported = connection
@@ -53,6 +55,7 @@ impl AuditFile {
             .await;
         counter.finish_and_clear();
         let exported = exported?;
+
         let held = held.map(|(checkpoint, _)| HeldCheckpoint {
             checkpoint,
             proof: None,
@@ -62,6 +65,7 @@ impl AuditFile {
             &connection.policy_for(&exported.checkpoint).await?,
             held.as_ref(),
         );
+
         Ok(Self {
             bytes: exported.bytes.len(),
             content: exported.bytes,
@@ -97,6 +101,7 @@ impl AuditFile {
             options.existing(),
         )
         .with_context(|| self.checked.file.clone())?;
+
         match compared(
             &self.checked,
             connection.compare_newest(&self.checkpoint, &self.held_before),

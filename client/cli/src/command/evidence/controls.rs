@@ -19,13 +19,19 @@ use crate::{
 };
 
 pub(super) fn list() -> CommandOutput {
-    let rows = controls().map(|it| [it.id.to_owned(), it.source.to_owned(), it.shows.to_owned()]);
+    let rows = controls().map(|control| {
+        [
+            control.id.to_owned(),
+            control.source.to_owned(),
+            control.shows.to_owned(),
+        ]
+    });
     let controls = controls()
-        .map(|it| ControlSummary {
-            id: it.id,
-            source: it.source,
-            shows: it.shows,
-            framework: it.framework(),
+        .map(|control| ControlSummary {
+            id: control.id,
+            source: control.source,
+            shows: control.shows,
+            framework: control.framework(),
         })
         .collect();
     CommandOutput::new(
@@ -52,16 +58,15 @@ pub(super) async fn export(
         && !options.empty_is_fine
     {
         file.discard(connection).await?;
-        let (what, hint) = (
-            format!("no entry is evidence for control {}", control.id),
-            "To prove that there is none, add --empty-is-fine",
-        );
+        let what = format!("no entry is evidence for control {}", control.id);
+        let hint = "To prove that there is none, add --empty-is-fine";
         return Err(NotFoundError {
             what,
             hint: hint.to_owned(),
         }
         .into());
     }
+
     file.write(options, connection).await?;
     let entries = file.audit.as_ref().map_or(0, Audit::evidence_entries);
     let name = &file.checked.file;
@@ -81,6 +86,7 @@ pub(super) async fn export(
         held: file.held.status(),
         control_entries: Some(entries.into()),
     };
+
     let (output, _) = file.end(CommandOutput::new(text, export));
     // As for any query, a window that ends in the future is not complete.
     Ok(if is_open && output.exit == Exit::Done {
@@ -99,10 +105,8 @@ fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
             .filter(|segment| segment.from < segment.to)
             .chain(segments.last().filter(|last| last.from >= last.to))
     };
-    let (from, to) = (
-        within().next().map(|first| first.from),
-        within().next_back().map(|last| last.to),
-    );
+    let from = within().next().map(|first| first.from);
+    let to = within().next_back().map(|last| last.to);
     let question = LineageQuery {
         starts: Vec::new(),
         direction: Direction::None,
@@ -116,6 +120,7 @@ fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
     let (commitment, entries) = file.audit.as_ref().map_or((None, 0), |audit| {
         (audit.commitment(), audit.evidence_entries())
     });
+
     let gap = file
         .checked
         .report
@@ -128,6 +133,7 @@ fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
             .is_none()
             .then(|| "the file does not verify".to_owned())
     });
+
     let pages = file.audit.as_ref().map_or(0, Audit::pages);
     QueryResult {
         summary: AnswerSummary {

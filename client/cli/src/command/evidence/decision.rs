@@ -82,27 +82,29 @@ async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Comma
                 .await
         })
         .await?;
-    let form = DecisionFile {
+
+    let decision_file = DecisionFile {
         schema: SCHEMA.to_owned(),
         proof: proof.encode(),
         facts: hex::encode(facts.facts),
         rules: rules_at(index, connection).await?,
     };
-    let text = format!("{}\n", serde_json::to_string_pretty(&form)?);
+    let text = format!("{}\n", serde_json::to_string_pretty(&decision_file)?);
     write_file(out, text.as_bytes(), IfExists::Replaced)
         .with_context(|| out.display().to_string())?;
-    let mut answer = reevaluate(
-        &form,
+
+    let mut output = reevaluate(
+        &decision_file,
         &connection.policy_for(proof.checkpoint.as_bytes()).await?,
     )?;
-    answer.text.insert_str(
+    output.text.insert_str(
         0,
         &format!(
             "{}: entry {index}, its facts, and the rules that were in force\n",
             out.display()
         ),
     );
-    Ok(answer)
+    Ok(output)
 }
 
 /// Returns the rules that were in force when an entry was made.
@@ -111,7 +113,7 @@ async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
     let then = newest
         .activations
         .iter()
-        .find(|it| it.activated_index.0 < index);
+        .find(|activation| activation.activated_index.0 < index);
     match then {
         Some(then) => Ok(
             views::rules::activated(Some(then.activated_index.0), connection)
@@ -125,17 +127,17 @@ async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
 
 fn check(file: &Path, policy: &Path) -> Result<CommandOutput> {
     let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
-    let form: DecisionFile = serde_json::from_slice(&read(file)?)
+    let decision_file: DecisionFile = serde_json::from_slice(&read(file)?)
         .with_context(|| format!("{} is not a decision file", file.display()))?;
-    if form.schema != SCHEMA {
+    if decision_file.schema != SCHEMA {
         bail!(
             "{} is not a decision file: its schema is {:?}",
             file.display(),
-            form.schema
+            decision_file.schema
         );
     }
     reevaluate(
-        &form,
+        &decision_file,
         &Policy::parse(&read(policy)?).with_context(|| policy.display().to_string())?,
     )
 }
@@ -149,25 +151,24 @@ struct DecisionComparison {
     mistakes: Vec<String>,
 }
 
-fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
-    let report = verify_tlog_proof(form.proof.as_bytes(), policy, None);
+fn reevaluate(decision_file: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
+    let report = verify_tlog_proof(decision_file.proof.as_bytes(), policy, None);
     if report.integrity() != Integrity::Verified {
         let text = format!("the proof of the entry does not verify\n{report}");
-        return Ok(CommandOutput::new(
-            text,
-            DecisionCheck::Unverified {
-                integrity: "not verified",
-            },
-        )
-        .with_exit(exit_of(report.integrity())));
+        let check = DecisionCheck::Unverified {
+            integrity: "not verified",
+        };
+        return Ok(CommandOutput::new(text, check).with_exit(exit_of(report.integrity())));
     }
-    let compared = compare(form)?;
+
+    let compared = compare(decision_file)?;
     let exit = if compared.mistakes.is_empty() {
         Exit::Done
     } else {
         Exit::ProvenWrong
     };
-    let listed = |of: &BTreeSet<String>| of.iter().cloned().collect::<Vec<_>>().join(" ");
+
+    let listed = |rules: &BTreeSet<String>| rules.iter().cloned().collect::<Vec<_>>().join(" ");
     let mut text = rows([
         ("entry", compared.index.to_string()),
         ("integrity", "verified".to_owned()),
@@ -180,10 +181,10 @@ fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
     } else {
         "PROVEN WRONG\n"
     });
-    compared
-        .mistakes
-        .iter()
-        .for_each(|mistake| text.push_str(&format!("  {mistake}\n")));
+    for mistake in &compared.mistakes {
+        text.push_str(&format!("  {mistake}\n"));
+    }
+
     let DecisionComparison {
         index,
         verdict,
@@ -202,21 +203,22 @@ fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
     Ok(CommandOutput::new(text, check).with_exit(exit))
 }
 
-fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
-    let proof = TlogProof::parse(form.proof.as_bytes())?;
-    let entry = v1::Entry::decode(
-        proof
-            .entry
-            .as_deref()
-            .context("the proof carries no entry")?,
-    )?;
+fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
+    let proof = TlogProof::parse(decision_file.proof.as_bytes())?;
+    let entry = proof
+        .entry
+        .as_deref()
+        .context("the proof carries no entry")?;
+    let entry = v1::Entry::decode(entry)?;
     let core = v1::EntryCore::decode(entry.core)?;
     let decision = core
         .decision
         .context("the entry is not an event, so it has no decision")?;
-    let exact = hex::decode(&form.facts).context("the facts are not hex")?;
-    let rules = RuleSet::parse_activated(&form.rules)
+
+    let exact = hex::decode(&decision_file.facts).context("the facts are not hex")?;
+    let rules = RuleSet::parse_activated(&decision_file.rules)
         .map_err(|problems| anyhow::anyhow!("the rules have {} problems", problems.len()))?;
+
     let mut mistakes = Vec::new();
     if proofline_ledger::facts_digest(&exact).0.as_slice() != decision.facts_digest {
         mistakes.push("the entry commits to other facts".to_owned());
@@ -224,15 +226,17 @@ fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
     if rules.digest().0.as_slice() != decision.rule_set_digest {
         mistakes.push("the entry commits to other rules".to_owned());
     }
+
     let facts = v1::Facts::decode(exact.as_slice())?;
     let again = rules.evaluate(&facts);
-    let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
+    let is_from_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
     let recorded: BTreeSet<String> = decision
         .findings
         .iter()
-        .filter(is_of_rules)
-        .map(|it| it.rule_id.clone())
+        .filter(is_from_rules)
+        .map(|finding| finding.rule_id.clone())
         .collect();
+
     // An entry with too many findings keeps the most severe ones, and a marker.
     let has_more = decision
         .findings
@@ -250,6 +254,7 @@ fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
     if rules.denies(&facts) && decision.verdict() != v1::Verdict::Deny {
         mistakes.push("a rule denies the event, but the entry does not".to_owned());
     }
+
     Ok(DecisionComparison {
         index: core.index,
         verdict: decision.verdict(),

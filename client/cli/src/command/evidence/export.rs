@@ -90,7 +90,8 @@ pub(crate) async fn run(
         consistent_with,
     } = arguments;
     if let Some(window) = period.map(Window::from) {
-        (reach.from, reach.to) = (window.from, window.to);
+        reach.from = window.from;
+        reach.to = window.to;
     }
     let options = ExportOptions {
         purpose: reach.purpose.clone(),
@@ -100,11 +101,10 @@ pub(crate) async fn run(
         empty_is_fine,
         consistent_with,
     };
+
     let control = control.as_deref().map(find).transpose()?;
-    let question = match (
-        &control,
-        keys.tenant.as_deref().filter(|tenant| *tenant != "*"),
-    ) {
+    let tenant = keys.tenant.as_deref().filter(|tenant| *tenant != "*");
+    let question = match (&control, tenant) {
         (Some(control), Some(tenant)) => {
             let period = Window {
                 from: reach.from,
@@ -138,33 +138,32 @@ pub(crate) async fn export(
         ..arguments
     };
     let mut question = proofline_views::names::query(question, connection).await?;
-    let of_cut = proofline_views::lineage::cut_keys(&question, connection).await?;
-    question.starts.extend(of_cut);
+    let cut_keys = proofline_views::lineage::cut_keys(&question, connection).await?;
+    question.starts.extend(cut_keys);
+
     let held = arguments.held_checkpoint()?;
     let asked = query::in_words(&question, control.as_ref());
     let order = EvidenceRequest {
         consistent_with: held.as_ref().map(|(_, size)| *size),
         ..order(&arguments, asked, &question)?
     };
+
     let held_before = connection.held_sizes()?;
-    let (
-        ExportReport {
-            summary,
-            checkpoint,
-        },
-        bytes,
-    ) = exported(&order, connection).await?;
+    let (report, bytes) = exported(&order, connection).await?;
+    let ExportReport {
+        summary,
+        checkpoint,
+    } = report;
     if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine
     {
         connection.compare_newest(&checkpoint, &held_before).await?;
-        return Err(
-            nothing(&question, control.as_ref(), &arguments.purpose, connection)
-                .await?
-                .into(),
-        );
+        let error = nothing(&question, control.as_ref(), &arguments.purpose, connection).await?;
+        return Err(error.into());
     }
+
     write_file(&order.out, &bytes, order.existing)
         .with_context(|| order.out.display().to_string())?;
+
     // A file that does not verify is evidence against the ledger, so it is kept.
     let held = held.map(|(checkpoint, _)| HeldCheckpoint {
         checkpoint,
@@ -181,6 +180,7 @@ pub(crate) async fn export(
         file: name.clone(),
         report,
     };
+
     // The file and its report are output even if the checkpoint cannot be compared.
     let (held, undecided) = match compared(
         &checked,
@@ -191,6 +191,7 @@ pub(crate) async fn export(
         Ok(held) => (held, None),
         Err(error) => (HeldComparison::NotCompared, Some(error)),
     };
+
     let entries = summary.entries;
     let note = match &control {
         Some(control) => format!(
@@ -200,40 +201,36 @@ pub(crate) async fn export(
         None => query_result::nothing_found(&summary).to_owned(),
     };
     let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
+
     let resource_gap = checked
         .report
         .facts
         .iter()
         .find(|fact| fact.name == "incomplete")
         .map(|fact| fact.value.clone());
-    let (query, summary) = (
-        order.asked,
-        QueryResult {
-            summary,
-            segments: Vec::new(),
-            resource_gap,
-            reported_losses: Vec::new(),
-        }
-        .query_summary(),
-    );
-    let (exit, control_entries) = (
-        query_result::exit_of(summary.completeness),
-        control.map(|_| entries.into()),
-    );
+    let result = QueryResult {
+        summary,
+        segments: Vec::new(),
+        resource_gap,
+        reported_losses: Vec::new(),
+    };
+    let summary = result.query_summary();
+    let exit = query_result::exit_of(summary.completeness);
     let export = EvidenceExport {
         file: name,
         bytes: bytes.len().into(),
-        query,
+        query: order.asked,
         summary,
         report: FileVerification::of(&checked)?,
         held: held.status(),
-        control_entries,
+        control_entries: control.map(|_| entries.into()),
     };
-    let answer = held.end(CommandOutput::new(text, export), &checked);
+
+    let output = held.end(CommandOutput::new(text, export), &checked);
     let output = match undecided {
-        Some(error) => answer.with_error(error),
-        None if answer.exit == Exit::Done => answer.with_exit(exit),
-        None => answer,
+        Some(error) => output.with_error(error),
+        None if output.exit == Exit::Done => output.with_exit(exit),
+        None => output,
     };
     Ok((output, checked.report.integrity()))
 }
@@ -266,22 +263,24 @@ async fn exported(
 ) -> Result<(ExportReport, Vec<u8>)> {
     check_free([&*order.out], order.existing)?;
     let name = order.out.file_name().unwrap_or_default().to_string_lossy();
-    let beside = order
+    let temporary = order
         .out
         .with_file_name(format!(".{name}.{}.new", process::id()));
+
     let counter = progress::counter("entries");
-    let to_beside = EvidenceRequest {
-        out: beside.clone(),
+    let to_temporary = EvidenceRequest {
+        out: temporary.clone(),
         existing: IfExists::Replaced,
         ..order.clone()
     };
     let exported = connection
         .client
-        .export_evidence(connection.policy()?, &to_beside, |entries| {
+        .export_evidence(connection.policy()?, &to_temporary, |entries| {
             counter.inc(entries)
         })
         .await;
     counter.finish_and_clear();
+
     let exported = exported.map_err(|error| match error {
         EvidenceExportError::File { source, .. } => EvidenceExportError::File {
             path: order.out.clone(),
@@ -289,11 +288,11 @@ async fn exported(
         },
         other => other,
     })?;
-    let bytes = fs::read(&beside);
-    fs::remove_file(&beside).with_context(|| beside.display().to_string())?;
+    let bytes = fs::read(&temporary);
+    fs::remove_file(&temporary).with_context(|| temporary.display().to_string())?;
     Ok((
         exported,
-        bytes.with_context(|| beside.display().to_string())?,
+        bytes.with_context(|| temporary.display().to_string())?,
     ))
 }
 
@@ -315,6 +314,7 @@ async fn nothing(
         None if keys.is_empty() => "the window has no entries".to_owned(),
         None => format!("no entry carries {}", keys.join(" or ")),
     };
+
     let reason = suggestion::reason(question, purpose, connection).await?;
     let reason = reason
         .or_else(|| (!keys.is_empty()).then(|| "Check the spelling and the tenant.".to_owned()));

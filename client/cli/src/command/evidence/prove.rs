@@ -88,14 +88,10 @@ pub(crate) async fn run(
     if let Some(index) = arguments.receipt {
         return receipt(EntryIndex(index), &arguments.out, existing, connection).await;
     }
+
     check_free([&*arguments.out], existing)?;
-    write(
-        fetch(&arguments, connection).await?,
-        &arguments.out,
-        existing,
-        connection,
-    )
-    .await
+    let proof = fetch(&arguments, connection).await?;
+    write(proof, &arguments.out, existing, connection).await
 }
 
 /// Writes the proof of one entry to a new file.
@@ -104,13 +100,8 @@ pub(crate) async fn entry(
     out: &Path,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    write(
-        fetch_of_entry(index, &connection.client).await?,
-        out,
-        IfExists::Kept,
-        connection,
-    )
-    .await
+    let proof = fetch_of_entry(index, &connection.client).await?;
+    write(proof, out, IfExists::Kept, connection).await
 }
 
 async fn write(
@@ -127,6 +118,7 @@ async fn write(
     };
     let held = compared(&checked, connection.compare(&checkpoint)).await?;
     write_file(out, &file, existing).with_context(|| out.display().to_string())?;
+
     let text = format!("{name}: {} bytes\n{}", file.len(), checked.report);
     let export = ProofExport {
         file: name,
@@ -158,10 +150,10 @@ impl HeldComparison {
         }
     }
 
-    pub(crate) fn end(self, answer: CommandOutput, checked: &FileReport) -> CommandOutput {
+    pub(crate) fn end(self, output: CommandOutput, checked: &FileReport) -> CommandOutput {
         match self {
-            Self::Contradicted(error) => answer.with_error(error),
-            Self::Same | Self::NotCompared => answer.with_exit(exit_of(checked.report.integrity())),
+            Self::Contradicted(error) => output.with_error(error),
+            Self::Same | Self::NotCompared => output.with_exit(exit_of(checked.report.integrity())),
         }
     }
 }
@@ -204,11 +196,10 @@ async fn receipt(
     existing: IfExists,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let (entry, checkpoint) = (
-        out.with_extension("entry"),
-        out.with_extension("checkpoint"),
-    );
+    let entry = out.with_extension("entry");
+    let checkpoint = out.with_extension("checkpoint");
     check_free([out, &entry, &checkpoint], existing)?;
+
     let fetched = connection.client.receipt(index).await?;
     let note = HeldCheckpoint {
         checkpoint: fetched.checkpoint.clone(),
@@ -225,6 +216,7 @@ async fn receipt(
         report,
     };
     let held = compared(&checked, connection.compare(&fetched.checkpoint)).await?;
+
     let files = [
         (out, &fetched.receipt),
         (&*entry, &fetched.entry),
@@ -233,6 +225,7 @@ async fn receipt(
     for (path, bytes) in files {
         write_file(path, bytes, existing).with_context(|| path.display().to_string())?;
     }
+
     let text = format!(
         "{}\n{}\n{}: {} bytes\n{}",
         entry.display(),
@@ -282,9 +275,11 @@ async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Pr
             checkpoint: proof.genesis.checkpoint.into_bytes(),
         });
     }
+
     if let Some(index) = arguments.index {
         return fetch_of_entry(index, client).await;
     }
+
     let tenant_id = arguments
         .tenant
         .clone()
@@ -297,6 +292,7 @@ async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Pr
         tenant_id,
         session_id,
     };
+
     connection.catch_up().await;
     let fetched = fetch_of_session(&session, arguments.position.map(SessionPosition), client).await;
     suggestion::with_suggestion(fetched, &session, connection).await

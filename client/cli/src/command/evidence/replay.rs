@@ -67,6 +67,7 @@ fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
         .last()
         .context("the archive has no log")?
         .to_checkpoint();
+
     let mut replaying = ReplayProgress::new(
         policy
             .ended_logs(checkpoint.origin.as_str())
@@ -80,6 +81,7 @@ fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
             .entries(log.size)
             .try_for_each(|entries| entries.map(|entries| replaying.take(log.log(), entries)))?;
     }
+
     let run = replaying.finish();
     let tree = if head(&run.tree) == checkpoint.head() {
         TreeMatch::Matches
@@ -99,11 +101,13 @@ async fn of_ledger(arguments: &ReplayArguments, connection: &Connection) -> Resu
     if to > newest.size {
         bail!("the checkpoint covers {} entries, not {to}", newest.size);
     }
+
     let ended = connection.ended_logs()?;
     let last = ended
         .iter()
-        .find(|it| it.number() == logs::log_of(to.0.saturating_sub(1)));
-    let checkpoint = last.map_or(newest, |it| it.last().clone());
+        .find(|log| log.number() == logs::log_of(to.0.saturating_sub(1)));
+    let checkpoint = last.map_or(newest, |log| log.last().clone());
+
     let run = read(ended, to.min(checkpoint.size), connection).await?;
     let tree = compare_root(&run, &checkpoint, connection).await?;
     Ok(answer(run, &checkpoint, tree))
@@ -163,20 +167,15 @@ struct ReplayProgress {
 
 impl ReplayProgress {
     fn new(mut ended: Vec<EndedLog>, size: TreeSize) -> Result<Self> {
-        ended.retain(|it| it.number() < logs::log_of(size.0));
+        ended.retain(|log| log.number() < logs::log_of(size.0));
         ensure!(
             ended.len() == logs::log_of(size.0) as usize,
             archive::EVERY_END
         );
-        let bar = progress::bar(
-            ended
-                .iter()
-                .map(|it| it.last().size)
-                .chain([size])
-                .map(|size| size.within_log().0)
-                .sum(),
-            "entries",
-        );
+
+        let sizes = ended.iter().map(|log| log.last().size).chain([size]);
+        let total = sizes.map(|size| size.within_log().0).sum();
+        let bar = progress::bar(total, "entries");
         Ok(Self {
             bar,
             ended,
@@ -191,6 +190,7 @@ impl ReplayProgress {
         if log as usize > self.earlier.len() {
             self.earlier.push(head(&std::mem::take(&mut self.tree)));
         }
+
         self.bar.inc(entries.len() as u64);
         for entry in entries {
             self.tree.push(LogHash::leaf(&entry));
@@ -247,15 +247,11 @@ async fn compare_root(
         };
         let call =
             |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
-        parse_path::<LogHash>(
-            &connection
-                .client
-                .of_log(logs::log_of(checkpoint.size.0))
-                .call(call)
-                .await?
-                .path,
-        )?
+        let log = connection.client.of_log(logs::log_of(checkpoint.size.0));
+        let proof = log.call(call).await?;
+        parse_path::<LogHash>(&proof.path)?
     };
+
     let is_same = verify_consistency(read, checkpoint.head(), &path).is_ok();
     Ok(if is_same {
         TreeMatch::Matches
@@ -265,17 +261,18 @@ async fn compare_root(
 }
 
 fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> CommandOutput {
-    let tree = if run
+    let earlier_logs_match = run
         .ended
         .iter()
-        .map(|it| it.last().head())
-        .eq(run.earlier.iter().copied())
-    {
+        .map(|log| log.last().head())
+        .eq(run.earlier.iter().copied());
+    let tree = if earlier_logs_match {
         tree
     } else {
         TreeMatch::Differs
     };
-    let entries = run.earlier.iter().map(|it| it.size.0).sum::<u64>() + run.tree.size().0;
+    let entries = run.earlier.iter().map(|tree| tree.size.0).sum::<u64>() + run.tree.size().0;
+
     let (verdict, exit) = match (&run.divergence, tree) {
         (None, TreeMatch::Matches) => ("the log is what its submissions produce", Exit::Done),
         // Only --to ends inside a batch: nothing is wrong with what was replayed.
@@ -292,14 +289,15 @@ fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> Comman
             Exit::ProvenWrong,
         ),
     };
-    let divergence = run
-        .divergence
-        .as_ref()
-        .filter(|_| exit == Exit::ProvenWrong)
-        .map(ToString::to_string);
+    let divergence = if exit == Exit::ProvenWrong {
+        run.divergence.as_ref().map(ToString::to_string)
+    } else {
+        None
+    };
+
     let (log_root, state_digest) = run
         .state
-        .map(|it| (it.log_root, it.state_digest))
+        .map(|state| (state.log_root, state.state_digest))
         .unwrap_or_default();
     let rows = [
         ("verdict", verdict.to_owned()),
@@ -318,6 +316,7 @@ fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> Comman
     ];
     let ended = EndedLogs::new(&run.ended);
     let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
+
     let report = ReplayReport {
         exit_code: exit.number(),
         entries: entries.into(),

@@ -31,6 +31,7 @@ pub(super) async fn run(
     if let Some(directory) = &arguments.files.out {
         return feed::run(directory, &arguments, connection, format).await;
     }
+
     // Verify the checkpoint even with `--from`, so that a rewritten log is not shown.
     let size = connection.checked_checkpoint().await?.checkpoint.size.0;
     let from = arguments
@@ -42,10 +43,11 @@ pub(super) async fn run(
         ReadMode::Follow
     };
     let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(from), reading);
-    let words = match format {
+    let descriptions = match format {
         OutputFormat::Table => RuleDescriptions::in_force(connection).await,
         OutputFormat::Json => RuleDescriptions::default(),
     };
+
     let mut shown = 0_u64;
     let mut log = logs::log_of(from);
     while let Some(run) = entries.next().await? {
@@ -53,32 +55,32 @@ pub(super) async fn run(
             // Show a successor only if the trust policy leads to it, and report entries lost before
             // it.
             connection.checked_checkpoint().await?;
-            if let Some(lost) = connection
-                .ended_logs()?
-                .iter()
-                .find(|it| it.number() == log)
-                .and_then(|it| it.end().lost_in_words())
-            {
+            let ended_logs = connection.ended_logs()?;
+            let ended = ended_logs.iter().find(|ended| ended.number() == log);
+            if let Some(lost) = ended.and_then(|ended| ended.end().lost_in_words()) {
                 errln!("{lost}");
             }
             log = logs::log_of(run.first.0);
         }
+
         for bytes in run.entries {
             let entry = DecodedEntry::new(&bytes)?;
-            let is_of_another = arguments
+            let is_other_session = arguments
                 .session
                 .as_deref()
                 .is_some_and(|session| entry.session_id() != Some(session));
-            if is_of_another || !lineage::matches_filter(&arguments.filter, &entry) {
+            if is_other_session || !lineage::matches_filter(&arguments.filter, &entry) {
                 continue;
             }
+
             shown += 1;
             match format {
-                OutputFormat::Table => print_text(&line(&entry, &words))?,
+                OutputFormat::Table => print_text(&line(&entry, &descriptions))?,
                 OutputFormat::Json => print_json(&entry)?,
             }
         }
     }
+
     // No output would suggest that the whole log has no match.
     if shown == 0 {
         let of = arguments
@@ -95,11 +97,12 @@ pub(super) async fn run(
 }
 
 /// Formats an entry in one line, with the description of its most severe finding.
-fn line(entry: &DecodedEntry, words: &RuleDescriptions) -> String {
+fn line(entry: &DecodedEntry, descriptions: &RuleDescriptions) -> String {
     let means = entry
         .most_severe_finding()
-        .map(|finding| words.of(&finding.rule_id))
+        .map(|finding| descriptions.of(&finding.rule_id))
         .filter(|means| !means.is_empty());
+
     let parts = [
         entry.time(),
         entry.kind().to_owned(),
@@ -113,6 +116,7 @@ fn line(entry: &DecodedEntry, words: &RuleDescriptions) -> String {
         .filter(|part| !part.is_empty())
         .map(|part| escape(part))
         .collect();
+
     format!(
         "{:>8}  {}{}",
         entry.index(),

@@ -68,12 +68,11 @@ impl From<TargetArguments> for v1::GetErasureRequest {
             entry,
         }: TargetArguments,
     ) -> Self {
-        let (subject, session_id) = (subject.unwrap_or_default(), session.unwrap_or_default());
         Self {
             tenant_id: tenant,
             issuer,
-            subject,
-            session_id,
+            subject: subject.unwrap_or_default(),
+            session_id: session.unwrap_or_default(),
             entry_index: entry.unwrap_or(0),
             with_command: false,
         }
@@ -90,19 +89,17 @@ pub(super) async fn erase(
         ground,
         signing,
     } = arguments;
+
     if let Some(subject) = target.subject {
-        return erase_subject(
-            v1::EraseSubject {
-                tenant_id: target.tenant,
-                issuer: target.issuer,
-                subject,
-                ground,
-            },
-            &signing,
-            connection,
-        )
-        .await;
+        let erasure = v1::EraseSubject {
+            tenant_id: target.tenant,
+            issuer: target.issuer,
+            subject,
+            ground,
+        };
+        return erase_subject(erasure, &signing, connection).await;
     }
+
     if let Some(typed) = &mut target.session {
         *typed = names::session(&target.tenant, typed, connection)
             .await?
@@ -119,6 +116,7 @@ pub(super) async fn erase(
             .await?
             .value
     };
+
     let action = Action::ErasePayloads(v1::ErasePayloads { ground, ..command });
     let description = escape(&describe::action_detail(&action));
     let mut submission = sign_and_submit(action, &signing, connection).await?;
@@ -143,9 +141,10 @@ async fn erase_subject(
     };
     let (all, recorded) =
         names::subjects(&typed.tenant_id, &typed.issuer, &typed.subject, connection).await?;
+
     if signing.sign_to.is_some() || all.len() == 1 {
         let first = recorded.first().or(all.first()).unwrap_or(&typed.subject);
-        for other in all.iter().filter(|it| *it != first) {
+        for other in all.iter().filter(|subject| *subject != first) {
             let why = if recorded.contains(other) {
                 "entries also have them"
             } else {
@@ -158,7 +157,10 @@ async fn erase_subject(
         }
         return submit(action(first), signing, connection).await;
     }
-    let (mut erased, mut unknown, mut failure) = (Vec::new(), None, None);
+
+    let mut erased = Vec::new();
+    let mut unknown = None;
+    let mut failure = None;
     for subject in &all {
         match sign_and_submit(action(subject), signing, connection).await {
             Ok(submission) => erased.push((subject, submission)),
@@ -168,12 +170,14 @@ async fn erase_subject(
             }
         }
     }
+
     let text: String = erased
         .iter()
-        .map(|(subject, it)| format!("as {}: {}", escape(subject), it.text))
+        .map(|(subject, submission)| format!("as {}: {}", escape(subject), submission.text))
         .collect();
+
     // The document is that of one command, so prefer one that needs attention.
-    erased.sort_by_key(|(_, it)| it.exit != Exit::Done);
+    erased.sort_by_key(|(_, submission)| submission.exit != Exit::Done);
     let Some((_, mut submission)) = erased.pop() else {
         return Err(failure
             .or(unknown)
@@ -186,7 +190,7 @@ async fn erase_subject(
 }
 
 fn is_unknown_subject(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(CommandError::Call(call)) if call.refusal().is_some_and(|it| it.reason == Reason::UnknownSubject))
+    matches!(error.downcast_ref(), Some(CommandError::Call(call)) if call.refusal().is_some_and(|refusal| refusal.reason == Reason::UnknownSubject))
 }
 
 /// Returns the spelling of a person whose erasure is furthest behind, among those that entries have
@@ -198,12 +202,15 @@ async fn least_erased(
 ) -> Result<String> {
     let (all, recorded) =
         names::subjects(&target.tenant, &target.issuer, typed, connection).await?;
+    if all.len() <= 1 {
+        return Ok(all.first().map_or(typed, String::as_str).to_owned());
+    }
+
     let mut states = Vec::new();
-    for subject in all.iter().filter(|_| all.len() > 1) {
-        let (tenant_id, issuer) = (target.tenant.clone(), target.issuer.clone());
+    for subject in &all {
         let request = v1::GetErasureRequest {
-            tenant_id,
-            issuer,
+            tenant_id: target.tenant.clone(),
+            issuer: target.issuer.clone(),
             subject: subject.clone(),
             ..Default::default()
         };
@@ -211,23 +218,23 @@ async fn least_erased(
         let has_keys = found.nodes.iter().any(|node| node.keys > 0);
         if found.erased_by != 0 || has_keys || recorded.contains(subject) {
             let is_done = found.nodes.iter().all(|node| found.is_done_on(node));
-            states.push((
-                (
-                    found.erased_by != 0,
-                    is_done,
-                    std::cmp::Reverse(found.erased_by),
-                ),
-                subject,
-            ));
+            // The lowest rank is furthest behind: never erased, then unfinished, then erased last.
+            let rank = (
+                found.erased_by != 0,
+                is_done,
+                std::cmp::Reverse(found.erased_by),
+            );
+            states.push((rank, subject));
         }
     }
+
     if states.len() > 1 {
         let listed: Vec<_> = states
             .iter()
-            .map(|((is_erased, ..), it)| {
+            .map(|((is_erased, ..), subject)| {
                 format!(
                     "{} ({})",
-                    escape(it),
+                    escape(subject),
                     if *is_erased { "erased" } else { "never erased" }
                 )
             })
@@ -237,6 +244,7 @@ async fn least_erased(
             listed.join(" and ")
         );
     }
+
     Ok(states
         .into_iter()
         .min()
@@ -258,6 +266,7 @@ pub(super) async fn status(
             .await?
             .session_id;
     }
+
     let is_subject = target.subject.is_some();
     let found = views::retention::erasure(target.into(), connection)
         .await?
@@ -265,6 +274,7 @@ pub(super) async fn status(
     if found.erased_by == 0 {
         return Ok(CommandOutput::new("never erased\n".to_owned(), found));
     }
+
     let is_done = |node: &v1::NodeErasure| found.is_done_on(node);
     let rows = found.nodes.iter().map(|node| {
         let state = match (node.error.as_str(), is_done(node)) {
@@ -296,6 +306,7 @@ pub(super) async fn status(
             rows.map(|[node, name, state, files, _]| [node, name, state, files]),
         )
     };
+
     let deadline = |deadline: &Option<RelayDeadline>| match deadline {
         Some(RelayDeadline {
             destroyed_by,
@@ -311,6 +322,7 @@ pub(super) async fn status(
         ("copies on running relays", deadline(&found.relay_copies)),
         ("of telemetry", deadline(&found.relay_telemetry_copies)),
     ]);
+
     let text = format!(
         "erased at index {}, committed at {}\n\
          {nodes}\n\

@@ -87,7 +87,7 @@ impl From<HoldTargetKind> for v1::TargetKind {
 
 pub(super) async fn run(command: HoldCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
-        HoldCommand::Place(it) => {
+        HoldCommand::Place(arguments) => {
             let HoldArguments {
                 kind,
                 id,
@@ -95,12 +95,13 @@ pub(super) async fn run(command: HoldCommand, connection: &Connection) -> Result
                 matter,
                 authority,
                 signing,
-            } = *it;
+            } = *arguments;
             let target = v1::Target {
                 kind: v1::TargetKind::from(kind).into(),
                 tenant_id: tenant,
                 id,
             };
+
             let action = |target| {
                 Action::PlaceHold(v1::PlaceHold {
                     target: Some(target),
@@ -119,15 +120,11 @@ pub(super) async fn run(command: HoldCommand, connection: &Connection) -> Result
             reason,
             signing,
         } => {
-            submit(
-                Action::ReleaseHold(v1::ReleaseHold {
-                    hold_id: id,
-                    reason,
-                }),
-                &signing,
-                connection,
-            )
-            .await
+            let action = Action::ReleaseHold(v1::ReleaseHold {
+                hold_id: id,
+                reason,
+            });
+            submit(action, &signing, connection).await
         }
         HoldCommand::List { tenant, released } => holds(&tenant, released, connection).await,
     }
@@ -141,22 +138,23 @@ pub(crate) async fn holds(
     let list = views::retention::holds(tenant, Listing::all_if(released), connection)
         .await?
         .value;
-    let rows = list.holds.iter().map(|it| {
-        let state = if it.released_by_index == 0 {
+
+    let rows = list.holds.iter().map(|hold| {
+        let state = if hold.released_by_index == 0 {
             "in force".to_owned()
         } else {
-            format!("released by entry {}", it.released_by_index)
+            format!("released by entry {}", hold.released_by_index)
         };
-        let target = it
+        let target = hold
             .target
             .as_ref()
             .map_or_else(String::new, describe::target);
         [
-            it.hold_id.to_string(),
+            hold.hold_id.to_string(),
             target,
-            it.matter.clone(),
-            it.authority.clone(),
-            it.placed_index.to_string(),
+            hold.matter.clone(),
+            hold.authority.clone(),
+            hold.placed_index.to_string(),
             state,
         ]
     });

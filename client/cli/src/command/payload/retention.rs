@@ -50,16 +50,12 @@ pub(super) async fn run(
             reason,
             signing,
         } => {
-            submit(
-                Action::SetRetention(v1::SetRetention {
-                    tenant_id: tenant,
-                    days,
-                    reason,
-                }),
-                &signing,
-                connection,
-            )
-            .await
+            let action = Action::SetRetention(v1::SetRetention {
+                tenant_id: tenant,
+                days,
+                reason,
+            });
+            submit(action, &signing, connection).await
         }
         RetentionCommand::Show { tenant } => show(&tenant, connection).await,
     }
@@ -67,6 +63,7 @@ pub(super) async fn run(
 
 async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = views::retention::retention(tenant, connection).await?.value;
+
     let in_days = |days: u32| {
         if days == 1 {
             "1 day".to_owned()
@@ -98,6 +95,7 @@ async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
             format!("{} past their time", report.kept_by_holds),
         ),
     ]);
+
     let rows = report.holds.iter().map(|hold| {
         let target = hold
             .target

@@ -25,6 +25,7 @@ pub(super) async fn run(
         "no collector of tenant {tenant:?} has the vantage target-observed, so no target reports \
          accesses. See `proofline event import ocsf --help`"
     );
+
     let progress = progress::counter("entries");
     let found = UnexplainedAccesses::find(tenant, &reporters, within_s, window, connection, || {
         progress.inc(1)
@@ -32,6 +33,7 @@ pub(super) async fn run(
     .await;
     progress.finish_and_clear();
     let found = found?.value;
+
     let why = found
         .gap
         .as_deref()
@@ -60,10 +62,9 @@ pub(super) async fn run(
         ],
         found.accesses.iter().map(row),
     );
-    let (text, exit) = (
-        format!("{rows}\n{sums}{}", not_proven(&found.not_proven)),
-        query_result::exit_of(found.completeness),
-    );
+
+    let text = format!("{rows}\n{sums}{}", not_proven(&found.not_proven));
+    let exit = query_result::exit_of(found.completeness);
     Ok(CommandOutput::new(text.trim_start().to_owned(), found).with_exit(exit))
 }
 

@@ -38,6 +38,7 @@ pub(super) async fn run(
     let connection = (arguments.rules.is_empty() || map.needs_log())
         .then(connect)
         .transpose()?;
+
     let maps = match &connection {
         Some(connection) if !map.tools.is_empty() => {
             map.load_from_log(connection, &connection.client, "")
@@ -54,6 +55,7 @@ pub(super) async fn run(
             .context("no rules are in force: name a file or a pack")?,
         None => pack::load(&arguments.rules)?,
     };
+
     let receipt = judge(&set, &call.intent)?;
     let is_refused =
         receipt.verdict() == Verdict::Allow && needs_refusal(&call.intent, &receipt.findings);
@@ -79,6 +81,7 @@ fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
         technical_owner: example(),
         ..Default::default()
     }))?;
+
     if let Some(server_id) = intent
         .tool
         .as_ref()
@@ -93,6 +96,7 @@ fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
         };
         ledger.govern(Action::RegisterServer(server))?;
     }
+
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
         subject: example(),
@@ -119,6 +123,7 @@ fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
         body: Some(Body::ActionIntent(intent.clone())),
         ..Default::default()
     })?;
+
     let reason = receipt.rejection();
     ensure!(
         reason == v1::RejectionReason::Unspecified,
@@ -130,7 +135,8 @@ fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
 }
 
 fn text(explanation: &CallExplanation, set: &RuleSet) -> String {
-    let (intent, receipt) = (&explanation.intent.0, &explanation.receipt.0);
+    let intent = &explanation.intent.0;
+    let receipt = &explanation.receipt.0;
     let tool = intent.tool.clone().unwrap_or_default();
     let verdict = match receipt.verdict() {
         Verdict::Allow if !explanation.go => "refused, because a value is unreadable",
@@ -141,6 +147,7 @@ fn text(explanation: &CallExplanation, set: &RuleSet) -> String {
     } else {
         " (in no tool map, so rules see only its name: give --tools)"
     };
+
     let mut rows = vec![
         ("verdict", verdict.to_owned()),
         ("tool", format!("{}{mapped}", tool.name)),
@@ -163,12 +170,13 @@ fn text(explanation: &CallExplanation, set: &RuleSet) -> String {
             .map_or("", |rule| &rule.description);
         ("finding", format!("{}  {description}", finding.rule_id))
     }));
-    let resource = |it: &v1::Resource| {
+
+    let resource = |resource: &v1::Resource| {
         [
-            it.uri.clone(),
-            word(it.environment().label()),
-            word(it.classification().label()),
-            it.tags.join(" "),
+            resource.uri.clone(),
+            word(resource.environment().label()),
+            word(resource.classification().label()),
+            resource.tags.join(" "),
         ]
     };
     format!(

@@ -38,13 +38,14 @@ pub(super) fn read(given: &Path) -> Result<String> {
 pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
     let texts = given
         .iter()
-        .map(|it| read(it))
+        .map(|file| read(file))
         .collect::<Result<Vec<_>>>()?;
     let parse = |name: &Path, text: &str| {
         RuleSet::parse(text).map_err(|problems| {
             anyhow::anyhow!("{}", format_problems(&name.to_string_lossy(), &problems))
         })
     };
+
     match (given, texts.as_slice()) {
         ([file], [text]) => parse(file, text),
         _ => {

@@ -66,16 +66,20 @@ pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
 }
 
 fn answer(played: Vec<ScenarioResult>) -> CommandOutput {
-    let failed = played.iter().filter(|it| !it.mistakes.is_empty()).count();
+    let failed = played
+        .iter()
+        .filter(|result| !result.mistakes.is_empty())
+        .count();
     let mut text = String::new();
-    for it in &played {
-        let mark = if it.mistakes.is_empty() {
+    for result in &played {
+        let mark = if result.mistakes.is_empty() {
             "ok  "
         } else {
             "FAIL"
         };
-        text.push_str(&format!("{mark}  {}\n", escape(&it.name)));
-        it.mistakes
+        text.push_str(&format!("{mark}  {}\n", escape(&result.name)));
+        result
+            .mistakes
             .iter()
             .for_each(|mistake| text.push_str(&format!("      {}\n", escape(mistake))));
     }
@@ -101,14 +105,16 @@ impl Scenario {
         let at = Timestamp::from_str(self.at.as_deref().unwrap_or(NOON))
             .context("\"at\" is not a time, such as 2026-03-02T02:00:00Z")?;
         let mut ledger = Rehearsal::new(UnixNanos(u64::try_from(at.as_nanosecond())?), rules)?;
+
         let mut mistakes = Vec::new();
         for (number, step) in self.steps.into_iter().enumerate() {
             let number = number + 1;
-            let said = step
+            let step_mistakes = step
                 .play(&mut ledger, &self.defaults, number)
                 .with_context(|| format!("step {number}"))?;
             mistakes.extend(
-                said.into_iter()
+                step_mistakes
+                    .into_iter()
                     .map(|mistake| format!("step {number}: {mistake}")),
             );
         }
@@ -130,12 +136,14 @@ impl ScenarioStep {
             let command: v1::Command = form::from_json("Command", command)?;
             ledger.govern(command.action.context("the command names no action")?)?;
         }
+
         let Some(event) = &self.event else {
             if self.wait_s.is_none() && self.command.is_none() {
                 bail!("a step is an event, a command or a wait");
             }
             return Ok(Vec::new());
         };
+
         let times = self.repeat.unwrap_or(1).max(1);
         let mut mistakes = Vec::new();
         for time in 1..=times {
@@ -145,18 +153,20 @@ impl ScenarioStep {
                 .unwrap_or_else(|| format!("step {number}, {time}"));
             let event = read(defaults, event, &name, ledger.now())?;
             let (_, receipt) = ledger.append(&event)?;
+
             let nothing = BTreeSet::new();
             let (verdict, findings) = if time == times {
                 (self.verdict.as_deref().unwrap_or("allow"), &self.findings)
             } else {
                 ("allow", &nothing)
             };
-            mistakes.extend(compare(&receipt, verdict, findings).into_iter().map(
-                |it| match times {
-                    1 => it,
-                    _ => format!("time {time}: {it}"),
-                },
-            ));
+            for mistake in compare(&receipt, verdict, findings) {
+                mistakes.push(if times == 1 {
+                    mistake
+                } else {
+                    format!("time {time}: {mistake}")
+                });
+            }
         }
         Ok(mistakes)
     }
@@ -220,23 +230,23 @@ fn compare(receipt: &v1::EventReceipt, verdict: &str, findings: &BTreeSet<String
             receipt.rejection().as_str_name()
         )];
     }
+
     let mut mistakes = Vec::new();
     let got = describe::decision(receipt.verdict()).to_ascii_lowercase();
     if got != verdict {
         mistakes.push(format!("verdict {got}, expected {verdict}"));
     }
-    let is_of_rules = |it: &&v1::Finding| it.kind() != v1::FindingKind::BuiltIn;
+
+    let is_from_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
     let found: BTreeSet<String> = receipt
         .findings
         .iter()
-        .filter(is_of_rules)
-        .map(|it| it.rule_id.clone())
+        .filter(is_from_rules)
+        .map(|finding| finding.rule_id.clone())
         .collect();
-    let listed = |of: BTreeSet<&String>| of.into_iter().cloned().collect::<Vec<_>>().join(", ");
-    let (missing, extra) = (
-        listed(findings.difference(&found).collect()),
-        listed(found.difference(findings).collect()),
-    );
+    let listed = |ids: BTreeSet<&String>| ids.into_iter().cloned().collect::<Vec<_>>().join(", ");
+    let missing = listed(findings.difference(&found).collect());
+    let extra = listed(found.difference(findings).collect());
     if !missing.is_empty() {
         mistakes.push(format!("not found: {missing}"));
     }

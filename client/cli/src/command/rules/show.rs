@@ -23,6 +23,7 @@ pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<CommandOutput> {
         }
         .into());
     };
+
     let text = match &detail {
         RuleDetail::Rule { summary, source } => {
             let [id, matches, errs, severity, asi] = row(summary);

@@ -87,13 +87,13 @@ pub(crate) async fn simulate(
 
 /// Describes a result, and writes its report if a file is named.
 pub(super) fn text(result: &SimulationResult, out: Option<&Path>) -> Result<String> {
-    let rows = result.report.rules.iter().map(|(rule, it)| {
+    let rows = result.report.rules.iter().map(|(rule, changes)| {
         [
             rule,
-            &it.kept,
-            &it.added,
-            &it.removed,
-            &it.examples.join(" "),
+            &changes.kept,
+            &changes.added,
+            &changes.removed,
+            &changes.examples.join(" "),
         ]
         .map(String::clone)
     });
@@ -106,6 +106,7 @@ pub(super) fn text(result: &SimulationResult, out: Option<&Path>) -> Result<Stri
             result.report.from, result.report.to
         ),
     });
+
     if let Some(file) = out {
         write_file(file, result.file.as_bytes(), IfExists::Replaced)
             .with_context(|| file.display().to_string())?;

@@ -56,14 +56,13 @@ pub(super) async fn run(
     arguments: BlastRadiusArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let (starts, window) = (
-        query::starts(&arguments.keys())?,
-        Window {
-            from: None,
-            to: arguments.to,
-            purpose: arguments.purpose,
-        },
-    );
+    let starts = query::starts(&arguments.keys())?;
+    let window = Window {
+        from: None,
+        to: arguments.to,
+        purpose: arguments.purpose,
+    };
+
     let radius =
         views::lineage::blast_radius(starts, v1::LineageDirection::Down, &window, connection)
             .await?

@@ -42,7 +42,7 @@ impl SessionFilterArguments {
             subjects: self.person,
             tool: self.tool.unwrap_or_default(),
             resource: self.resource.unwrap_or_default(),
-            verdict: self.verdict.map_or(0, |it| it.verdict().into()),
+            verdict: self.verdict.map_or(0, |name| name.verdict().into()),
             from_unix_ns: self.happened_from.unwrap_or_default(),
             to_unix_ns: self.happened_to.unwrap_or_default(),
         };

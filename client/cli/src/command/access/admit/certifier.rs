@@ -16,12 +16,16 @@ pub(super) struct Certifier {
 impl Certifier {
     /// Adds the missing certificates, in memory.
     pub(super) fn sign(files: &mut [RequestFile], arguments: &AdmitArguments) -> Result<Self> {
-        let Some(first) = files.iter().find(|it| it.request.certificates.is_none()) else {
+        let Some(first) = files
+            .iter()
+            .find(|file| file.request.certificates.is_none())
+        else {
             return Ok(Self {
                 signed: None,
                 days: arguments.days,
             });
         };
+
         let roots = arguments.roots.as_ref().with_context(|| {
             format!(
                 "{} has no certificates yet: give the directory of the root keys as --roots, or \
@@ -42,16 +46,17 @@ impl Certifier {
         days: u32,
     ) -> Result<Self> {
         let mut positions = Vec::new();
-        for (position, it) in files
+        for (position, file) in files
             .iter_mut()
             .enumerate()
-            .filter(|(_, it)| it.request.certificates.is_none())
+            .filter(|(_, file)| file.request.certificates.is_none())
         {
             roots
-                .sign_unrecorded(&mut it.request, days)
-                .with_context(|| it.path.display().to_string())?;
+                .sign_unrecorded(&mut file.request, days)
+                .with_context(|| file.path.display().to_string())?;
             positions.push(position);
         }
+
         Ok(Self {
             signed: Some((roots, positions)),
             days,
@@ -63,9 +68,9 @@ impl Certifier {
         let Some((roots, positions)) = &self.signed else {
             return Ok(());
         };
-        for it in positions.iter().filter_map(|position| files.get(*position)) {
-            roots.record_issuance(&it.request, self.days)?;
-            it.request.write(&it.path, IfExists::Replaced)?;
+        for file in positions.iter().filter_map(|position| files.get(*position)) {
+            roots.record_issuance(&file.request, self.days)?;
+            file.request.write(&file.path, IfExists::Replaced)?;
         }
         Ok(())
     }

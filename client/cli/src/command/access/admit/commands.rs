@@ -32,9 +32,10 @@ pub(super) async fn admit(
     connection: &Connection,
 ) -> Result<Vec<AdmissionResult>> {
     let logs = connection.client.learn_logs().await?;
+
     let nodes = files
         .iter()
-        .filter(|it| matches!(it.request.wants, RequestedIdentity::Node { .. }))
+        .filter(|file| matches!(file.request.wants, RequestedIdentity::Node { .. }))
         .count();
     ensure!(
         nodes <= 1,
@@ -46,11 +47,13 @@ pub(super) async fn admit(
     } else {
         Some(NewNode::of(files, arguments, connection).await?)
     };
+
     let signatories = signatories(&arguments.signers, connection)?;
     let registry = Registry::read(connection).await?;
+
     let mut commands = Vec::new();
-    for it in files.iter() {
-        let mut actions = actions(it, replacement.as_ref());
+    for file in files.iter() {
+        let mut actions = actions(file, replacement.as_ref());
         for action in &mut actions {
             if let Action::RegisterCollector(v1::RegisterCollector {
                 no_history: no_history @ true,
@@ -70,7 +73,7 @@ pub(super) async fn admit(
                     operator: Some(operator),
                 }),
                 RequestedIdentity::Person { tenant, .. },
-            ) = (action, &it.request.wants)
+            ) = (action, &file.request.wants)
             {
                 operator.subject = proofline_views::names::operator_subject(
                     Some(tenant),
@@ -85,12 +88,14 @@ pub(super) async fn admit(
                 })?;
             }
         }
+
         actions
             .iter()
             .try_for_each(|action| registry.check_action(action))
-            .with_context(|| it.path.display().to_string())?;
+            .with_context(|| file.path.display().to_string())?;
+
         let signed = sign(
-            &it.request,
+            &file.request,
             actions,
             &signatories,
             logs.newest_origin(),
@@ -105,46 +110,47 @@ pub(super) async fn admit(
 
     certifier.record(files)?;
     let mut outcomes = Vec::new();
-    for (it, signed) in files.iter_mut().zip(commands) {
+    for (file, signed) in files.iter_mut().zip(commands) {
+        // The signatures so far travel to the next registrar in the request file.
         if signed
             .iter()
             .any(|(command, needed)| command.signatures.len() < *needed)
         {
-            it.request.commands = signed
+            file.request.commands = signed
                 .iter()
                 .map(|(command, _)| hex::encode(command.encode_to_vec()))
                 .collect();
-            it.request.write(&it.path, IfExists::Replaced)?;
+            file.request.write(&file.path, IfExists::Replaced)?;
             outcomes.push(AdmissionResult::Pending {
                 whom: "another registrar",
             });
             continue;
         }
+
         for (command, _) in signed {
             submit(command, connection)
                 .await
-                .with_context(|| it.path.display().to_string())?;
+                .with_context(|| file.path.display().to_string())?;
         }
-        let mut answer = answer(it, &connection.profile.origin, &text, &endpoints)?;
-        if let Some(replacement) = replacement
-            .as_ref()
-            .filter(|_| matches!(it.request.wants, RequestedIdentity::Node { .. }))
+
+        let mut answer = answer(file, &connection.profile.origin, &text, &endpoints)?;
+        if let Some(replacement) = &replacement
+            && matches!(file.request.wants, RequestedIdentity::Node { .. })
         {
             answer.place = Some(replacement.place());
         }
-        outcomes.push(write_answer(it, &answer)?);
+        outcomes.push(write_answer(file, &answer)?);
     }
-    if let Some((
-        replacement,
-        AdmissionResult::Admitted {
+
+    let admitted = outcomes
+        .iter()
+        .find(|outcome| matches!(outcome, AdmissionResult::Admitted { .. }));
+    if let Some(replacement) = &replacement
+        && let Some(AdmissionResult::Admitted {
             answer,
             fingerprint,
-        },
-    )) = replacement.as_ref().zip(
-        outcomes
-            .iter()
-            .find(|it| matches!(it, AdmissionResult::Admitted { .. })),
-    ) {
+        }) = admitted
+    {
         new_node::wait(replacement, answer, fingerprint, connection).await?;
     }
     Ok(outcomes)
@@ -160,9 +166,11 @@ async fn ledger_for_answers(connection: &Connection) -> Result<(String, Vec<Stri
         .iter()
         .map(|link| link.endpoint().to_owned())
         .collect();
+
     // Without a checkpoint, the requester follows the changes itself.
     drop(connection.with_short_timeout().checked_checkpoint().await);
-    let (followed, path) = (connection.policy()?.encode(), &connection.profile.policy);
+    let followed = connection.policy()?.encode();
+    let path = &connection.profile.policy;
     if followed == connection.profile.load_policy()?.encode() {
         return Ok((
             proofline_client::read_text(path).with_context(|| path.display().to_string())?,
@@ -206,6 +214,7 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
                 no_history: *relay,
                 ..Default::default()
             };
+
             // The role lets the collector watch containments.
             let role = v1::RoleGrant {
                 spiffe_id: file.spiffe_id(),
@@ -214,9 +223,9 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
             };
             vec![Action::RegisterCollector(registration), grant(role)]
         }
-        RequestedIdentity::Node { .. } => {
-            replacement.map(|it| it.actions(file)).unwrap_or_default()
-        }
+        RequestedIdentity::Node { .. } => replacement
+            .map(|node| node.actions(file))
+            .unwrap_or_default(),
     }
 }
 
@@ -225,7 +234,7 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
 fn sign(
     request: &JoinRequest,
     actions: Vec<Action>,
-    by: &[Signatory],
+    signatories: &[Signatory],
     origin: &str,
     now: SystemTime,
 ) -> Result<Vec<(v1::SignedCommand, usize)>> {
@@ -234,34 +243,41 @@ fn sign(
         .iter()
         .map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?))
         .collect::<Result<_>>()?;
+
     let sign = |action: Action| {
         let needed = command_authority(&action).1;
         let bytes = v1::Command {
             action: Some(action.clone()),
         }
         .encode_to_vec();
-        let known = earlier.iter().find(|it| {
-            it.command == bytes
-                && it.expires_unix_ns > clock::to_unix_ns(now)
-                && it.origin == origin
+
+        let known = earlier.iter().find(|signed| {
+            signed.command == bytes
+                && signed.expires_unix_ns > clock::to_unix_ns(now)
+                && signed.origin == origin
         });
         let command = match known {
             Some(known) => {
                 let mut command = known.clone();
-                for signatory in by.iter().filter(|by| {
-                    !known
+                let has_signed = |signatory: &Signatory| {
+                    known
                         .signatures
                         .iter()
-                        .any(|it| it.operator_id == by.operator_id)
-                }) {
+                        .any(|signature| signature.operator_id == signatory.operator_id)
+                };
+                for signatory in signatories
+                    .iter()
+                    .filter(|signatory| !has_signed(signatory))
+                {
                     signatory.sign(&mut command)?;
                 }
                 command
             }
-            None => sign_command(origin, action, now + COMMAND_LIFETIME, by)?,
+            None => sign_command(origin, action, now + COMMAND_LIFETIME, signatories)?,
         };
         Ok((command, needed))
     };
+
     actions.into_iter().map(sign).collect()
 }
 

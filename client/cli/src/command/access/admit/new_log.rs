@@ -21,9 +21,10 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
         "a new log needs nodes: run `proofline access join node` on each machine, and add the \
          requests"
     );
+
     let log_public_key = files
         .iter()
-        .find_map(|it| it.request.keys.log.clone())
+        .find_map(|file| file.request.keys.log.clone())
         .context("no request has a log key")?;
     let genesis = v1::Genesis {
         origin: origin.to_owned(),
@@ -32,7 +33,7 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
         operators: files.iter().filter_map(operator).collect(),
         nodes: files
             .iter()
-            .filter_map(|it| node_key(it, &members))
+            .filter_map(|file| node_key(file, &members))
             .collect(),
         grants: files.iter().flat_map(grants).collect(),
         predecessor: None,
@@ -42,11 +43,12 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
         .iter()
         .filter_map(crate::command::access::operator::clear_subject_warning)
         .for_each(|line| errln!("{line}"));
+
     let holders = |role: v1::OperatorRole| {
         genesis
             .operators
             .iter()
-            .filter(|it| it.roles.contains(&role.into()))
+            .filter(|operator| operator.roles.contains(&role.into()))
             .count()
     };
     let registrars = holders(v1::OperatorRole::Registrar);
@@ -57,11 +59,12 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
     );
     check_genesis(&genesis)?;
     check_callers(&genesis)?;
+
     let administrators: BTreeSet<_> = genesis
         .grants
         .iter()
-        .filter(|it| access::may_administer(it))
-        .map(|it| &it.spiffe_id)
+        .filter(|grant| access::may_administer(grant))
+        .map(|grant| &grant.spiffe_id)
         .collect();
     let keys = v1::Redundancy {
         registrars: registrars.try_into()?,
@@ -72,16 +75,18 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
     key_warnings(&keys)
         .iter()
         .for_each(|warning| errln!("warning: {warning}"));
+
     let policy = policy_of(&genesis)?.encode();
     let endpoints: Vec<String> = members
         .iter()
-        .map(|it| format!("https://{}", it.client_address))
+        .map(|member| format!("https://{}", member.client_address))
         .collect();
-    let give = |it: &RequestFile| {
-        let mut answer = answer(it, origin, &policy, &endpoints)?;
+
+    let answer_for = |file: &RequestFile| {
+        let mut answer = answer(file, origin, &policy, &endpoints)?;
         let node_id = members
             .iter()
-            .find(|member| member.name == it.request.name)
+            .find(|member| member.name == file.request.name)
             .map(|member| member.node_id);
         answer.place = node_id.map(|node_id| NodePlacement {
             founds: true,
@@ -89,17 +94,17 @@ pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<JoinRespo
         });
         Ok(answer)
     };
-    files.iter().map(give).collect()
+    files.iter().map(answer_for).collect()
 }
 
 /// Numbers the nodes from `first_id` on.
 pub(super) fn members(files: &[RequestFile], first_id: u64) -> Vec<Member> {
     let nodes = files
         .iter()
-        .filter_map(|it| Some((it, addresses(&it.request.wants)?)));
-    let member = |((it, (peer_address, client_address)), node_id)| Member {
+        .filter_map(|file| Some((file, addresses(&file.request.wants)?)));
+    let member = |((file, (peer_address, client_address)), node_id)| Member {
         node_id,
-        name: RequestFile::name(it),
+        name: RequestFile::name(file),
         peer_address,
         client_address,
     };
@@ -117,7 +122,7 @@ impl RequestFile {
             .request
             .certificates
             .as_ref()
-            .map(|it| it.domain.as_str())
+            .map(|certificates| certificates.domain.as_str())
             .unwrap_or_default();
         format!("{domain}/{}", self.request.name)
     }
@@ -126,7 +131,7 @@ impl RequestFile {
         self.request
             .certificates
             .as_ref()
-            .map(|it| it.spiffe_id.clone())
+            .map(|certificates| certificates.spiffe_id.clone())
             .unwrap_or_default()
     }
 }
@@ -147,7 +152,8 @@ pub(super) fn operator(file: &RequestFile) -> Option<v1::OperatorKey> {
     let RequestedIdentity::Person { signs, subject, .. } = &file.request.wants else {
         return None;
     };
-    let role = |it: &SigningRole| match it {
+
+    let role = |role: &SigningRole| match role {
         SigningRole::Registrar => v1::OperatorRole::Registrar.into(),
         SigningRole::Responder => v1::OperatorRole::Responder.into(),
     };
@@ -164,15 +170,16 @@ pub(super) fn grants(file: &RequestFile) -> Vec<v1::RoleGrant> {
     let RequestedIdentity::Person { roles, tenant, .. } = &file.request.wants else {
         return Vec::new();
     };
-    let role = |it: &Role| match it {
+
+    let role = |role: &Role| match role {
         Role::Auditor => v1::Role::Auditor,
         Role::Responder => v1::Role::Responder,
         Role::Operator => v1::Role::Operator,
         Role::Console => v1::Role::Console,
     };
-    let grant = |it: &Role| v1::RoleGrant {
+    let grant = |requested: &Role| v1::RoleGrant {
         spiffe_id: file.spiffe_id(),
-        role: role(it).into(),
+        role: role(requested).into(),
         tenant_id: tenant.clone(),
     };
     roles.iter().map(grant).collect()

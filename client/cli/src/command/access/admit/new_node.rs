@@ -32,31 +32,38 @@ impl NewNode {
     /// Chooses the node's id, and fails if the ledger would refuse the node. Commands that another
     /// registrar already signed take precedence.
     pub(super) async fn of(
-        asked: &[RequestFile],
+        files: &[RequestFile],
         arguments: &AdmitArguments,
         connection: &Connection,
     ) -> Result<Self> {
-        let of = asked
+        let node_request = files
             .iter()
-            .find_map(|it| Some((it, addresses(&it.request.wants)?)));
-        let (asked, addresses) = of.context("none of the requests is from a node")?;
+            .find_map(|file| Some((file, addresses(&file.request.wants)?)));
+        let (file, addresses) = node_request.context("none of the requests is from a node")?;
+
         let call = |link: Link| async move {
             link.control_api()
                 .cluster_status(v1::ClusterStatusRequest {})
                 .await
         };
         let status = connection.client.call(call).await?;
-        let (mut signed_id, mut signed_lost) = (None, None);
-        for command in &asked.request.commands {
+
+        let mut signed_id = None;
+        let mut signed_lost = None;
+        for command in &file.request.commands {
             let signed: v1::SignedCommand =
                 decode_canonical("SignedCommand", &hex::decode(command)?)?;
             match v1::Command::decode(&signed.command[..])?.action {
-                Some(Action::RegisterNode(it)) => signed_id = it.node.map(|node| node.node_id),
-                Some(Action::RetireNode(it)) => signed_lost = Some(it.node_id),
+                Some(Action::RegisterNode(register)) => {
+                    signed_id = register.node.map(|node| node.node_id)
+                }
+                Some(Action::RetireNode(retire)) => signed_lost = Some(retire.node_id),
                 _ => (),
             }
         }
         let lost = arguments.in_place_of.or(signed_lost);
+
+        // An id is never used twice, so the ids of lost and retired nodes count too.
         let logs = connection.client.known_logs();
         let lost_before = (0..logs.newest())
             .filter_map(|log| logs.end(log)?.loss())
@@ -75,35 +82,38 @@ impl NewNode {
             .chain(lost_before)
             .chain(registered)
             .max();
+
         // An earlier attempt may have registered it.
-        let own = nodes.iter().find(|node| {
-            node.public_key == asked.signing_key && node.name == asked.cosigner_name()
-        });
+        let own = nodes
+            .iter()
+            .find(|node| node.public_key == file.signing_key && node.name == file.cosigner_name());
         let node_id = own
             .map(|node| node.node_id)
             .or(signed_id)
             .or(arguments.node_id)
             .unwrap_or(highest.unwrap_or_default() + 1);
-        let is_in_the_way = |node: &&v1::NodeKey| {
+
+        let conflicts = |node: &&v1::NodeKey| {
             Some(*node) != own
                 && (node.node_id == node_id
-                    || node.name == asked.cosigner_name()
-                    || node.public_key == asked.signing_key)
+                    || node.name == file.cosigner_name()
+                    || node.public_key == file.signing_key)
         };
-        if let Some(other) = nodes.iter().chain(&retired).find(is_in_the_way) {
+        if let Some(other) = nodes.iter().chain(&retired).find(conflicts) {
             bail!(
                 "node {}, {}, has had this id, name or key: a new node needs new ones",
                 other.node_id,
                 other.name
             );
         }
+
         if let Some(lost) = lost {
-            let answers = status
+            let is_reachable = status
                 .nodes
                 .iter()
                 .any(|node| node.node_id == lost && node.error.is_empty());
             ensure!(
-                !answers,
+                !is_reachable,
                 "node {lost} still answers: stop it for good before you replace it"
             );
             ensure!(
@@ -115,8 +125,10 @@ impl NewNode {
                 "there is no node {lost}"
             );
         }
+
         let genesis = genesis.context("a new node needs the genesis of the first log")?;
-        let (name, is_registered) = (asked.request.name.clone(), own.is_some());
+        let name = file.request.name.clone();
+        let is_registered = own.is_some();
         Ok(Self {
             node_id,
             name,
@@ -157,6 +169,7 @@ impl NewNode {
                 peer_address: node.peer_address.clone(),
                 client_address: node.client_address.clone(),
             });
+
         let (peer_address, client_address) = self.addresses.clone();
         let own = Member {
             node_id: self.node_id,
@@ -177,8 +190,9 @@ async fn admission_inputs(connection: &Connection) -> Result<v1::GetAdmissionInp
     };
     match connection.client.call(call).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
-        answered => return Ok(answered?),
+        result => return Ok(result?),
     }
+
     let call = |link: Link| async move {
         link.audit_api()
             .get_entry(v1::GetEntryRequest { index: 0 })
@@ -191,6 +205,7 @@ async fn admission_inputs(connection: &Connection) -> Result<v1::GetAdmissionInp
         .await
         .context("a new node needs the genesis of the first log")?
         .entry;
+
     let core: v1::EntryCore = decode_canonical("EntryCore", &v1::Entry::decode(&entry[..])?.core)?;
     let Some(v1::entry_core::Body::Genesis(genesis)) = core.body else {
         bail!("entry 0 is not a genesis entry")
@@ -215,6 +230,7 @@ pub(super) async fn wait(
         new_node.name,
         answer.display()
     );
+
     let (peer_address, client_address) = new_node.addresses.clone();
     let member = v1::Member {
         node_id: new_node.node_id,
@@ -223,6 +239,7 @@ pub(super) async fn wait(
         name: new_node.name.clone(),
     };
     let catch_up_within_s = u32::try_from(CATCH_UP_TIMEOUT.as_secs())?;
+
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the node to start");
     let add = v1::ChangeMembershipRequest {
@@ -240,6 +257,7 @@ pub(super) async fn wait(
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     progress.finish_and_clear();
+
     if let Some(lost) = new_node.lost {
         let remove = v1::ChangeMembershipRequest {
             remove: vec![lost],
@@ -251,6 +269,7 @@ pub(super) async fn wait(
             .change_membership(remove, CATCH_UP_TIMEOUT)
             .await?;
     }
+
     connection.client.learn_members().await;
     errln!("clients follow by themselves; witnesses and offline verifiers need a new trust policy");
     errln!(

@@ -24,12 +24,13 @@ impl Registry {
             }
             Err(error) => return Err(error),
         };
+
         Ok(Self {
             operators: Some(
                 listed
                     .iter()
-                    .filter(|it| it.revoked_at_index == 0)
-                    .filter_map(|it| it.operator.clone())
+                    .filter(|summary| summary.revoked_at_index == 0)
+                    .filter_map(|summary| summary.operator.clone())
                     .collect(),
             ),
         })
@@ -77,10 +78,11 @@ impl Registry {
                 known.operator_id == signature.operator_id
                     && known.public_key == signature.public_key
             };
-            let is_registrar = operators
-                .iter()
-                .find(is_signer)
-                .is_some_and(|it| it.roles().any(|role| role == v1::OperatorRole::Registrar));
+            let is_registrar = operators.iter().find(is_signer).is_some_and(|operator| {
+                operator
+                    .roles()
+                    .any(|role| role == v1::OperatorRole::Registrar)
+            });
             ensure!(
                 is_registrar,
                 "{} is not a registrar with this key, so nothing was changed",

@@ -105,7 +105,8 @@ pub(super) fn admit(
     arguments: &AdmitArguments,
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
-    let (plan, order_file) = (Plan::read(directory)?, directory.join("order"));
+    let plan = Plan::read(directory)?;
+    let order_file = directory.join("order");
     let has_one_node = plan
         .order
         .end_log()
@@ -117,24 +118,26 @@ pub(super) fn admit(
          again; otherwise {}",
         recovery_order::next_step(&plan.order, &order_file).trim_end()
     );
-    let mut asked = new_nodes(arguments, &plan.known)?;
-    let by = signatories_if_any(&arguments.signers, connect)?;
-    let mut typed = None;
+
+    let mut requests = new_nodes(arguments, &plan.known)?;
+    let signatories = signatories_if_any(&arguments.signers, connect)?;
+    let mut root_passphrase = None;
     let roots = arguments
         .roots
         .as_ref()
         .context("give the directory of the root keys as --roots")?;
     let mut roots = RootStore::open(roots, || {
-        Ok(typed.insert(passphrase("the roots")?).to_string())
+        Ok(root_passphrase.insert(passphrase("the roots")?).to_string())
     })?;
-    for it in &asked {
+    for file in &requests {
         roots
-            .sign_unrecorded(&mut it.request.clone(), arguments.days)
-            .with_context(|| it.path.display().to_string())?;
+            .sign_unrecorded(&mut file.request.clone(), arguments.days)
+            .with_context(|| file.path.display().to_string())?;
     }
+
     errln!("{}", recovery_order::in_words(&plan.order)?);
     confirm_requests(
-        &asked,
+        &requests,
         "End this log for good, and shut out the lost nodes?",
         arguments.yes,
     )?;
@@ -142,20 +145,22 @@ pub(super) fn admit(
     let survivor = roots.replace_peer_root(
         &plan.survivor.name,
         arguments.days,
-        typed.as_deref().map(String::as_str),
+        root_passphrase.as_deref().map(String::as_str),
     )?;
-    let certifier = Certifier::sign_with(roots, &mut asked, arguments.days)?;
+    let certifier = Certifier::sign_with(roots, &mut requests, arguments.days)?;
+
     let highest = plan
         .known
         .iter()
         .map(|node| node.node_id)
         .fold(plan.survivor.node_id, u64::max);
-    let new = members(&asked, highest + 1);
-    let outcomes = asked
+    let new = members(&requests, highest + 1);
+    let outcomes = requests
         .iter()
         .zip(&new)
         .map(|(file, own)| write_answer(file, &placed(file, own, &new, &plan)?));
     let outcomes = outcomes.collect::<Result<Vec<_>>>()?;
+
     let by_id = |Member {
                      node_id,
                      name,
@@ -192,17 +197,21 @@ pub(super) fn admit(
         write_file(&path, content.as_bytes(), IfExists::Replaced)
             .with_context(|| path.display().to_string())?;
     }
+
     let mut order = plan.order_with(
-        asked
+        requests
             .iter()
             .filter_map(|file| node_key(file, &new))
             .collect(),
     )?;
-    by.iter().try_for_each(|signatory| order.sign(signatory))?;
+    signatories
+        .iter()
+        .try_for_each(|signatory| order.sign(signatory))?;
     let next = recovery_order::next_step(&order, &order_file);
     recovery_order::write(&order_file, order)?;
-    certifier.record(&asked)?;
-    let mut output = report(&asked, &outcomes);
+    certifier.record(&requests)?;
+
+    let mut output = report(&requests, &outcomes);
     output.text.push_str(&next);
     Ok(output)
 }
@@ -245,7 +254,7 @@ fn placed(file: &RequestFile, own: &Member, new: &[Member], plan: &Plan) -> Resu
     let members: Vec<_> = [&plan.survivor].into_iter().chain(new).cloned().collect();
     let endpoints: Vec<_> = members
         .iter()
-        .map(|it| format!("https://{}", it.client_address))
+        .map(|member| format!("https://{}", member.client_address))
         .collect();
     let mut answer = answer(
         file,

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::read_key;
-use proofline_joining::{JoinResponse as Given, KeyFiles, RequestedIdentity, write_private};
+use proofline_joining::{JoinResponse, KeyFiles, RequestedIdentity, write_private};
 use proofline_views::report::admin::JoinReport;
 use serde::Serialize;
 
@@ -62,7 +62,11 @@ pub(super) enum NodeStep {
     Start,
 }
 
-pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Result<CommandOutput> {
+pub(super) fn take(
+    answer: &JoinResponse,
+    keys: &KeyFiles<'_>,
+    step: NodeStep,
+) -> Result<CommandOutput> {
     let place = answer
         .place
         .as_ref()
@@ -84,11 +88,10 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
         .zip(answer.certificates.peers_root.as_ref());
     let (peer, peers_root) =
         peer.context("the answer has no certificate for calls between nodes")?;
+
     let file = |name: &str| keys.directory.join(name);
-    let (tls, peer_tls) = (
-        format!("{}.tls.pem", answer.name),
-        format!("{}.peer-tls.pem", answer.name),
-    );
+    let tls = format!("{}.tls.pem", answer.name);
+    let peer_tls = format!("{}.peer-tls.pem", answer.name);
     for (name, content) in [
         (tls.as_str(), &answer.certificates.client),
         (peer_tls.as_str(), peer),
@@ -97,11 +100,10 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
     ] {
         write_private(&file(name), content)?;
     }
-    write_private(
-        &file("genesis.bin"),
-        hex::decode(&place.genesis).context("the genesis entry is not hex")?,
-    )?;
+    let genesis = hex::decode(&place.genesis).context("the genesis entry is not hex")?;
+    write_private(&file("genesis.bin"), genesis)?;
     drop_other_log_key(&keys.log(), &place.log_public_key)?;
+
     // The configuration is next to the keys, or in the packages' directory.
     let is_packaged = keys.directory == Path::new(super::NODE);
     let placed = |name: &str| {
@@ -113,6 +115,7 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
     };
     let name =
         |path: std::path::PathBuf| placed(&path.file_name().unwrap_or_default().to_string_lossy());
+
     let any_address = any_address(host);
     let configuration = NodeConfig {
         node_id: place.node_id,
@@ -138,39 +141,37 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
         },
         members: &place.members,
     };
-    let path = if is_packaged {
-        Path::new(ETC).join("node.toml")
-    } else {
-        file("node.toml")
-    };
-    fs::create_dir_all(if is_packaged {
+
+    let config_directory = if is_packaged {
         Path::new(ETC)
     } else {
         keys.directory
-    })
-    .with_context(|| path.display().to_string())?;
+    };
+    let path = config_directory.join("node.toml");
+    fs::create_dir_all(config_directory).with_context(|| path.display().to_string())?;
     write_private(&path, toml::to_string(&configuration)?)?;
+
+    chown_to_owner_of(keys.directory, &[keys.directory, &path])?;
+
     // A node that neither founds nor joins a cluster restores a backup, which creates its data
     // directory.
     let restores = !place.founds && place.members.len() == 1;
-    chown_to_owner_of(keys.directory, &[keys.directory, &path])?;
     if step == NodeStep::Start && !restores {
+        // `exec` replaces this process, and returns only if it fails.
         return Err(init_command(&path, place.founds).arg("--start").exec()).context(NOT_INSTALLED);
     }
-    let said = if step == NodeStep::WriteFiles || restores {
+    let notes = if restores {
+        "copy the backup to ./backup on this machine\n".to_owned()
+    } else if step == NodeStep::WriteFiles {
         String::new()
     } else {
         initialise(&path, place.founds)?
     };
+
     let command = if restores {
         "recover plan --backup backup --reason restored --out plan"
     } else {
         "run"
-    };
-    let said = if restores {
-        "copy the backup to ./backup on this machine\n".to_owned()
-    } else {
-        said
     };
     let run = format!(
         "{PROGRAM} {command} --config {}",
@@ -185,20 +186,17 @@ pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, step: NodeStep) -> Resul
     } else {
         run
     };
-    let text = format!(
-        "{}{said}\nnext: {run}\n",
-        facts([
-            ("ledger", answer.origin.clone()),
-            ("configuration", path.display().to_string())
-        ])
-    );
-    Ok(CommandOutput::new(
-        text,
-        JoinReport::Node {
-            origin: answer.origin.clone(),
-            configuration: path.display().to_string(),
-        },
-    ))
+
+    let summary = facts([
+        ("ledger", answer.origin.clone()),
+        ("configuration", path.display().to_string()),
+    ]);
+    let text = format!("{summary}{notes}\nnext: {run}\n");
+    let report = JoinReport::Node {
+        origin: answer.origin.clone(),
+        configuration: path.display().to_string(),
+    };
+    Ok(CommandOutput::new(text, report))
 }
 
 /// Returns the address that listens wherever `host` leads. A name may lead to either family, now or
@@ -209,6 +207,7 @@ fn any_address(host: &str) -> IpAddr {
         let socket = TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).ok()?;
         Some(TcpListener::bind((Ipv4Addr::UNSPECIFIED, socket.local_addr().ok()?.port())).is_err())
     };
+
     let has_ipv6 = host.parse::<IpAddr>().map_or_else(
         |_| is_dual_stack() == Some(true),
         |address| address.is_ipv6(),
@@ -236,12 +235,13 @@ fn chown_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
     if owner.uid() == 0 {
         return Ok(());
     }
-    let mut left: Vec<_> = paths.iter().map(|path| path.to_path_buf()).collect();
-    while let Some(path) = left.pop() {
+
+    let mut pending: Vec<_> = paths.iter().map(|path| path.to_path_buf()).collect();
+    while let Some(path) = pending.pop() {
         lchown(&path, Some(owner.uid()), Some(owner.gid()))
             .with_context(|| path.display().to_string())?;
         if fs::symlink_metadata(&path)?.is_dir() {
-            left.extend(
+            pending.extend(
                 fs::read_dir(&path)?
                     .map(|entry| Ok(entry?.path()))
                     .collect::<std::io::Result<Vec<_>>>()?,
@@ -270,7 +270,11 @@ fn initialise(configuration: &Path, founds: bool) -> Result<String> {
     let output = init_command(configuration, founds)
         .output()
         .context(NOT_INSTALLED)?;
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    ensure!(output.status.success(), "{PROGRAM} init: {}", said.trim());
-    Ok(said)
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(
+        output.status.success(),
+        "{PROGRAM} init: {}",
+        printed.trim()
+    );
+    Ok(printed)
 }

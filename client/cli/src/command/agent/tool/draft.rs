@@ -64,6 +64,7 @@ pub(super) async fn run(arguments: &DraftArguments) -> Result<CommandOutput> {
             .await
             .context("the server listed no tools within a minute")??,
     };
+
     let mut definitions = Vec::new();
     listed
         .iter()
@@ -75,21 +76,19 @@ pub(super) async fn run(arguments: &DraftArguments) -> Result<CommandOutput> {
         "there is no tool in it: expected the result of `tools/list`, such as {{\"tools\": \
          [{{\"name\": …}}]}}"
     );
+
     let map = draft_map(arguments.server.as_deref(), &definitions);
-    let (tools, guesses) = (
-        definitions.len() as u64,
-        map.matches(" # guess").count() as u64,
-    );
+    let tools = definitions.len() as u64;
+    let guesses = map.matches(" # guess").count() as u64;
     let note = format!("{tools} tools, with {guesses} guesses to check");
-    Ok(CommandOutput::new(
-        map.clone(),
-        ToolMapDraft {
-            map,
-            tools: tools.into(),
-            guesses: guesses.into(),
-        },
-    )
-    .with_note(note))
+
+    let text = map.clone();
+    let draft = ToolMapDraft {
+        map,
+        tools: tools.into(),
+        guesses: guesses.into(),
+    };
+    Ok(CommandOutput::new(text, draft).with_note(note))
 }
 
 /// Finds the tools in a response, its result, a list, or lists by any names.
@@ -97,13 +96,16 @@ fn collect<'a>(value: &'a Value, found: &mut Vec<(&'a str, &'a Value)>) -> Resul
     if let Some(inner) = value.get("tools").or_else(|| value.get("result")) {
         return collect(inner, found);
     }
+
     match (value, value.get("name").and_then(Value::as_str)) {
         (_, Some(name)) => {
             // Without its schema a tool would seem to have no targets.
             let other = ["input_schema", "parameters"]
                 .into_iter()
                 .find(|member| value.get(member).is_some());
-            if let Some(other) = other.filter(|_| value.get("inputSchema").is_none()) {
+            if let Some(other) = other
+                && value.get("inputSchema").is_none()
+            {
                 bail!("tool {name:?} has `{other}`, and MCP calls that `inputSchema`: rename it");
             }
             found.push((name, value));
@@ -147,20 +149,18 @@ async fn list_tools(command: &[OsString]) -> Result<Vec<Value>> {
         output: BufReader::new(output).lines(),
         id: 0,
     };
+
     let client = json!({ "name": "proofline", "version": env!("CARGO_PKG_VERSION") });
     let mut params = serde_json::Map::new();
-    match session
-        .request(
-            "initialize",
-            json!({ "protocolVersion": PROTOCOLS[0], "capabilities": {}, "clientInfo": client }),
-        )
-        .await?
-    {
+    let initialize =
+        json!({ "protocolVersion": PROTOCOLS[0], "capabilities": {}, "clientInfo": client });
+    match session.request("initialize", initialize).await? {
         Ok(_) => {
             session
                 .send(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }))
                 .await?
         }
+        // The newer revision has no handshake: each request carries these values instead.
         Err(_) => {
             let meta = [
                 ("protocolVersion", json!(PROTOCOLS[1])),
@@ -175,11 +175,13 @@ async fn list_tools(command: &[OsString]) -> Result<Vec<Value>> {
             );
         }
     }
+
     let mut pages = Vec::new();
     loop {
         let page = session.request("tools/list", params.clone().into()).await?;
         let page =
             page.map_err(|error| anyhow::anyhow!("the server refuses to list its tools: {error}"))?;
+
         let cursor = page
             .get("nextCursor")
             .filter(|cursor| cursor.as_str().is_some_and(|cursor| !cursor.is_empty()))
@@ -211,6 +213,7 @@ impl StdioSession {
         self.id += 1;
         self.send(&json!({ "jsonrpc": "2.0", "id": self.id, "method": method, "params": params }))
             .await?;
+
         while let Some(line) = self.output.next_line().await? {
             let message = serde_json::from_str::<Value>(&line).unwrap_or_default();
             if message.get("id") == Some(&self.id.into()) && message.get("method").is_none() {

@@ -44,11 +44,18 @@ pub(super) async fn prepare(
             key.is_empty() || key == answer.log_public_key,
             "the node answers for another key than the one that was given"
         );
-        let everybody = || answer.voters.iter().chain(&answer.witnesses);
-        let Some(working) = everybody().find(|it| it.working && !answer.ready) else {
+
+        let participants = || answer.voters.iter().chain(&answer.witnesses);
+        let Some(working) = participants().find(|participant| participant.working && !answer.ready)
+        else {
             return Ok(answer);
         };
-        progress.set_position(everybody().filter(|it| it.problem.is_empty()).count() as u64);
+
+        progress.set_position(
+            participants()
+                .filter(|participant| participant.problem.is_empty())
+                .count() as u64,
+        );
         progress.set_message(escape(&format!("{}: {}", working.name, working.problem)));
         key = answer.log_public_key;
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -56,35 +63,35 @@ pub(super) async fn prepare(
 }
 
 pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<CommandOutput> {
-    let (key, for_policies) = (
-        hex::encode(&response.log_public_key),
-        verifier_key(&response.successor_origin, &response.log_public_key)?,
-    );
+    let key = hex::encode(&response.log_public_key);
+    let for_policies = verifier_key(&response.successor_origin, &response.log_public_key)?;
     let head = facts([
         ("successor", response.successor_origin.clone()),
         ("log key", key.clone()),
         ("verifier key", for_policies.clone()),
     ]);
-    let everybody = response
-        .voters
+
+    let voters = response.voters.iter().map(|voter| ("voter", voter));
+    let witnesses = response
+        .witnesses
         .iter()
-        .map(|it| ("voter", it))
-        .chain(response.witnesses.iter().map(|it| ("witness", it)));
-    let rows = everybody.map(|(kind, it)| {
-        [
-            it.name.clone(),
-            kind.to_owned(),
-            if it.problem.is_empty() {
-                "ready"
-            } else {
-                &it.problem
-            }
-            .to_owned(),
-        ]
+        .map(|witness| ("witness", witness));
+    let rows = voters.chain(witnesses).map(|(kind, participant)| {
+        let state = if participant.problem.is_empty() {
+            "ready"
+        } else {
+            &participant.problem
+        };
+        [participant.name.clone(), kind.to_owned(), state.to_owned()]
     });
+
     let next = if response.ready {
         format!("proofline cluster logs end --log-key {key} --reason planned --sign-to end.command")
-    } else if response.witnesses.iter().any(|it| !it.problem.is_empty()) {
+    } else if response
+        .witnesses
+        .iter()
+        .any(|participant| !participant.problem.is_empty())
+    {
         format!(
             "give each witness the verifier key (a line `log KEY` in its trust policy), then: \
              proofline cluster logs prepare --log-key {key}"
@@ -95,11 +102,12 @@ pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Comma
              {key}"
         )
     };
-    let each = |all: &[v1::Readiness]| {
+
+    let to_report = |all: &[v1::Readiness]| {
         all.iter()
-            .map(|it| Readiness {
-                name: it.name.clone(),
-                problem: it.problem.clone(),
+            .map(|participant| Readiness {
+                name: participant.name.clone(),
+                problem: participant.problem.clone(),
             })
             .collect::<Vec<_>>()
     };
@@ -108,20 +116,20 @@ pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Comma
         log_key: key,
         verifier_key: for_policies,
         ready: response.ready,
-        voters: each(&response.voters),
-        witnesses: each(&response.witnesses),
+        voters: to_report(&response.voters),
+        witnesses: to_report(&response.witnesses),
     };
+
     let text = format!(
         "{head}\n{}\nnext: {next}\n",
         table(["NAME", "KIND", "STATE"], rows)
     );
-    Ok(
-        CommandOutput::new(text, report).with_exit(if response.ready {
-            Exit::Done
-        } else {
-            Exit::Degraded
-        }),
-    )
+    let exit = if response.ready {
+        Exit::Done
+    } else {
+        Exit::Degraded
+    };
+    Ok(CommandOutput::new(text, report).with_exit(exit))
 }
 
 pub(in crate::command::cluster) async fn end(
@@ -131,13 +139,14 @@ pub(in crate::command::cluster) async fn end(
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let by = signatories(&signing.signers, connection)?;
-    if by.len() < 2 && signing.sign_to.is_none() {
+    let signers = signatories(&signing.signers, connection)?;
+    if signers.len() < 2 && signing.sign_to.is_none() {
         return Err(UsageError(
             "two registrars end a log: give --signer twice, or --sign-to FILE for the second one",
         )
         .into());
     }
+
     let known = connection.client.learn_logs().await?;
     if let Some(log) = known
         .summaries()
@@ -149,11 +158,13 @@ pub(in crate::command::cluster) async fn end(
             log.origin
         ));
     }
+
     let prepared = prepare(key, connection).await?;
     if !prepared.ready {
         return Ok(readiness(&prepared)?
             .with_error(anyhow!("the log was not ended: its successor is not ready")));
     }
+
     let successor_origin = logs::successor(known.newest_origin(), &prepared.log_public_key);
     let order = v1::EndLog {
         successor_origin,
@@ -165,7 +176,7 @@ pub(in crate::command::cluster) async fn end(
     let answer = submit_for(
         known.newest_origin(),
         Action::EndLog(order.clone()),
-        &by,
+        &signers,
         signing,
         connection,
     )

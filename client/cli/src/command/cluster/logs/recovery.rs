@@ -34,13 +34,16 @@ pub(super) fn sign(
 ) -> Result<CommandOutput> {
     let mut command = recovery_order::read(file)?;
     let only_shows = signers.is_empty() && !yes && !io::stdin().is_terminal();
-    let mut by = if only_shows {
+    let mut keys = if only_shows {
         Vec::new()
     } else {
         signatories_if_any(signers, connect)?
     };
-    by.retain(|own| !signers.is_empty() || !command.signers().contains(&own.operator_id.as_str()));
-    if !yes && !by.is_empty() {
+    keys.retain(|own| {
+        !signers.is_empty() || !command.signers().contains(&own.operator_id.as_str())
+    });
+
+    if !yes && !keys.is_empty() {
         errln!("{}", in_words(&command)?);
         ensure!(
             prompt::confirm(
@@ -50,7 +53,8 @@ pub(super) fn sign(
             "not signed"
         );
     }
-    by.iter()
+
+    keys.iter()
         .try_for_each(|signatory| command.sign(signatory))?;
     let answer = CommandOutput::new(
         format!(
@@ -60,7 +64,7 @@ pub(super) fn sign(
         ),
         command.document(),
     );
-    if !by.is_empty() {
+    if !keys.is_empty() {
         recovery_order::write(file, command)?;
     }
     Ok(answer)
@@ -77,27 +81,32 @@ pub(super) async fn confirm(
         known.newest() > 0 && is_unconfirmed(connection).await?,
         "no recovery waits for a confirmation"
     );
-    let by = signatories(&signing.signers, connection)?;
+
+    let keys = signatories(&signing.signers, connection)?;
     install_after_recovery(connection).await;
-    if let Some(loss) = (0..known.newest()).rev().find_map(|log| {
+
+    let latest_loss = (0..known.newest()).rev().find_map(|log| {
         known
             .end(log)?
             .loss()
             .filter(|loss| loss.from_backup || !loss.lost().is_empty())
-    }) {
+    });
+    if let Some(loss) = latest_loss {
         errln!("lost: {}\n", lost_entries(&loss));
     }
     show_in_force(connection).await;
     errln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
+
     let question = "Is every revocation, containment, hold and erasure in force that should be?";
     ensure!(
         yes || prompt::confirm(question, "check the lists above, then give --yes")?,
         "not confirmed"
     );
+
     submit_for(
         known.newest_origin(),
         Action::ConfirmRecovery(v1::ConfirmRecovery { reason }),
-        &by,
+        &keys,
         signing,
         connection,
     )
@@ -116,6 +125,7 @@ async fn show_in_force(connection: &Connection) {
     show("operators", operator::list(connection).await);
     show("roles", role::list(connection).await);
     show("collectors", collector::list(None, connection).await);
+
     let tenants: BTreeSet<_> = match views::collector::list(None, connection).await {
         Ok(all) => all.tenants(),
         Err(error) => return show("agents, containments and holds", Err(error)),

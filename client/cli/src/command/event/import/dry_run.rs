@@ -34,12 +34,13 @@ pub(super) async fn run<R: ImportReader>(
     let keys = DryRunKeys::read(arguments, connection)?;
     let pseudonyms = match arguments.subjects {
         SubjectMode::AsGiven => Pseudonyms::AsGiven,
-        SubjectMode::Pseudonym => Pseudonyms::Keyed(Box::new(*keys.of_users.as_bytes())),
+        SubjectMode::Pseudonym => Pseudonyms::Keyed(Box::new(*keys.user_key.as_bytes())),
     };
+
     let progress = progress::counter("events");
     let mut report = ImportReport::default();
-    let maps = match connection.filter(|_| map.needs_log()) {
-        Some(connection) => {
+    let maps = match connection {
+        Some(connection) if map.needs_log() => {
             map.load_from_log(
                 connection,
                 &connection.client,
@@ -47,8 +48,9 @@ pub(super) async fn run<R: ImportReader>(
             )
             .await?
         }
-        None => map.load()?,
+        _ => map.load()?,
     };
+
     // What it prints may be appended to a log of any apply version, so it is marked only on
     // request.
     let mut history = HistoryMarker::new(
@@ -62,14 +64,16 @@ pub(super) async fn run<R: ImportReader>(
         &progress,
     )
     .await?;
+
     let mut shown = std::collections::HashSet::new();
     loop {
         let items = reader.next().await;
         report.add_problems(reader.take_problems(), &progress);
         let Some(mut items) = items else { break };
         history.mark(&mut items);
+
         let mut lines = String::new();
-        for mut item in items.into_iter().filter(|it| shown.insert(it.key)) {
+        for mut item in items.into_iter().filter(|item| shown.insert(item.key)) {
             history.admit(&mut item)?;
             keys.filter(&mut item)?;
             if arguments.tenant.is_none() {
@@ -85,7 +89,9 @@ pub(super) async fn run<R: ImportReader>(
             progress.suspend(|| print_text(&lines))?;
         }
     }
-    (report.read, report.shown) = (reader.tally(0), Some(shown.len() as u64));
+
+    report.read = reader.tally(0);
+    report.shown = Some(shown.len() as u64);
     report.note_history(&history);
     progress.finish_and_clear();
     err!("{}", report.table(since));
@@ -94,7 +100,7 @@ pub(super) async fn run<R: ImportReader>(
 
 /// The keys that the import would use, as far as they exist.
 struct DryRunKeys {
-    of_users: PseudonymKey,
+    user_key: PseudonymKey,
     filter: EventFilter,
     /// `None` if the tenant has no digest key yet.
     privacy: Option<Privacy>,
@@ -103,8 +109,9 @@ struct DryRunKeys {
 
 impl DryRunKeys {
     fn read(arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Self> {
-        let (own, mut current, mut privacy) =
-            (privacy::own_key(arguments, connection)?, None, None);
+        let own = privacy::own_key(arguments, connection)?;
+        let mut current = None;
+        let mut privacy = None;
         if let Some((connection, tenant)) = connection.zip(arguments.tenant.as_deref()) {
             let keys = privacy::tenant_keys(arguments, connection);
             current = keys.pseudonym_keys(tenant)?.into_iter().next();
@@ -112,6 +119,7 @@ impl DryRunKeys {
                 .digest_key(tenant)?
                 .map(|_| Privacy::with_keys(&connection.client, keys));
         }
+
         let current = current.or_else(|| own.clone());
         if current.is_none() && arguments.subjects == SubjectMode::Pseudonym {
             errln!(
@@ -119,11 +127,12 @@ impl DryRunKeys {
                  other names"
             );
         }
+
         let mut throwaway = [0; 32];
         getrandom::fill(&mut throwaway)?;
         let current = current.unwrap_or(PseudonymKey::new(throwaway));
         Ok(Self {
-            of_users: own.unwrap_or_else(|| current.clone()),
+            user_key: own.unwrap_or_else(|| current.clone()),
             filter: EventFilter::new(&Redactor::default(), current),
             privacy,
             throwaway,
@@ -139,6 +148,7 @@ impl DryRunKeys {
         proofline_client::key_digests(&mut item.event, digest_key)?;
         self.filter.filter(&mut item.event);
         self.filter.filter_new_names(&mut item.event);
+
         match (&self.privacy, &mut item.event.body) {
             (Some(keyed), _) => drop(privacy::key_digest(keyed, &mut item.event, &item.content)?),
             (None, Some(Body::ActionIntent(intent))) if !intent.action_digest.is_empty() => {

@@ -84,7 +84,7 @@ impl ImportReader for OcsfReader {
         ensure!(
             registered
                 .vantages()
-                .any(|it| it == v1::Vantage::TargetObserved),
+                .any(|vantage| vantage == v1::Vantage::TargetObserved),
             "collector {id:?} may not report for targets: use one that is registered with \
              --vantage target-observed"
         );
@@ -159,8 +159,14 @@ impl OcsfReader {
         self.of_other_classes += u64::from(events.is_empty());
         self.without_agent += events
             .iter()
-            .filter(|it| it.attribution.as_ref().is_none_or(|by| by.agent.is_none()))
+            .filter(|event| {
+                event
+                    .attribution
+                    .as_ref()
+                    .is_none_or(|attribution| attribution.agent.is_none())
+            })
             .count() as u64;
+
         let item = |event: v1::Event| ImportItem {
             key: SourceKey::of("ocsf", &[&event.event_id]),
             event,

@@ -43,6 +43,7 @@ pub(super) fn pseudonyms(
     if arguments.subjects == SubjectMode::AsGiven {
         return Ok(Pseudonyms::AsGiven);
     }
+
     let key = match (
         own_key(arguments, Some(connection))?,
         &arguments.pseudonym_key,
@@ -67,7 +68,10 @@ pub(super) fn key_digest(
 ) -> Result<Option<Content>> {
     let has_digest =
         matches!(&event.body, Some(Body::ActionIntent(intent)) if !intent.action_digest.is_empty());
-    let Some(arguments) = content.iter().find(|it| has_digest && it.name == ARGUMENTS) else {
+    let Some(arguments) = content
+        .iter()
+        .find(|part| has_digest && part.name == ARGUMENTS)
+    else {
         return Ok(None);
     };
     Ok(Some(
@@ -86,20 +90,19 @@ pub(super) fn commit(
     let policy = ContentPolicy::new(privacy.clone());
     let others: Vec<_> = content
         .iter()
-        .filter(|it| bound.is_none() || it.name != ARGUMENTS)
+        .filter(|part| bound.is_none() || part.name != ARGUMENTS)
         .collect();
+
     let mut kept = Vec::from_iter(bound);
     for part in others {
         let is_json = part.text.trim_start().starts_with(['{', '[']);
-        let payload = policy.payload(
-            part.name,
-            if is_json {
-                "application/json"
-            } else {
-                "text/plain"
-            },
-            part.text.as_bytes(),
-        )?;
+        let media_type = if is_json {
+            "application/json"
+        } else {
+            "text/plain"
+        };
+        let payload = policy.payload(part.name, media_type, part.text.as_bytes())?;
+
         let mut commitment = payload.commitment().clone();
         if let (Some(Body::ActionOutcome(outcome)), Some(ContentKind::Result)) =
             (&event.body, ContentKind::of(event, &commitment))
@@ -113,6 +116,7 @@ pub(super) fn commit(
                 tags.filter_map(|tag| tag.strip_prefix("owner:")).collect();
             commitment.key_ref = content::owners_ref(owners);
         }
+
         event.payloads.push(commitment);
         kept.push(payload);
     }

@@ -71,11 +71,11 @@ impl ImportReport {
     }
 
     pub(super) fn answer(&self, since: Instant) -> CommandOutput {
-        let problem = |it: &InputProblem| ImportProblem {
-            file: it.file.clone(),
-            line: it.line.into(),
-            span: it.span.clone(),
-            reason: it.reason.clone(),
+        let problem = |problem: &InputProblem| ImportProblem {
+            file: problem.file.clone(),
+            line: problem.line.into(),
+            span: problem.span.clone(),
+            reason: problem.reason.clone(),
         };
         let result = ImportResult {
             input: self.read.counts.clone(),
@@ -87,6 +87,7 @@ impl ImportReport {
                 .unwrap_or(u64::MAX)
                 .into(),
         };
+
         let exit = if self.appended.rejected() > 0 {
             Exit::Failed
         } else {

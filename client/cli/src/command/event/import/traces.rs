@@ -58,14 +58,15 @@ impl ImportReader for OtlpReader {
             .map_keeping(self.incoming.next().await?, proofline_client::has_address);
         self.mapped += mapped.summary;
         self.incoming.report(mapped.troubles);
-        let item = |it: MappedEvent| ImportItem {
-            key: key(&it),
+
+        let item = |mapped: MappedEvent| ImportItem {
+            key: key(&mapped),
             first_release: Some(FirstRelease {
-                key: first_key(&it),
-                made_event: it.is_of_first_release,
+                key: first_key(&mapped),
+                made_event: mapped.is_of_first_release,
             }),
-            event: it.event,
-            content: it.content,
+            event: mapped.event,
+            content: mapped.content,
         };
         Some(mapped.events.into_iter().map(item).collect())
     }
@@ -109,12 +110,14 @@ impl OtlpReader {
     fn notes(&self, known: u64) -> Vec<String> {
         let mut notes = Vec::new();
         let mapped = &self.mapped;
+
         if mapped.spans > 0 && mapped.spans == mapped.left_out {
             notes.push(format!(
                 "note: none of the {} spans says what an agent did",
                 mapped.spans
             ));
         }
+
         if !mapped.left_out_of_agents.is_empty() {
             let mut kinds: Vec<_> = mapped.left_out_of_agents.iter().collect();
             kinds.sort_by_key(|(what, count)| (std::cmp::Reverse(**count), *what));
@@ -130,6 +133,7 @@ impl OtlpReader {
                 named.join(", ")
             ));
         }
+
         if mapped.orphans > 0 && mapped.without_agent > 0 {
             notes.push(format!(
                 "note: what some agents did has no agent, for the spans around are not in these \
@@ -137,6 +141,7 @@ impl OtlpReader {
                 mapped.orphans
             ));
         }
+
         if self.has_tool_map && known > 0 {
             notes.push(format!(
                 "note: {known} events were in the log before, and stay as they were: a new \

@@ -61,11 +61,12 @@ fn size(text: &str) -> Result<u64, &'static str> {
         .into_iter()
         .find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, bits)));
     let (number, bits) = unit.unwrap_or((text, 0));
+
     number
         .trim()
         .parse::<u64>()
         .ok()
-        .and_then(|it| it.checked_mul(1 << bits))
-        .filter(|it| *it > 0)
+        .and_then(|number| number.checked_mul(1 << bits))
+        .filter(|bytes| *bytes > 0)
         .ok_or("expected a size such as 500K or 64M")
 }

@@ -62,15 +62,17 @@ pub(super) async fn run(
         bytes: wanted.file_size,
         keep: wanted.keep.map_or(usize::MAX, |files| files as usize),
     };
+
     let files = RotatingFiles::open(directory, format, rotation)
         .with_context(|| directory.display().to_string())?;
-    if wanted.format.is_some_and(|it| it != files.format) {
+    if wanted.format.is_some_and(|format| format != files.format) {
         return Err(UsageError(
             "the directory has files in the other format: leave out --format, or use another \
              directory",
         )
         .into());
     }
+
     let next = files.resumes_at().or(arguments.from).unwrap_or(0);
     errln!(
         "{}",
@@ -79,6 +81,7 @@ pub(super) async fn run(
             directory.display()
         ))
     );
+
     let mut feed = FileExporter {
         connection,
         directory,
@@ -86,8 +89,9 @@ pub(super) async fn run(
         next,
         progress: progress::counter("entries"),
     };
+
     feed.select_newest_node().await?;
-    let ended = if arguments.once {
+    let result = if arguments.once {
         feed.advance().await
     } else {
         feed.follow().await
@@ -97,19 +101,19 @@ pub(super) async fn run(
         next_index: feed.next.into(),
     };
     feed.progress.finish_and_clear();
-    ended?;
-    Ok(CommandOutput::new(
-        facts([
-            ("entries written", export.written.to_string()),
-            ("next entry", export.next_index.to_string()),
-        ]),
-        export,
-    ))
+    result?;
+
+    let text = facts([
+        ("entries written", export.written.to_string()),
+        ("next entry", export.next_index.to_string()),
+    ]);
+    Ok(CommandOutput::new(text, export))
 }
 
 impl FileExporter<'_> {
     async fn follow(&mut self) -> Result<()> {
-        let (mut asked_all, mut warned) = (Instant::now(), None::<(Instant, &str)>);
+        let mut polled_all = Instant::now();
+        let mut warned: Option<(Instant, &str)> = None;
         loop {
             let before = self.next;
             match self.advance().await {
@@ -117,7 +121,9 @@ impl FileExporter<'_> {
                 Err(error) if !is_transient(&error) => return Err(error),
                 Err(error) => {
                     let kind = Exit::of(&error).name();
-                    if warned.is_none_or(|(at, of)| of != kind || at.elapsed() > WARNING_INTERVAL) {
+                    if warned.is_none_or(|(at, last_kind)| {
+                        last_kind != kind || at.elapsed() > WARNING_INTERVAL
+                    }) {
                         warned = Some((Instant::now(), kind));
                         let hint = exit::hint(&error)
                             .map(|hint| format!(" ({hint})"))
@@ -130,11 +136,12 @@ impl FileExporter<'_> {
                     }
                 }
             }
+
             if self.next != before {
-                asked_all = Instant::now();
-            } else if asked_all.elapsed() > POLL_ALL_INTERVAL {
+                polled_all = Instant::now();
+            } else if polled_all.elapsed() > POLL_ALL_INTERVAL {
                 self.select_newest_node().await?;
-                asked_all = Instant::now();
+                polled_all = Instant::now();
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -152,16 +159,17 @@ impl FileExporter<'_> {
             attempt: Duration::from_secs(1),
         };
         let nodes = short.client.each_node();
-        let ask = async |node: proofline_client::Client| {
+        let fetch_checkpoint = async |node: proofline_client::Client| {
             Some((node.with_retry(retry).checkpoint().await.ok()?, node))
         };
-        let mut notes: Vec<_> = futures::future::join_all(nodes.map(ask))
+        let mut notes: Vec<_> = futures::future::join_all(nodes.map(fetch_checkpoint))
             .await
             .into_iter()
             .flatten()
             .collect();
         notes.retain(|(note, _)| logs::note_size(note) > Some(self.next));
         notes.sort_by_key(|(note, _)| logs::note_size(note));
+
         for (note, node) in notes {
             match short.compare(&note).await {
                 // Clones of a client share the choice of a node.
@@ -183,12 +191,13 @@ impl FileExporter<'_> {
             newest.size,
             self.next
         );
+
         for log in logs::log_of(self.next)..newest.log() {
             let ended = self
                 .connection
                 .ended_logs()?
                 .into_iter()
-                .find(|it| it.number() == log);
+                .find(|ended| ended.number() == log);
             let ended = ended.with_context(|| {
                 format!(
                     "the trust policy does not say where log {log} ends: run `proofline cluster \
@@ -201,6 +210,7 @@ impl FileExporter<'_> {
                 "log {log} ends at entry {ends_at}, before entry {}: {ELSEWHERE}",
                 self.next
             );
+
             self.write_until(ended.last()).await?;
             ended
                 .end()
@@ -209,6 +219,7 @@ impl FileExporter<'_> {
                 .for_each(|lost| self.print(lost));
             self.next = logs::first(log + 1);
         }
+
         self.write_until(&newest.to_checkpoint()).await
     }
 
@@ -218,7 +229,7 @@ impl FileExporter<'_> {
             EntryIndex(self.next),
             trusted.clone(),
         );
-        let place = || self.directory.display().to_string();
+        let directory = || self.directory.display().to_string();
         while self.next < trusted.size.0 {
             let run = reader.next().await?.with_context(|| {
                 format!(
@@ -226,11 +237,13 @@ impl FileExporter<'_> {
                     self.next
                 )
             })?;
+
             for exact in &run.entries {
                 let entry = LogEntry::parse_at(exact, EntryIndex(self.next));
                 let entry = entry.with_context(|| {
                     format!("this release cannot read entry {}: upgrade it", self.next)
                 })?;
+
                 let exported = OcsfEntry {
                     entry: &entry,
                     leaf: LogHash::leaf(exact),
@@ -239,24 +252,25 @@ impl FileExporter<'_> {
                 let documents = match self.files.format {
                     FileFormat::Ocsf => exported.events(),
                     FileFormat::Json => {
-                        vec![merged(
-                            merged(json!({ "schema": DecodedEntry::SCHEMA }), exported.stamp(0)),
-                            serde_json::to_value(DecodedEntry::new(exact)?)?,
-                        )]
+                        let header =
+                            merged(json!({ "schema": DecodedEntry::SCHEMA }), exported.stamp(0));
+                        let body = serde_json::to_value(DecodedEntry::new(exact)?)?;
+                        vec![merged(header, body)]
                     }
                 };
                 let lines: Vec<_> = documents
                     .iter()
-                    .map(|it| format!("{}\n", escape_json(&it.to_string())))
+                    .map(|document| format!("{}\n", escape_json(&document.to_string())))
                     .collect();
+
                 let is_new = self
                     .files
                     .write(self.next, &exported.leaf.to_string(), &lines)
-                    .with_context(place)?;
+                    .with_context(directory)?;
                 self.progress.inc(is_new.into());
                 self.next += 1;
             }
-            self.files.sync().with_context(place)?;
+            self.files.sync().with_context(directory)?;
         }
         Ok(())
     }
@@ -266,11 +280,11 @@ impl FileExporter<'_> {
 /// updated. Proven misbehaviour is permanent.
 fn is_transient(error: &anyhow::Error) -> bool {
     matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
-        || call_error(error).is_some_and(|it| {
-            it.is_retryable()
-                || it
+        || call_error(error).is_some_and(|error| {
+            error.is_retryable()
+                || error
                     .refusal()
-                    .is_some_and(|it| it.reason == Reason::BeyondCheckpoint)
+                    .is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
         })
         || matches!(
             error.downcast_ref(),

@@ -77,6 +77,7 @@ impl RotatingFiles {
             Err(TryLockError::WouldBlock) => bail!("another `proofline log tail` writes here"),
             locked => locked?,
         }
+
         let names = fs::read_dir(directory)?
             .map(|file| Ok(file?.file_name()))
             .collect::<io::Result<Vec<_>>>()?;
@@ -84,9 +85,9 @@ impl RotatingFiles {
             let numbers = names.iter().filter_map(|name| {
                 name.to_str()?
                     .strip_suffix(suffix(format))
-                    .filter(|it| it.len() == 16)
+                    .filter(|digits| digits.len() == 16)
             });
-            let mut firsts: Vec<u64> = numbers.filter_map(|it| it.parse().ok()).collect();
+            let mut firsts: Vec<u64> = numbers.filter_map(|digits| digits.parse().ok()).collect();
             firsts.sort_unstable();
             (!firsts.is_empty()).then(|| (format, firsts.into()))
         };
@@ -94,6 +95,7 @@ impl RotatingFiles {
             .into_iter()
             .find_map(firsts)
             .unwrap_or((format, VecDeque::new()));
+
         let directory = directory.to_owned();
         let mut files = Self {
             directory,
@@ -127,6 +129,7 @@ impl RotatingFiles {
             if !self.fragment.ends_with(b"\n") {
                 break;
             }
+
             let damaged = || {
                 format!(
                     "line {number} is damaged. Delete it and all lines after it: the next run \
@@ -137,6 +140,7 @@ impl RotatingFiles {
                 unmapped: EntryMark { entry_index, leaf },
             } = serde_json::from_slice(&self.fragment).with_context(damaged)?;
             let index = entry_index.parse().with_context(damaged)?;
+
             let before = self
                 .last
                 .as_ref()
@@ -174,10 +178,12 @@ impl RotatingFiles {
             }
             None => 0,
         };
+
         let is_full = self.bytes >= self.rotation.bytes && present == 0 && self.fragment.is_empty();
         if is_full || self.newest.is_none() {
             self.begin_file(index)?;
         }
+
         let file = self.newest.as_mut().context("no file is open")?;
         for line in lines.iter().skip(present) {
             let missing = match line
@@ -207,8 +213,10 @@ impl RotatingFiles {
             .mode(MODE)
             .open(self.path(first))?;
         self.handle.sync_all()?;
-        (self.newest, self.bytes) = (Some(BufWriter::new(file)), 0);
+        self.newest = Some(BufWriter::new(file));
+        self.bytes = 0;
         self.firsts.push_back(first);
+
         while self.firsts.len() > self.rotation.keep
             && let Some(oldest) = self.firsts.pop_front()
         {
