@@ -363,6 +363,7 @@ impl Config {
             reason: error.to_string(),
         };
         let file: NodeConfigFile = toml::from_str(&text).map_err(syntax)?;
+
         let base = source.config.parent().unwrap_or(Path::new("."));
         let genesis_path = base.join(&file.genesis);
         let genesis =
@@ -373,6 +374,7 @@ impl Config {
             path: genesis_path,
             refusal: Box::new(refusal),
         })?;
+
         let data_dir = source
             .data_dir
             .clone()
@@ -383,13 +385,15 @@ impl Config {
             {
                 LogKey::Ended
             }
-            path => log_key(
-                &path,
-                file.members
+            path => {
+                let has_peers = file
+                    .members
                     .iter()
-                    .any(|member| member.node_id != file.node_id),
-            )?,
+                    .any(|member| member.node_id != file.node_id);
+                log_key(&path, has_peers)?
+            }
         };
+
         let config = Self {
             node_id: file.node_id,
             data_dir,
@@ -507,6 +511,7 @@ fn outlets(
     if let Some(issuer) = entry.issuer.as_ref().filter(|issuer| !is_issuer(issuer)) {
         return Err(ConfigError::Issuer(issuer.clone()));
     }
+
     let time = |name, given: Option<u64>, unit: Duration, default: Duration, max: Duration| {
         let time = given.map_or(Some(default), |given| {
             unit.checked_mul(u32::try_from(given).ok()?)
@@ -514,6 +519,7 @@ fn outlets(
         time.filter(|time| !time.is_zero() && *time <= max)
             .ok_or(ConfigError::OutletTime(name))
     };
+
     Ok(OutletSettings {
         keys: source
             .outlet_keys

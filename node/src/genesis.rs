@@ -80,7 +80,8 @@ pub fn check(store: &impl Store, given: &Genesis) -> Result<(), GenesisError> {
     if logged == *given {
         return Ok(());
     }
-    let (logged_origin, given_origin) = (logged.origin.clone(), given.origin.clone());
+    let logged_origin = logged.origin.clone();
+    let given_origin = given.origin.clone();
     Err(GenesisError::Other {
         logged: logged.encoded_len(),
         given: given.encoded_len(),
@@ -97,7 +98,8 @@ pub async fn begin(
     failures: FailureReporter,
     shutdown: CancellationToken,
 ) {
-    let (mut leadership, mut progress) = (context.leadership.clone(), context.progress.clone());
+    let mut leadership = context.leadership.clone();
+    let mut progress = context.progress.clone();
     while progress.borrow_and_update().tree_size == TreeSize(0) {
         if *leadership.borrow_and_update() == Leadership::Here {
             match propose(&context.inbox, &genesis).await {

@@ -262,11 +262,12 @@ impl Indexer {
                 }
                 IndexerWakeup::Tick if is_leading => self.propose(work, &states, &shutdown).await?,
                 IndexerWakeup::Asked(CommitmentCheckRequest {
-                    commitment: said,
+                    commitment: proposed,
                     reply,
                 }) if !work.is_far_behind(size) => {
-                    let (opinion, work) =
-                        work.opinion(said, states.clone(), shutdown.clone()).await?;
+                    let (opinion, work) = work
+                        .opinion(proposed, states.clone(), shutdown.clone())
+                        .await?;
                     // The requester may have timed out.
                     let _gave_up = reply.send(opinion);
                     work
@@ -288,9 +289,10 @@ impl Indexer {
             self.confirmed.send_replace(ConfirmedCommitment::NOTHING);
             work = IndexWorker::open(&self.state, &self.keys, progress)?;
         }
+
         loop {
-            let (found, of) = work.confirm_next(states.clone(), shutdown.clone()).await?;
-            work = of;
+            let (found, worker) = work.confirm_next(states.clone(), shutdown.clone()).await?;
+            work = worker;
             self.publish_progress(&work);
             match found {
                 ConfirmOutcome::True(commitment) => {
@@ -299,6 +301,7 @@ impl Indexer {
                 ConfirmOutcome::Nothing | ConfirmOutcome::Stopped => break,
             }
         }
+
         let covered = self
             .published
             .borrow()
@@ -326,7 +329,7 @@ impl Indexer {
         states: &KnownStates,
         shutdown: &CancellationToken,
     ) -> Result<IndexWorker, IndexerError> {
-        let Some(at) = states.newest() else {
+        let Some(newest) = states.newest() else {
             return Ok(work);
         };
         let covered = self
@@ -334,50 +337,56 @@ impl Indexer {
             .borrow()
             .as_ref()
             .map_or(TreeSize(0), |published| published.size);
-        if at.size.log() != work.log() || !work.may_propose(at.size, covered) {
+        if newest.size.log() != work.log() || !work.may_propose(newest.size, covered) {
             return Ok(work);
         }
+
         let began = Instant::now();
         let is_urgent = is_urgent(&self.progress.borrow());
-        let (root, work) = work.candidate(at.size, is_urgent, shutdown.clone()).await?;
+        let (root, work) = work
+            .candidate(newest.size, is_urgent, shutdown.clone())
+            .await?;
         let Some(root) = root else { return Ok(work) };
         self.metrics
             .interval_seconds
             .set(began.elapsed().as_secs_f64());
-        let said = StateCommitment {
-            size: at.size.0,
+
+        let commitment = StateCommitment {
+            size: newest.size.0,
             map_root: root.0.to_vec(),
-            state_digest: at.digest.0.to_vec(),
+            state_digest: newest.digest.0.to_vec(),
             clock_unix_ns: 0,
         };
-        match poll::poll_voters(&*self.voters, &said).await {
+        match poll::poll_voters(&*self.voters, &commitment).await {
             PollResult::Shared => (),
             PollResult::Outvoted => {
                 return Err(IndexerError::Outvoted {
-                    size: at.size,
+                    size: newest.size,
                     map_root: root,
-                    state_digest: at.digest,
+                    state_digest: newest.digest,
                 });
             }
             PollResult::Open => return Ok(work),
         }
-        if let Ok(prepared) = PreparedCommitment::new(said.clone()) {
-            let item = Item {
-                item: Some(item::Item::Commitment(said)),
-            };
-            let admitted = self
-                .inbox
-                .admit_command(Submission::new(item, PreparedItem::Commitment(prepared)));
-            if let Ok(ticket) = admitted {
-                // Lost with leadership, or superseded by another: either way the next tick retries.
-                if let Ok(AppliedSubmission {
-                    outcome: Outcome::Refused(refusal),
-                    ..
-                }) = ticket.result().await
-                {
-                    tracing::warn!(%refusal, "the state commitment was not accepted");
-                }
-            }
+
+        let Ok(prepared) = PreparedCommitment::new(commitment.clone()) else {
+            return Ok(work);
+        };
+        let item = Item {
+            item: Some(item::Item::Commitment(commitment)),
+        };
+        let submission = Submission::new(item, PreparedItem::Commitment(prepared));
+        let Ok(ticket) = self.inbox.admit_command(submission) else {
+            return Ok(work);
+        };
+
+        // Lost with leadership, or superseded by another: either way the next tick retries.
+        if let Ok(AppliedSubmission {
+            outcome: Outcome::Refused(refusal),
+            ..
+        }) = ticket.result().await
+        {
+            tracing::warn!(%refusal, "the state commitment was not accepted");
         }
         Ok(work)
     }

@@ -102,44 +102,45 @@ pub(crate) fn new<M: Metric + Clone + Default>(
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix(PREFIX);
-        let of = &mut registry;
-        of.register(
+        let target = &mut registry;
+        target.register(
             "start_time_seconds",
             "Unix time at which this node started",
             ConstGauge::new(unix_ns() / 1_000_000_000),
         );
         let append_duration = Histogram::new(exponential_buckets(0.001, 2.0, 15));
-        of.register(
+        target.register(
             "append_duration_seconds",
             "Time from the arrival of a batch at this node to its acknowledgement; buckets double \
              from 1 ms to 16.384 s",
             append_duration.clone(),
         );
-        let made = Self {
+
+        let metrics = Self {
             append_duration,
             append_requests: new(
-                of,
+                target,
                 "append_requests",
                 "Batches answered, by gRPC `code`; includes streams, lanes that could not be \
                  opened, and early refusals",
             ),
             events: new(
-                of,
+                target,
                 "events_acknowledged",
                 "Events in acknowledged batches; a retried batch counts again",
             ),
             outlet_deliveries: new(
-                of,
+                target,
                 "outlet_deliveries",
                 "Messages whose delivery this node recorded as leader, by `result`",
             ),
             outlet_attempts_failed: new(
-                of,
+                target,
                 "outlet_attempts_failed",
                 "Failed attempts that are retried",
             ),
             outlet_alarms: new(
-                of,
+                target,
                 "outlet_alarms",
                 "Messages given up, outlets paused or disabled, and faults that keep this node \
                  from sending",
@@ -147,7 +148,7 @@ impl Default for Metrics {
             nodes: CosignatureCounters {
                 label: "cosigner",
                 counts: new(
-                    of,
+                    target,
                     "cosignatures",
                     "Cosign requests to nodes as leader, by `cosigner` and `result` (cosigned, \
                      not_cosigned)",
@@ -156,39 +157,42 @@ impl Default for Metrics {
             witnesses: CosignatureCounters {
                 label: "witness",
                 counts: new(
-                    of,
+                    target,
                     "witness_answers",
                     "Cosign requests to witnesses as leader, by `witness` and `result` (cosigned, \
                      not_cosigned)",
                 ),
             },
             payloads_refused_full: new(
-                of,
+                target,
                 "payloads_refused_full",
                 "Payloads that this node refused for lack of disk space",
             ),
-            keys: new(of, "keys", "Keys by which entries can be found"),
+            keys: new(target, "keys", "Keys by which entries can be found"),
             interval_seconds: new(
-                of,
+                target,
                 "commitment_seconds",
                 "Time that the last proposed state commitment took to compute",
             ),
             registry,
         };
+
+        // These series exist from the start, with the value 0.
         for code in [
             Code::Ok,
             Code::ResourceExhausted,
             Code::Unavailable,
             Code::DeadlineExceeded,
         ] {
-            made.count_responses(code, 0);
+            metrics.count_responses(code, 0);
         }
         for (_, name) in DELIVERY_RESULTS {
-            made.outlet_deliveries
+            metrics
+                .outlet_deliveries
                 .get_or_create(&[("result", name)])
                 .inc_by(0);
         }
-        made
+        metrics
     }
 }
 
@@ -221,7 +225,7 @@ impl Metrics {
     pub fn outlet_delivery(&self, result: DeliveryResult) {
         let name = DELIVERY_RESULTS
             .iter()
-            .find(|(it, _)| *it == result)
+            .find(|(candidate, _)| *candidate == result)
             .map_or("unspecified", |(_, name)| name);
         self.outlet_deliveries
             .get_or_create(&[("result", name)])

@@ -105,7 +105,10 @@ impl OutletDispatcher {
     /// Logs at startup what would keep this node from sending, before it becomes the leader.
     fn log_config_problems(&self) {
         let known = match outlets::all(&*self.state.view()) {
-            Ok(all) => all.into_iter().map(|it| it.outlet).collect::<Vec<_>>(),
+            Ok(all) => all
+                .into_iter()
+                .map(|registered| registered.outlet)
+                .collect::<Vec<_>>(),
             Err(fault) => {
                 tracing::error!(%fault, "cannot read the outlets to check their configuration");
                 self.metrics.outlet_alarm();
@@ -137,7 +140,9 @@ impl OutletDispatcher {
                 None
             }
         };
-        let (mut workers, mut served) = (FuturesUnordered::new(), BTreeSet::new());
+
+        let mut workers = FuturesUnordered::new();
+        let mut served = BTreeSet::new();
         let mut progress = self.progress.clone();
         loop {
             let seen = progress.borrow_and_update().outlet_generation;
@@ -145,12 +150,13 @@ impl OutletDispatcher {
                 Ok(known) => known,
                 Err(fault) => return fault,
             };
-            for it in known {
-                let id = it.outlet.outlet_id;
+            for registered in known {
+                let id = registered.outlet.outlet_id;
                 if served.insert(id.clone()) {
                     workers.push(OutletWorker::new(self.clone(), id, post.clone()).run());
                 }
             }
+
             let changed = async {
                 progress
                     .wait_for(|now| now.outlet_generation != seen)
@@ -167,6 +173,7 @@ impl OutletDispatcher {
                     None
                 }
             };
+
             match ended {
                 Some(Ok(id)) => drop(served.remove(&id)),
                 Some(Err(fault)) => return fault,

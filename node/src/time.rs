@@ -30,7 +30,8 @@ pub fn unix_ns() -> u64 {
 
 /// Returns by how much the system's clock is ahead of the node's, while a step is held back.
 pub(crate) fn held_step_ns() -> Option<i128> {
-    let (mut filter, clocks) = (filter(), SystemClocks::read());
+    let mut filter = filter();
+    let clocks = SystemClocks::read();
     Some(clocks.wall_ns - filter.read(clocks)).filter(|step| *step != 0)
 }
 

@@ -156,7 +156,7 @@ impl RefusalLogLimiter {
         let is_due = self
             .0
             .get(&discriminant(why))
-            .is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
+            .is_none_or(|logged_at| now.duration_since(*logged_at) >= LOG_INTERVAL);
         if is_due {
             self.0.insert(discriminant(why), now);
         }
@@ -170,25 +170,24 @@ impl CosignerHandle {
     /// # Errors
     /// [`CosignError`].
     pub async fn cosign(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
-        let answer = self.request_cosignature(tree).await;
-        if let Err(why) = &answer
+        let result = self.request_cosignature(tree).await;
+        if let Err(why) = &result
             && self
                 .log_limiter
-                .send_if_modified(|told| told.is_due(why, Instant::now()))
+                .send_if_modified(|limiter| limiter.is_due(why, Instant::now()))
         {
             tracing::warn!(reason = %why, "this node did not cosign; logged once a minute");
         }
-        answer
+        result
     }
 
     /// Checks, without waiting, that this node has verified all that it needs to cosign a size that
     /// it has applied.
     pub(crate) fn check_ready(&self, size: TreeSize) -> Result<(), CosignError> {
-        let (state, progress, signed) = (
-            self.state.view(),
-            *self.progress.borrow(),
-            *self.signed.borrow(),
-        );
+        let state = self.state.view();
+        let progress = *self.progress.borrow();
+        let signed = *self.signed.borrow();
+
         vouched(&self.authentic.borrow(), &progress, signed)?;
         check_commitment(
             &state,
@@ -200,12 +199,13 @@ impl CosignerHandle {
 
     async fn request_cosignature(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         self.clone().ready(tree.size).await?;
-        let (reply, answer) = oneshot::channel();
+
+        let (reply, response) = oneshot::channel();
         self.requests
             .send(QueuedCosignRequest { tree, reply })
             .await
             .map_err(|_| CosignError::ShuttingDown)?;
-        answer.await.map_err(|_| CosignError::ShuttingDown)?
+        response.await.map_err(|_| CosignError::ShuttingDown)?
     }
 
     /// Waits until this node has applied `size` entries, verified those it did not apply itself,
@@ -219,16 +219,19 @@ impl CosignerHandle {
                 size,
             });
         }
+
         let taken = self.progress.borrow().taken;
         // Wait only briefly, because the leader waits for every voter. The response reports the
         // outcome.
         let signed = self.signed.borrow().to_owned();
-        let of = UnverifiedSnapshot::in_state(&self.progress.borrow());
+        let snapshot = UnverifiedSnapshot::in_state(&self.progress.borrow());
         let known = self
             .authentic
-            .wait_for(|known| !matches!(known.verified_tree(of, signed), Err((_, None))));
+            .wait_for(|known| !matches!(known.verified_tree(snapshot, signed), Err((_, None))));
         drop(tokio::time::timeout(SNAPSHOT_CHECK_TIMEOUT, known).await);
-        let Some(commitment) = newest_commitment(&*self.state.view(), size)?.map(|of| of.index)
+
+        let Some(commitment) =
+            newest_commitment(&*self.state.view(), size)?.map(|newest| newest.index)
         else {
             return Ok(());
         };
@@ -283,6 +286,7 @@ impl Cosigner {
             found,
             failures: failures.clone(),
         };
+
         let handle = CosignerHandle {
             requests: sender,
             state: state.clone(),
@@ -292,6 +296,7 @@ impl Cosigner {
             signed: signed_before.clone(),
             log_limiter: watch::Sender::default(),
         };
+
         let mut signer = CosignWorker {
             genesis,
             key,
@@ -302,39 +307,44 @@ impl Cosigner {
             signed,
             signed_now,
         };
-        let answering = async move {
+
+        let signing_loop = async move {
             while let Some(QueuedCosignRequest { tree, reply }) = requests.recv().await {
                 if reply.is_closed() {
                     continue;
                 }
+
                 // Signing reads entries and syncs a file: on an async thread, those milliseconds
                 // would delay every append.
                 let signing = tokio::task::spawn_blocking(move || (signer.cosign(tree), signer));
-                let Ok((answer, after)) = signing.await else {
+                let Ok((result, worker)) = signing.await else {
                     return;
                 };
-                signer = after;
+                signer = worker;
+
                 if let Err(
                     error @ (CosignError::OtherRoot { .. } | CosignError::Inconsistent { .. }),
-                ) = &answer
+                ) = &result
                 {
                     tracing::error!(%error, "refused to cosign: this node and the leader do not agree on the log");
                 }
-                if let Err(CosignError::NotAuthentic(error)) = &answer {
+                if let Err(CosignError::NotAuthentic(error)) = &result {
                     tracing::error!(%error, "refused to cosign: the entries of a snapshot failed verification; examine and replace this node");
                 }
-                if let Err(CosignError::SignedTree(error)) = &answer {
+                if let Err(CosignError::SignedTree(error)) = &result {
                     failures.report(Failure::DiskFailed {
                         action: "recording a signed tree head",
                         reason: error.to_string(),
                     });
                 }
-                drop(reply.send(answer));
+
+                drop(reply.send(result));
             }
         };
+
         let serving = async move {
             tokio::select! {
-                () = answering => (),
+                () = signing_loop => (),
                 () = authenticator.run() => (),
             }
         };
@@ -363,29 +373,35 @@ impl CosignWorker {
                 size: tree.size,
             });
         }
+
         // Use one view throughout, taken before checking how much of it was applied locally.
         let state = self.state.view();
         let signed = self.signed.newest();
         if tree.size.log() != state.log() {
             return Err(CosignError::Ended(tree.size.log()));
         }
+
         let progress = *self.progress.borrow();
         let checked = vouched(&self.authentic.borrow(), &progress, signed)?;
         check_commitment(&state, &progress, &self.confirmed.borrow(), tree.size)?;
         check(&state, tree, signed, checked)?;
+
+        // The tree is on disk before it is signed, so that a restart cannot lead to signing a
+        // smaller or a conflicting one.
         if signed != tree {
             self.signed.advance(tree)?;
             self.signed_now.send_replace(tree);
         }
+
+        let origin = state
+            .successor()
+            .map_or(self.genesis.origin.as_str(), |successor| &successor.origin);
         let checkpoint = Checkpoint {
-            origin: KeyName::parse(
-                state
-                    .successor()
-                    .map_or(self.genesis.origin.as_str(), |it| &it.origin),
-            )?,
+            origin: KeyName::parse(origin)?,
             size: proofline_verifier::TreeSize(tree.size.0),
             root: LogHash::from_bytes(tree.root.0),
         };
+
         let unix_s = unix_ns() / 1_000_000_000;
         let message = cosignature_signed_bytes(unix_s, &checkpoint.note_text());
         Ok(Cosignature {
@@ -416,7 +432,7 @@ fn check_commitment(
     confirmed: &ConfirmedCommitment,
     size: TreeSize,
 ) -> Result<(), CosignError> {
-    let Some(commitment) = newest_commitment(state, size)?.map(|of| of.index) else {
+    let Some(commitment) = newest_commitment(state, size)?.map(|newest| newest.index) else {
         return Ok(());
     };
     if confirmed.covers(progress.taken, commitment) {
@@ -442,12 +458,14 @@ fn check(
             asked: requested.root,
         });
     }
+
     if requested.size < signed.size {
         return Err(CosignError::BehindSigned {
             signed: signed.size,
             size: requested.size,
         });
     }
+
     extends(state, signed, requested).map_err(|error| inconsistent(requested.size, error))?;
     let (older, newer) = if requested.size < checked.size {
         (requested, checked)

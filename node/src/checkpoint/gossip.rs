@@ -50,9 +50,11 @@ pub async fn run(gossip: CheckpointGossip, shutdown: CancellationToken) {
             () = shutdown.cancelled() => return,
             _ = ticks.tick() => (),
         }
+
         for (node, note) in gossip.pending.take() {
             gossip.compare(node, note).await;
         }
+
         let Some(own) = gossip.published_note() else {
             continue;
         };
@@ -84,7 +86,9 @@ impl CheckpointGossip {
         if note.len() > NOTE_BYTES_MAX {
             return;
         }
-        let (state, own) = (self.state.view(), self.published_note());
+
+        let state = self.state.view();
+        let own = self.published_note();
         let shown = note.clone();
         match tokio::task::spawn_blocking(move || compare(&state, shown, own)).await {
             Ok(Ok(CheckpointComparison::Same | CheckpointComparison::NotPublishedByMany)) => (),
@@ -120,18 +124,19 @@ impl CheckpointGossip {
             .members()
             .into_keys()
             .filter(|node| *node != self.peers.node_id());
-        let asked = others.map(|node| {
+        let exchanges = others.map(|node| {
             let shown = PublishedCheckpoint {
                 checkpoint: note.to_vec(),
                 node_id: self.peers.node_id(),
             };
             async move {
-                let answered =
+                let response =
                     tokio::time::timeout(timeout, self.peers.exchange(node, shown)).await;
-                Some((node, answered.ok()?.ok()?.checkpoint))
+                Some((node, response.ok()?.ok()?.checkpoint))
             }
         });
-        futures::future::join_all(asked)
+
+        futures::future::join_all(exchanges)
             .await
             .into_iter()
             .flatten()
@@ -189,7 +194,7 @@ impl SplitView {
             reason,
             checkpoints: std::iter::once(self.shown)
                 .chain(self.own)
-                .map(|it| it.note)
+                .map(|checkpoint| checkpoint.note)
                 .collect(),
         }
     }
@@ -244,10 +249,12 @@ fn compare(
     if shown.size > listing::head(state)?.size {
         return Ok(CheckpointComparison::NotYet(shown.size));
     }
+
     let computed = LogTree::new(state, shown.size).root()?;
     if computed.0 == *root.as_bytes() {
         return Ok(CheckpointComparison::Same);
     }
+
     let diverged = DivergenceError::OtherTree {
         size: shown.size,
         published: root,
@@ -269,10 +276,12 @@ fn published_by_many(
     state: &StateDb,
     note: Vec<u8>,
 ) -> Result<Option<(MajorityCheckpoint, LogHash)>, StoreFault> {
-    let (origin, nodes) = (listing::origin(state)?, cosigners(state)?);
+    let origin = listing::origin(state)?;
+    let nodes = cosigners(state)?;
     let log_key = &listing::genesis(state, state.log())?
         .unwrap_or_default()
         .log_public_key;
+
     let policy = || {
         let log = VerifierKey::new(
             KeyName::parse(&origin).ok()?,
@@ -292,20 +301,24 @@ fn published_by_many(
         let majority = Threshold::Of(keys.len() / 2 + 1);
         Policy::of_cluster(log, keys, majority).ok()
     };
+
     let Some(verified) = policy().and_then(|policy| policy.verify_checkpoint(&note).ok()) else {
         return Ok(None);
     };
-    let cosigners = verified.cosigners.into_iter().map(|it| it.name).collect();
+
+    let cosigners = verified
+        .cosigners
+        .into_iter()
+        .map(|cosigner| cosigner.name)
+        .collect();
     // A verified note is valid UTF-8.
     let note = String::from_utf8_lossy(&note).into_owned();
-    Ok(Some((
-        MajorityCheckpoint {
-            note,
-            size: TreeSize(verified.size.0),
-            cosigners,
-        },
-        verified.root,
-    )))
+    let checkpoint = MajorityCheckpoint {
+        note,
+        size: TreeSize(verified.size.0),
+        cosigners,
+    };
+    Ok(Some((checkpoint, verified.root)))
 }
 
 #[cfg(test)]

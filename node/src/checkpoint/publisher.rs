@@ -112,6 +112,7 @@ impl Publisher {
             if *self.leadership.borrow_and_update() != Leadership::Here {
                 continue;
             }
+
             if let Err(error) = self.publish(&mut history).await {
                 tracing::warn!(%error, "no checkpoint published");
             }
@@ -128,6 +129,7 @@ impl Publisher {
         if size.0 <= published || size.log() != state.log() {
             return Ok(());
         }
+
         let tree = SignedTree {
             size,
             root: LogTree::new(&*state, size).root()?,
@@ -137,27 +139,29 @@ impl Publisher {
         let note = self
             .cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history)
             .await?;
+
         let witnessed = self.witnesses.cosign(&state, tree, &note).await;
         let signatures = note.signatures().iter().cloned().chain(witnessed).collect();
         let note = SignedNote::new(note.text().to_owned(), signatures)?
             .encode()
             .into_bytes();
+
         let item = Item {
             item: Some(item::Item::Checkpoint(note.clone())),
         };
-        if let Ok(ticket) = self
-            .inbox
-            .admit_command(Submission::new(item, PreparedItem::Checkpoint(note.into())))
+        let submission = Submission::new(item, PreparedItem::Checkpoint(note.into()));
+        let Ok(ticket) = self.inbox.admit_command(submission) else {
+            return Ok(());
+        };
+
+        // Refused if a newer one was published, lost if leadership was. Either way the next round
+        // retries.
+        if let Ok(AppliedSubmission {
+            outcome: Outcome::Refused(refusal),
+            ..
+        }) = ticket.result().await
         {
-            // Refused if a newer one was published, lost if leadership was. Either way the next
-            // round retries.
-            if let Ok(AppliedSubmission {
-                outcome: Outcome::Refused(refusal),
-                ..
-            }) = ticket.result().await
-            {
-                tracing::warn!(%refusal, "the checkpoint was not accepted");
-            }
+            tracing::warn!(%refusal, "the checkpoint was not accepted");
         }
         Ok(())
     }
@@ -168,7 +172,7 @@ impl Publisher {
         key: &SigningKey,
         tree: SignedTree,
         nodes: &[NodeKey],
-        before: &mut CosignHistory,
+        history: &mut CosignHistory,
     ) -> Result<SignedNote, PublishError> {
         let checkpoint = Checkpoint {
             origin: origin.clone(),
@@ -176,6 +180,7 @@ impl Publisher {
             root: LogHash::from_bytes(tree.root.0),
         };
         let text = checkpoint.note_text();
+
         let log_key = VerifierKey::new(
             origin,
             SignatureType::Ed25519,
@@ -185,6 +190,7 @@ impl Publisher {
             &log_key,
             &key.sign(text.as_bytes()).to_bytes(),
         )];
+
         let registered: BTreeSet<u64> = nodes.iter().map(|node| node.node_id).collect();
         let voters = self
             .peers
@@ -196,25 +202,30 @@ impl Publisher {
             check_majority("registered nodes", &registered, cosigned, tree.size)?;
             check_majority("registered voters", &voters, cosigned, tree.size)
         };
-        let asked = nodes.iter().map(|node| async {
+
+        let requests = nodes.iter().map(|node| async {
             (
                 node.node_id,
                 self.request_cosignature(node, tree, &text).await,
             )
         });
-        let grace = before.grace(Instant::now());
-        let answered = gather(asked, grace, |given| check(&cosigners_of(given)).is_ok()).await;
+        let grace = history.grace(Instant::now());
+        let responses = gather(requests, grace, |responses| {
+            check(&cosigners_of(responses)).is_ok()
+        })
+        .await;
+
         for node in nodes {
             self.metrics.nodes.count(
                 &node.name,
-                answered.get(&node.node_id).is_some_and(Result::is_ok),
+                responses.get(&node.node_id).is_some_and(Result::is_ok),
             );
-            match answered.get(&node.node_id) {
+            match responses.get(&node.node_id) {
                 Some(Ok(signature)) => signatures.push(signature.clone()),
-                Some(Err(reason)) => before.log_failure(node, reason, Instant::now()),
+                Some(Err(reason)) => history.log_failure(node, reason, Instant::now()),
                 None => {
-                    before.missed = Some(Instant::now());
-                    before.log_failure(
+                    history.missed = Some(Instant::now());
+                    history.log_failure(
                         node,
                         &format!(
                             "no answer {} ms after a majority had cosigned",
@@ -225,7 +236,8 @@ impl Publisher {
                 }
             }
         }
-        check(&cosigners_of(&answered))?;
+
+        check(&cosigners_of(&responses))?;
         Ok(SignedNote::new(text, signatures)?)
     }
 
@@ -236,7 +248,7 @@ impl Publisher {
         tree: SignedTree,
         text: &str,
     ) -> Result<NoteSignature, String> {
-        let asked = async {
+        let cosigning = async {
             if node.node_id == self.peers.node_id() {
                 return self
                     .cosigner
@@ -244,28 +256,32 @@ impl Publisher {
                     .await
                     .map_err(|error| error.to_string());
             }
+
             let request = CosignRequest {
                 size: tree.size.0,
                 root: tree.root.0.to_vec(),
             };
-            let answer = self
+            let response = self
                 .peers
                 .cosign(node.node_id, request)
                 .await
                 .map_err(|status| status.message().to_owned())?;
-            let signature = answer
+
+            let signature = response
                 .signature
                 .as_slice()
                 .try_into()
                 .map_err(|_| "the signature is not 64 bytes".to_owned())?;
             Ok(Cosignature {
-                unix_s: answer.unix_s,
+                unix_s: response.unix_s,
                 signature,
             })
         };
-        let cosignature = tokio::time::timeout(COSIGN_TIMEOUT, asked)
+
+        let cosignature = tokio::time::timeout(COSIGN_TIMEOUT, cosigning)
             .await
             .map_err(|_| format!("no answer within {} s", COSIGN_TIMEOUT.as_secs()))??;
+
         if !is_by(node, &cosignature, text) {
             tracing::error!(
                 voter = node.name,
@@ -273,6 +289,7 @@ impl Publisher {
             );
             return Err("its cosignature does not verify".to_owned());
         }
+
         let key = KeyName::parse(&node.name).and_then(|name| {
             VerifierKey::new(name, SignatureType::CosignatureV1, &node.public_key)
         });
@@ -294,28 +311,29 @@ async fn gather<T>(
     grace: Duration,
     is_enough: impl Fn(&CosignResponses<T>) -> bool,
 ) -> CosignResponses<T> {
-    let mut coming: FuturesUnordered<_> = requests.collect();
-    let mut given = CosignResponses::new();
-    while !is_enough(&given) {
-        match coming.next().await {
-            Some((node, answer)) => drop(given.insert(node, answer)),
-            None => return given,
+    let mut in_flight: FuturesUnordered<_> = requests.collect();
+    let mut responses = CosignResponses::new();
+    while !is_enough(&responses) {
+        match in_flight.next().await {
+            Some((node, response)) => drop(responses.insert(node, response)),
+            None => return responses,
         }
     }
+
     let rest = async {
-        while let Some((node, answer)) = coming.next().await {
-            given.insert(node, answer);
+        while let Some((node, response)) = in_flight.next().await {
+            responses.insert(node, response);
         }
     };
     // Late nodes are left out of this note; the next round asks them about a larger tree.
     let _ = tokio::time::timeout(grace, rest).await;
-    given
+    responses
 }
 
-fn cosigners_of<T>(answers: &CosignResponses<T>) -> BTreeSet<u64> {
-    answers
+fn cosigners_of<T>(responses: &CosignResponses<T>) -> BTreeSet<u64> {
+    responses
         .iter()
-        .filter(|(_, answer)| answer.is_ok())
+        .filter(|(_, response)| response.is_ok())
         .map(|(node, _)| *node)
         .collect()
 }
@@ -358,7 +376,7 @@ impl CosignHistory {
         let is_due = self
             .logged
             .get(&node)
-            .is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
+            .is_none_or(|logged_at| now.duration_since(*logged_at) >= LOG_INTERVAL);
         if is_due {
             self.logged.insert(node, now);
         }

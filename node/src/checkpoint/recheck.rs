@@ -139,7 +139,8 @@ impl SnapshotRecheck {
         signed: TreeSize,
         target: SignedTree,
     ) -> Result<Self, RecheckError> {
-        let (first, signed) = (target.size.start().0, signed.max(target.size.start()));
+        let first = target.size.start().0;
+        let signed = signed.max(target.size.start());
         let (registry, genesis) = inherited(store, genesis, target.size.log())?;
         let mut walk = Self {
             origin: genesis.origin.clone(),
@@ -150,6 +151,7 @@ impl SnapshotRecheck {
             settled: signed.0,
             batch: None,
         };
+
         let mut tree = LogTree::new(store, target.size);
         for index in listing::registry_commands(store)?
             .into_iter()
@@ -191,11 +193,13 @@ impl SnapshotRecheck {
                 self.check_cause(store, &mut tree, change)?;
             }
             self.check(store, &entry)?;
+
             self.next += 1;
             if self.batch.is_none() {
                 self.settled = self.next;
             }
         }
+
         match &self.batch {
             Some(_) if self.is_done() => Err(RecheckError::OtherBatch(self.next)),
             Some(_) | None => Ok(()),
@@ -214,21 +218,23 @@ impl SnapshotRecheck {
         if change.cause_index >= self.next {
             return Err(groundless());
         }
+
         let cause = self.included(store, tree, change.cause_index)?;
         let action = match &cause.body {
             Body::Command(signed) => {
                 <v1::Command as prost::Message>::decode(signed.command.as_slice())
                     .ok()
-                    .and_then(|it| it.action)
+                    .and_then(|command| command.action)
             }
             _ => None,
         };
+
         let is_grounded = match (change.change(), action, &cause.body) {
-            (v1::ContainmentChange::Began, Some(Action::Contain(it)), _) => {
-                it.action == change.action && it.reason == change.reason
+            (v1::ContainmentChange::Began, Some(Action::Contain(contain)), _) => {
+                contain.action == change.action && contain.reason == change.reason
             }
-            (v1::ContainmentChange::Released, Some(Action::Release(it)), _) => {
-                it.containment_id == change.containment_id
+            (v1::ContainmentChange::Released, Some(Action::Release(release)), _) => {
+                release.containment_id == change.containment_id
             }
             (v1::ContainmentChange::Began, None, Body::Event(_)) => is_by_rule(&cause, change),
             (v1::ContainmentChange::Extended, None, Body::Event(_)) => true,
@@ -256,6 +262,7 @@ impl SnapshotRecheck {
         if entries.is_empty() {
             return Ok(entries);
         }
+
         let path = tree.set_path(&range.clone().map(EntryIndex).collect::<Vec<_>>())?;
         let path: Vec<LogHash> = path
             .iter()
@@ -266,13 +273,13 @@ impl SnapshotRecheck {
             .zip(&entries)
             .map(|(index, entry)| (LeafIndex(logs::within(index)), LogHash::leaf(entry)))
             .collect();
-        let (size, root) = (
-            proofline_verifier::TreeSize(self.target.size.leaves()),
-            LogHash::from_bytes(self.target.root.0),
-        );
+
+        let size = proofline_verifier::TreeSize(self.target.size.leaves());
+        let root = LogHash::from_bytes(self.target.root.0);
         if fold_set(size, &leaves, &path).is_ok_and(|computed| computed == root) {
             return Ok(entries);
         }
+
         // Check them one by one to find the culprit.
         for index in range.clone() {
             self.included(store, tree, index)?;
@@ -292,10 +299,9 @@ impl SnapshotRecheck {
             .iter()
             .map(|hash| LogHash::from_bytes(hash.0))
             .collect();
-        let (size, root) = (
-            proofline_verifier::TreeSize(self.target.size.leaves()),
-            LogHash::from_bytes(self.target.root.0),
-        );
+        let size = proofline_verifier::TreeSize(self.target.size.leaves());
+        let root = LogHash::from_bytes(self.target.root.0);
+
         verify_inclusion(
             LogHash::leaf(&exact),
             LeafIndex(logs::within(index)),
@@ -310,48 +316,60 @@ impl SnapshotRecheck {
     fn check(&mut self, store: &impl Store, entry: &LogEntry) -> Result<(), RecheckError> {
         let index = self.next;
         let signature = |source| RecheckError::Signature { index, source };
+
+        // The entries of a batch are consecutive, so nothing else may come before its last one.
         if self.batch.is_some() && !matches!(entry.body, Body::Event(_) | Body::Rejection(_)) {
             return Err(RecheckError::OtherBatch(index));
         }
+
         match &entry.body {
             Body::Genesis(genesis) if logs::within(index) == 0 && *genesis == self.genesis => {
                 Ok(())
             }
             Body::Genesis(_) => Err(RecheckError::Genesis(index)),
             Body::Command(command) => Ok(self.registry.admit(entry, command)?),
-            Body::Equivocation(it) => {
-                let second = it.second.as_ref().ok_or(RecheckError::OtherBatch(index))?;
+            Body::Equivocation(equivocation) => {
+                let second = equivocation
+                    .second
+                    .as_ref()
+                    .ok_or(RecheckError::OtherBatch(index))?;
                 verify_statement(&self.origin, second)
                     .map(drop)
                     .map_err(signature)
             }
-            Body::LaneOpened(it) => {
-                let request = it.request.as_ref().ok_or(RecheckError::OtherBatch(index))?;
+            Body::LaneOpened(opened) => {
+                let request = opened
+                    .request
+                    .as_ref()
+                    .ok_or(RecheckError::OtherBatch(index))?;
                 verify_open_lane(&self.origin, request).map_err(signature)?;
                 self.check_key(&request.collector_id, &request.public_key)
             }
             // Unsigned: the ledger derives it from the entries before it.
             Body::Containment(_) | Body::LogEnded(_) => Ok(()),
-            Body::InheritedCollector(it) => {
-                match self.registry.collector(&it.collector_id, entry.index) {
-                    RegistrationStatus::Current(known) if known == it => Ok(()),
+            Body::InheritedCollector(collector) => {
+                match self
+                    .registry
+                    .collector(&collector.collector_id, entry.index)
+                {
+                    RegistrationStatus::Current(known) if known == collector => Ok(()),
                     _ => Err(RecheckError::OtherKey {
                         index,
-                        collector: it.collector_id.clone(),
+                        collector: collector.collector_id.clone(),
                     }),
                 }
             }
-            Body::InheritedPasskey(it)
+            Body::InheritedPasskey(passkey)
                 if self
                     .registry
-                    .passkeys(&it.operator_id, entry.index)
-                    .contains(it) =>
+                    .passkeys(&passkey.operator_id, entry.index)
+                    .contains(passkey) =>
             {
                 Ok(())
             }
             Body::InheritedPasskey(_) => Err(RecheckError::UnknownPasskey(index)),
             // Unsigned: this node verifies the commitment itself, and needs its row for that.
-            Body::StateCommitment(it) => {
+            Body::StateCommitment(commitment) => {
                 let known = next_commitment(store, EntryIndex(index))?
                     .filter(|known| known.index.0 == index);
                 let is_known = known.is_some_and(|known| {
@@ -359,7 +377,11 @@ impl SnapshotRecheck {
                         known.size.0,
                         &known.map_root.0[..],
                         &known.state_digest.0[..],
-                    ) == (it.size, &it.map_root, &it.state_digest)
+                    ) == (
+                        commitment.size,
+                        &commitment.map_root,
+                        &commitment.state_digest,
+                    )
                 });
                 if is_known {
                     Ok(())
@@ -369,43 +391,43 @@ impl SnapshotRecheck {
             }
             // Authorized operators requested it. It had no effect, so it must not contain any other
             // command.
-            Body::ErasureDeferred(it) => {
-                let command = it
+            Body::ErasureDeferred(deferred) => {
+                let command = deferred
                     .command
                     .as_ref()
                     .filter(|command| is_erasure(command))
                     .ok_or(RecheckError::OtherBatch(index))?;
                 Ok(self.registry.admit(entry, command)?)
             }
-            Body::AccessRecorded(it) => match signed::check(
-                &it.public_key,
-                &signed::access(&self.origin, it),
-                &it.signature,
+            Body::AccessRecorded(access) => match signed::check(
+                &access.public_key,
+                &signed::access(&self.origin, access),
+                &access.signature,
             ) {
-                SignatureCheck::Authentic => self.check_node(it.node_id, &it.public_key),
+                SignatureCheck::Authentic => self.check_node(access.node_id, &access.public_key),
                 SignatureCheck::Forged => Err(signature(SignedError::Forged {
-                    signer: format!("node {}", it.node_id),
+                    signer: format!("node {}", access.node_id),
                 })),
             },
-            Body::OutletDelivery(it) => {
-                verify_outlet_delivery(&self.origin, it).map_err(signature)?;
-                self.check_node(it.node_id, &it.public_key)
+            Body::OutletDelivery(delivery) => {
+                verify_outlet_delivery(&self.origin, delivery).map_err(signature)?;
+                self.check_node(delivery.node_id, &delivery.public_key)
             }
-            Body::LaneClosed(it) => {
-                let batch = self.open(store, it.at.as_ref())?;
+            Body::LaneClosed(closed) => {
+                let batch = self.open(store, closed.at.as_ref())?;
                 if batch.statement.event_count == 0 {
                     self.close(batch)
                 } else {
                     Err(RecheckError::OtherBatch(index))
                 }
             }
-            Body::Event(it) => {
-                self.check_event(store, it.at.as_ref(), ContentHash::leaf(&it.event))
+            Body::Event(event) => {
+                self.check_event(store, event.at.as_ref(), ContentHash::leaf(&event.event))
             }
-            Body::Rejection(it) => {
-                let leaf = parse_hash(&it.event_leaf)
+            Body::Rejection(rejection) => {
+                let leaf = parse_hash(&rejection.event_leaf)
                     .map_err(|source| RecheckError::NotIncluded { index, source })?;
-                self.check_event(store, it.at.as_ref(), leaf)
+                self.check_event(store, rejection.at.as_ref(), leaf)
             }
         }
     }
@@ -427,6 +449,7 @@ impl SnapshotRecheck {
         if !is_next {
             return Err(other);
         }
+
         batch.leaves.push(leaf);
         if batch.leaves.size().0 < u64::from(batch.statement.event_count) {
             self.batch = Some(batch);
@@ -446,6 +469,7 @@ impl SnapshotRecheck {
         if !is_of(at, &statement) {
             return Err(RecheckError::OtherBatch(self.next));
         }
+
         verify_statement(&self.origin, &statement).map_err(|source| RecheckError::Signature {
             index: self.next,
             source,
@@ -499,10 +523,9 @@ fn inherited(
     mut genesis: v1::Genesis,
     log: u32,
 ) -> Result<(Registry, v1::Genesis), RecheckError> {
-    let (mut registry, commands) = (
-        Registry::begin(&genesis),
-        listing::registry_commands(store)?,
-    );
+    let mut registry = Registry::begin(&genesis);
+    let commands = listing::registry_commands(store)?;
+
     for earlier in 0..log {
         for index in commands
             .iter()
@@ -513,6 +536,7 @@ fn inherited(
                 registry.admit(&entry, command)?;
             }
         }
+
         genesis = listing::genesis(store, earlier + 1)?
             .ok_or(RecheckError::Missing(logs::first(earlier + 1)))?;
         registry = registry.succeed(&genesis)?;
@@ -556,7 +580,7 @@ fn is_by_rule(cause: &LogEntry, change: &v1::Containment) -> bool {
 fn is_erasure(signed_command: &v1::SignedCommand) -> bool {
     let command: Option<v1::Command> = prost::Message::decode(&signed_command.command[..]).ok();
     matches!(
-        command.and_then(|it| it.action),
+        command.and_then(|command| command.action),
         Some(v1::command::Action::EraseSubject(_) | v1::command::Action::ErasePayloads(_))
     )
 }

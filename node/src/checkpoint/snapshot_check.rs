@@ -77,8 +77,8 @@ impl SnapshotAuthenticity {
         snapshot: UnverifiedSnapshot,
         signed: SignedTree,
     ) -> Result<SignedTree, (TreeSize, Option<Arc<RecheckError>>)> {
-        let current = self.snapshot == Some(snapshot);
-        let checked = if current && self.checked.size > signed.size {
+        let is_current = self.snapshot == Some(snapshot);
+        let checked = if is_current && self.checked.size > signed.size {
             self.checked
         } else {
             signed
@@ -86,7 +86,13 @@ impl SnapshotAuthenticity {
         if snapshot.taken <= checked.size {
             return Ok(checked);
         }
-        Err((checked.size, self.refuted.clone().filter(|_| current)))
+
+        let refuted = if is_current {
+            self.refuted.clone()
+        } else {
+            None
+        };
+        Err((checked.size, refuted))
     }
 }
 
@@ -113,6 +119,7 @@ impl SnapshotAuthenticator {
                 self.failures.report(failure);
                 return;
             }
+
             if self
                 .progress
                 .wait_for(|seen| UnverifiedSnapshot::in_state(seen) != snapshot)
@@ -135,16 +142,22 @@ impl SnapshotAuthenticator {
             snapshot: Some(snapshot),
             refuted: None,
         });
-        let (mut walk, mut logged_at) = (None, Instant::now());
+
+        let mut walk = None;
+        let mut logged_at = Instant::now();
         while self.found.borrow().checked.size < snapshot.taken {
-            let (state, genesis) = (self.state.view(), self.genesis.clone());
+            let state = self.state.view();
+            let genesis = self.genesis.clone();
             let step = tokio::task::spawn_blocking(move || {
                 verify_slice(&state, walk.take(), genesis, from, snapshot.taken)
             })
             .await;
+
+            // A result for a state that was replaced meanwhile says nothing about the new one.
             if self.is_superseded(snapshot) {
                 return Ok(());
             }
+
             match step {
                 Ok(Ok((further, checked))) => {
                     self.found.send_modify(|found| found.checked = checked);
@@ -163,6 +176,7 @@ impl SnapshotAuthenticator {
                     });
                 }
             }
+
             if logged_at.elapsed() >= LOG_INTERVAL {
                 tracing::info!(checked = %self.found.borrow().checked.size, snapshot = %snapshot.taken, "{ACTION}");
                 logged_at = Instant::now();
@@ -196,9 +210,11 @@ fn verify_slice(
             SnapshotRecheck::begin(state, genesis, from.size, target)?
         }
     };
+
     while !walk.is_done() && Instant::now() < until {
         walk.advance(state, ENTRIES)?;
     }
+
     let checked = tree(state, walk.settled())?;
     // The verified entries are included in the target, so the tree over them must be too.
     extends(state, checked, walk.target()).map_err(|error| other_log(checked.size, error))?;
@@ -252,6 +268,7 @@ pub(crate) fn extends(
     if older.size.log() < newer.size.log() {
         return ends_after(state, older);
     }
+
     let path = LogTree::new(state, newer.size)
         .consistency_path(older.size)?
         .unwrap_or_default();
@@ -266,11 +283,12 @@ pub(crate) fn extends(
 /// can be compared.
 fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), ConsistencyCheckError> {
     let end = proofline_ledger::listing::genesis(state, older.size.log() + 1)?
-        .and_then(|it| it.predecessor)
+        .and_then(|genesis| genesis.predecessor)
         .unwrap_or_default();
     if older.size.0 < end.size {
         return Ok(());
     }
+
     let end = SignedTree {
         size: TreeSize(end.size),
         root: proofline_ledger::Hash::from_slice(&end.root).unwrap_or_default(),

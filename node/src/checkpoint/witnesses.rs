@@ -125,7 +125,7 @@ impl Witness {
             return Err(WitnessError::KeyType(key.name().to_string()));
         }
         let endpoint = format!("{}/add-checkpoint", entry.url.trim_end_matches('/'));
-        match (Endpoint::parse(&endpoint).map(|it| it.scheme), plaintext) {
+        match (Endpoint::parse(&endpoint).map(|url| url.scheme), plaintext) {
             (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => {
                 Ok(Self { key, endpoint })
             }
@@ -209,7 +209,7 @@ impl Witnesses {
         Ok(Self {
             witnesses: witnesses
                 .into_iter()
-                .map(|it| (it, Mutex::new(known())))
+                .map(|witness| (witness, Mutex::new(known())))
                 .collect(),
             post,
             metrics,
@@ -224,11 +224,11 @@ impl Witnesses {
         tree: SignedTree,
         note: &SignedNote,
     ) -> Vec<NoteSignature> {
-        let asked = self
+        let requests = self
             .witnesses
             .iter()
             .map(|(witness, known)| self.ask(witness, known, state, tree, note));
-        futures::future::join_all(asked)
+        futures::future::join_all(requests)
             .await
             .into_iter()
             .flatten()
@@ -314,46 +314,50 @@ impl Witnesses {
         tree: SignedTree,
         note: &SignedNote,
     ) -> Option<NoteSignature> {
-        let mut now = *known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut status = *known.lock().unwrap_or_else(PoisonError::into_inner);
         // The last checkpoint of a log has no later one that could make up for it.
-        if now.is_backing_off(tree.size, Instant::now()) && !is_last(state, tree) {
+        if status.is_backing_off(tree.size, Instant::now()) && !is_last(state, tree) {
             return None;
         }
+
         let name = witness.key.name().to_string();
         let began = Instant::now();
-        let answered = self
-            .cosigned_by(witness, &mut now.size, state, tree, note)
+        let response = self
+            .cosigned_by(witness, &mut status.size, state, tree, note)
             .await;
-        let cosigned = match answered {
+
+        let cosigned = match response {
             Ok(signature) => {
-                if now.failures > 0 {
+                if status.failures > 0 {
                     tracing::info!(witness = name, "the witness cosigns again");
                 }
-                (now.size, now.failures) = (tree.size, 0);
+                status.size = tree.size;
+                status.failures = 0;
                 if began.elapsed() > SLOW {
                     // A checkpoint waits for the slowest witness, so a slow one gets only some
                     // checkpoints.
-                    now.backoff_until = Instant::now() + BACKOFF_IF_SLOW;
+                    status.backoff_until = Instant::now() + BACKOFF_IF_SLOW;
                 }
                 Some(signature)
             }
             Err(error) => {
-                if now.failures == 0 || matches!(error, WitnessCosignError::Ahead { .. }) {
+                if status.failures == 0 || matches!(error, WitnessCosignError::Ahead { .. }) {
                     tracing::error!(witness = name, %error, "a witness did not cosign; checkpoints are published without it");
                 }
                 if matches!(error, WitnessCosignError::Ahead { .. }) {
                     // Start over next time: the size that it reported is unverified, and may be
                     // wrong.
-                    now.size = tree.size.start();
+                    status.size = tree.size.start();
                 }
-                now.backoff_until =
-                    Instant::now() + Backoff::new(BACKOFF_MIN, BACKOFF_MAX).delay(now.failures);
-                now.failures = now.failures.saturating_add(1);
+                status.backoff_until =
+                    Instant::now() + Backoff::new(BACKOFF_MIN, BACKOFF_MAX).delay(status.failures);
+                status.failures = status.failures.saturating_add(1);
                 None
             }
         };
+
         self.metrics.witnesses.count(&name, cosigned.is_some());
-        *known.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *known.lock().unwrap_or_else(PoisonError::into_inner) = status;
         cosigned
     }
 
@@ -368,6 +372,7 @@ impl Witnesses {
         note: &SignedNote,
     ) -> Result<NoteSignature, WitnessCosignError> {
         *known = tree.size.start().max(*known);
+
         for _ in 0..2 {
             if *known > tree.size {
                 return Err(WitnessCosignError::Ahead {
@@ -375,18 +380,19 @@ impl Witnesses {
                     here: tree.size,
                 });
             }
+
             let message = message(witness, *known, state, tree, note)?;
             let Some(post) = &self.post else {
                 return Err(WitnessCosignError::Moving);
             };
-            let answer = post.send(&message, |_| true).await?;
-            match (answer.status, size(&answer)) {
-                (200, _) => return signature(witness, note, answer.body.as_ref()),
+            let response = post.send(&message, |_| true).await?;
+            match (response.status, size(&response)) {
+                (200, _) => return signature(witness, note, response.body.as_ref()),
                 (409, Some(size)) => *known = TreeSize(tree.size.start().0.saturating_add(size.0)),
                 (status, _) => {
                     return Err(WitnessCosignError::Refused {
                         status,
-                        reason: reason(&answer),
+                        reason: reason(&response),
                     });
                 }
             }
@@ -449,7 +455,13 @@ fn reason(response: &HttpResponse) -> String {
     let text = String::from_utf8_lossy(response.body.as_deref().unwrap_or_default()).into_owned();
     text.chars()
         .take(200)
-        .map(|it| if it.is_control() { ' ' } else { it })
+        .map(|character| {
+            if character.is_control() {
+                ' '
+            } else {
+                character
+            }
+        })
         .collect()
 }
 
@@ -464,13 +476,16 @@ fn signature(
     let lines = std::str::from_utf8(body.ok_or_else(none)?).map_err(|_| none())?;
     let answered =
         SignedNote::parse(format!("{}\n{lines}", note.text()).as_bytes()).map_err(|_| none())?;
-    let is_its_own =
-        |it: &&NoteSignature| it.id == witness.key.id() && it.name == *witness.key.name();
+
+    let is_its_own = |signature: &&NoteSignature| {
+        signature.id == witness.key.id() && signature.name == *witness.key.name()
+    };
     let line = answered
         .signatures()
         .iter()
         .find(is_its_own)
         .ok_or_else(none)?;
+
     let (time, signature) = line.signature.split_first_chunk::<8>().ok_or_else(none)?;
     let message = cosignature_signed_bytes(u64::from_be_bytes(*time), note.text());
     match signed::check(witness.key.public_key(), &message, signature) {

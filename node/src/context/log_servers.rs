@@ -20,7 +20,8 @@ pub struct LogServers(Arc<Mutex<Announcements>>);
 impl LogServers {
     /// Returns false if there is no room for another server.
     pub(crate) fn announce(&self, server: v1::LogServer) -> bool {
-        let (mut known, key) = (self.unexpired(), (server.log, server.client_address));
+        let mut known = self.unexpired();
+        let key = (server.log, server.client_address);
         let has_room = known.len() < SERVERS_MAX || known.contains_key(&key);
         if has_room {
             known.insert(key, Instant::now());

@@ -20,8 +20,8 @@ impl NodeContext {
         let active = || {
             operators
                 .iter()
-                .filter(|it| it.revoked_at_index == 0)
-                .filter_map(|it| it.operator.as_ref())
+                .filter(|registered| registered.revoked_at_index == 0)
+                .filter_map(|registered| registered.operator.as_ref())
         };
         let keys = |role: OperatorRole| {
             count(
@@ -40,10 +40,8 @@ impl NodeContext {
             .map(|grant| &grant.spiffe_id)
             .collect();
 
-        let (own, servers) = (
-            self.state.ended().before(state.log()),
-            self.log_servers.current(),
-        );
+        let own = self.state.ended().before(state.log());
+        let servers = self.log_servers.current();
         let own_name = self
             .peers
             .members()
@@ -90,10 +88,8 @@ impl NodeContext {
     /// A time in the future is ignored: a node whose clock once jumped must not hide that backups
     /// have stopped.
     pub(crate) fn last_backup_among(&self, others: &[v1::NodeStatus]) -> u64 {
-        let (times, now) = (
-            others.iter().map(|node| node.last_backup_unix_ns),
-            unix_ns(),
-        );
+        let times = others.iter().map(|node| node.last_backup_unix_ns);
+        let now = unix_ns();
         times
             .chain([self.last_backup.unix_ns()])
             .filter(|time| *time <= now)

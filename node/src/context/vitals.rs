@@ -44,16 +44,15 @@ impl NodeContext {
         let Ok(registered) = cosigners(&*self.state.view()) else {
             return 0;
         };
-        let (voters, registered) = (
-            self.peers.voters().into_iter().collect(),
-            registered.iter().map(|node| node.node_id).collect(),
-        );
+        let voters = self.peers.voters().into_iter().collect();
+        let registered = registered.iter().map(|node| node.node_id).collect();
         health::failure_tolerance(nodes, &voters, &registered)
     }
 
     /// Samples the progress, and logs each problem when it begins and when it ends. Never returns.
     pub(crate) async fn monitor_health(self, publishing: Cadence) {
-        let (mut previous, mut logged) = (BTreeSet::new(), BTreeSet::new());
+        let mut previous = BTreeSet::new();
+        let mut logged = BTreeSet::new();
         loop {
             let size = self.progress.borrow().tree_size;
             let size_to_publish = if publishing == Cadence::Periodic {
@@ -97,11 +96,9 @@ impl NodeContext {
     }
 
     fn vitals(&self) -> Vitals {
-        let (now, progress, members) = (
-            Instant::now(),
-            *self.progress.borrow(),
-            self.peers.members(),
-        );
+        let now = Instant::now();
+        let progress = *self.progress.borrow();
+        let members = self.peers.members();
         let earlier = |age| self.progress_history.before(now, age);
         let applied = progress.applied.map_or(0, |index| index.0);
 
@@ -142,14 +139,13 @@ impl NodeContext {
     /// Returns the Raft index that the leader or a majority of the voters has applied. One
     /// follower's claim does not count.
     fn cluster_applied(&self) -> u64 {
-        let (voters, mut others) = (self.peers.voters(), self.probed_members());
+        let voters = self.peers.voters();
+        let mut others = self.probed_members();
         others.retain(|node| voters.contains(&node.node_id));
         others.sort_by_key(|node| std::cmp::Reverse(node.applied_log_index));
 
-        let (majority, leader) = (
-            others.get(voters.len() / 2),
-            others.iter().find(|node| node.role() == NodeRole::Leader),
-        );
+        let majority = others.get(voters.len() / 2);
+        let leader = others.iter().find(|node| node.role() == NodeRole::Leader);
         majority
             .into_iter()
             .chain(leader)

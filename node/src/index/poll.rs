@@ -66,7 +66,8 @@ pub(super) enum PollResult {
 pub(super) async fn poll_voters(voters: &dyn Voters, commitment: &StateCommitment) -> PollResult {
     let others = voters.others();
     let majority = others.len().div_ceil(2) + 1;
-    let one = async |voter| {
+
+    let poll = async |voter| {
         (
             voter,
             tokio::time::timeout(CHECK_TIMEOUT, voters.ask(voter, commitment.clone()))
@@ -75,13 +76,19 @@ pub(super) async fn poll_voters(voters: &dyn Voters, commitment: &StateCommitmen
                 .flatten(),
         )
     };
-    let mut answers: FuturesUnordered<_> = others.iter().map(|voter| one(*voter)).collect();
+    let mut responses: FuturesUnordered<_> = others.iter().map(|voter| poll(*voter)).collect();
+
     let mut given: BTreeMap<u64, Opinion> = BTreeMap::new();
     loop {
-        let same = given.values().filter(|it| **it == Opinion::Same).count() + 1;
+        // This node's own opinion counts too.
+        let same = given
+            .values()
+            .filter(|opinion| **opinion == Opinion::Same)
+            .count()
+            + 1;
         let other = given
             .values()
-            .filter(|it| matches!(it, Opinion::OtherMap | Opinion::OtherState))
+            .filter(|opinion| matches!(opinion, Opinion::OtherMap | Opinion::OtherState))
             .count();
         if same >= majority {
             return PollResult::Shared;
@@ -89,7 +96,8 @@ pub(super) async fn poll_voters(voters: &dyn Voters, commitment: &StateCommitmen
         if other >= majority {
             return PollResult::Outvoted;
         }
-        match answers.next().await {
+
+        match responses.next().await {
             Some((voter, opinion)) => given.extend(opinion.map(|opinion| (voter, opinion))),
             None => {
                 if other > 0 {
@@ -124,14 +132,8 @@ impl CommitmentChecker {
     pub fn new(
         progress: watch::Receiver<Progress>,
     ) -> (Self, mpsc::Receiver<CommitmentCheckRequest>) {
-        let (questions, asked) = mpsc::channel(QUEUE_CAPACITY);
-        (
-            Self {
-                requests: questions,
-                progress,
-            },
-            asked,
-        )
+        let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        (Self { requests, progress }, receiver)
     }
 
     /// Returns this node's opinion; none while it has none.

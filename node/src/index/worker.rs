@@ -76,10 +76,11 @@ impl IndexWorker {
         progress: Progress,
     ) -> Result<Self, IndexerError> {
         let state = state.view();
-        let (index, confirmed) = (KeyIndex::open(&*state)?, confirmed_commitment(&*state)?);
+        let index = KeyIndex::open(&*state)?;
+        let confirmed = confirmed_commitment(&*state)?;
         // Rows that refer to it were written after it: as its map, or as an early flush towards the
         // next one.
-        let written = confirmed.map(|of| of.index);
+        let written = confirmed.map(|commitment| commitment.index);
         Ok(Self {
             state,
             taken: progress.taken,
@@ -107,10 +108,10 @@ impl IndexWorker {
     pub(super) fn confirmed(&self) -> ConfirmedCommitment {
         let size = self
             .confirmed
-            .map_or(self.index.size().start(), |of| of.size);
+            .map_or(self.index.size().start(), |commitment| commitment.size);
         ConfirmedCommitment {
             taken: self.taken,
-            through: self.confirmed.map(|of| of.index),
+            through: self.confirmed.map(|commitment| commitment.index),
             size,
         }
     }
@@ -127,10 +128,8 @@ impl IndexWorker {
         size: TreeSize,
         shutdown: CancellationToken,
     ) -> Result<Self, IndexerError> {
-        let (to, until) = (
-            size.0.saturating_sub(LEFT),
-            Instant::now() + BACKLOG_TIME_SLICE,
-        );
+        let to = size.0.saturating_sub(LEFT);
+        let until = Instant::now() + BACKLOG_TIME_SLICE;
         let blocking = tokio::task::spawn_blocking(move || {
             while self.index.size().0 < to && Instant::now() < until {
                 let step = TreeSize(to.min(self.index.size().0 + STEP));
@@ -151,7 +150,10 @@ impl IndexWorker {
         states: KnownStates,
         shutdown: CancellationToken,
     ) -> Result<(ConfirmOutcome, Self), IndexerError> {
-        let from = EntryIndex(self.confirmed.map_or(0, |of| of.index.0 + 1));
+        let from = EntryIndex(
+            self.confirmed
+                .map_or(0, |commitment| commitment.index.0 + 1),
+        );
         let Some(next) = next_commitment(&*self.state, from)? else {
             return Ok((ConfirmOutcome::Nothing, self));
         };
@@ -185,6 +187,7 @@ impl IndexWorker {
                 computed,
             });
         }
+
         let began = Instant::now();
         if !self.reach(size, shutdown)? {
             return Ok(ConfirmOutcome::Stopped);
@@ -199,6 +202,7 @@ impl IndexWorker {
             });
         }
         tracing::debug!(%commitment, %size, keys = self.index.keys(), took = ?began.elapsed(), "computed a state commitment again");
+
         // Before `next` counts as confirmed, so that no query is served from a map that may be old
         // or unpublished.
         self.unwritten += 1;
@@ -248,9 +252,10 @@ impl IndexWorker {
 
     fn write(&mut self) -> Result<(), IndexerError> {
         self.unwritten = 0;
-        Ok(self
-            .state
-            .write_own(self.index.take_changes(self.confirmed.map(|of| of.index)))?)
+        Ok(self.state.write_own(
+            self.index
+                .take_changes(self.confirmed.map(|commitment| commitment.index)),
+        )?)
     }
 
     /// Writes the map of the newest confirmed commitment, when the index is at it and a checkpoint
@@ -282,13 +287,17 @@ impl IndexWorker {
     pub(super) fn may_propose(&self, size: TreeSize, covered: TreeSize) -> bool {
         // A map that the index passed before it was covered is never written: the next one replaces
         // it.
-        let is_done =
-            |of: CommitmentAt| self.written == Some(of.index) || self.index.size() > of.size;
+        let is_done = |commitment: CommitmentAt| {
+            self.written == Some(commitment.index) || self.index.size() > commitment.size
+        };
         let is_covered = self
             .confirmed
-            .is_none_or(|of| of.index.0 < covered.0 && is_done(of));
+            .is_none_or(|commitment| commitment.index.0 < covered.0 && is_done(commitment));
         is_covered
-            && size > self.confirmed.map_or(TreeSize(0), |of| of.size)
+            && size
+                > self
+                    .confirmed
+                    .map_or(TreeSize(0), |commitment| commitment.size)
             && size >= self.index.size()
     }
 
@@ -302,24 +311,31 @@ impl IndexWorker {
         let size = TreeSize(commitment.size);
         // Advancing past an unwritten map would lose it, and queries would be served from an older
         // one.
-        let is_unwritten = self
-            .confirmed
-            .is_some_and(|of| of.size == self.index.size() && self.written != Some(of.index));
-        let known = states
-            .digest_at(size)
-            .filter(|_| size.log() == self.log() && size >= self.index.size() && !is_unwritten);
+        let is_unwritten = self.confirmed.is_some_and(|confirmed| {
+            confirmed.size == self.index.size() && self.written != Some(confirmed.index)
+        });
+        let can_compute = size.log() == self.log() && size >= self.index.size() && !is_unwritten;
+        if !can_compute {
+            return Ok((Opinion::Unspecified, self));
+        }
+
+        let known = states.digest_at(size);
         let Some(digest) = known else {
             return Ok((Opinion::Unspecified, self));
         };
         if digest.0[..] != commitment.state_digest[..] {
             return Ok((Opinion::OtherState, self));
         }
+
         let blocking = tokio::task::spawn_blocking(move || {
-            let is_there = self.reach(size, &shutdown)?;
-            let opinion = match self.index.root().0[..] == commitment.map_root[..] {
-                _ if !is_there => Opinion::Unspecified,
-                true => Opinion::Same,
-                false => Opinion::OtherMap,
+            let has_reached = self.reach(size, &shutdown)?;
+            let is_same = self.index.root().0[..] == commitment.map_root[..];
+            let opinion = if !has_reached {
+                Opinion::Unspecified
+            } else if is_same {
+                Opinion::Same
+            } else {
+                Opinion::OtherMap
             };
             Ok((opinion, self))
         });
@@ -336,8 +352,10 @@ impl IndexWorker {
     ) -> Result<(Option<Hash>, Self), IndexerError> {
         let blocking = tokio::task::spawn_blocking(move || {
             let is_there = self.reach(size, &shutdown)?;
-            let committed = self.confirmed.map_or(Hash::ZERO, |of| of.map_root);
-            let keyless = size.0 - self.confirmed.map_or(0, |of| of.size.0);
+            let committed = self
+                .confirmed
+                .map_or(Hash::ZERO, |commitment| commitment.map_root);
+            let keyless = size.0 - self.confirmed.map_or(0, |commitment| commitment.size.0);
             let root = Some(self.index.root()).filter(|root| {
                 is_there && (is_urgent || *root != committed || keyless >= KEYLESS_MAX)
             });

@@ -118,7 +118,8 @@ impl Certificates {
     /// Stores the certificates that chain to the roots. Returns their count, and the position and
     /// error of each other one. Blocks on disk I/O.
     pub(crate) fn put(&self, given: &[impl AsRef<[u8]>]) -> (u32, Vec<String>) {
-        let (mut taken, mut refused) = (0, Vec::new());
+        let mut taken = 0;
+        let mut refused = Vec::new();
         for (position, pem) in given.iter().enumerate() {
             match self.take(pem.as_ref()) {
                 Ok(()) => taken += 1,
@@ -150,10 +151,10 @@ impl Certificates {
     /// Returns the seconds until each of the node's own certificates expires.
     pub(crate) fn own_expiry(&self) -> Vec<(&'static str, i64)> {
         let now = now_s().cast_signed();
-        let end = |name, of: &Credentials| {
+        let end = |name, credentials: &Credentials| {
             Some((
                 name,
-                LeafCertificate::of(&of.chain())
+                LeafCertificate::of(&credentials.chain())
                     .ok()?
                     .not_after
                     .cast_signed()
@@ -207,6 +208,7 @@ impl Certificates {
             }
         };
         store.remove_expired(now_s());
+
         // The peer certificate is used as both server and client; the one for clients only as
         // server.
         let uses = [
@@ -227,6 +229,7 @@ impl Certificates {
                 tracing::warn!(%certificate, reason, "there is a renewed certificate for this node, but it cannot be used");
             }
         }
+
         self.0.ending.store(Arc::new(ending(
             own,
             store,
@@ -239,7 +242,8 @@ impl OwnCredentials {
     /// Returns the root that a chain leads to. Under the clients' root it may be a client or a
     /// server certificate.
     fn side_of(&self, chain: &CertificateChain) -> Result<TrustRoot, rustls::Error> {
-        let under = |of: &Credentials, shown_by| of.check(&chain.certificates, shown_by);
+        let under =
+            |credentials: &Credentials, shown_by| credentials.check(&chain.certificates, shown_by);
         let for_clients = under(&self.clients, CertificateUsage::Client)
             .or_else(|_| under(&self.clients, CertificateUsage::Server));
         let for_peers = || {
@@ -263,12 +267,14 @@ fn renew(
     let Ok(present) = LeafCertificate::of(&credentials.chain()) else {
         return Ok(());
     };
+
     let later = store
         .expiry(side, present.key)
         .is_some_and(|end| end > present.not_after);
     let Some(newer) = later.then(|| store.read(side, present.key)).flatten() else {
         return Ok(());
     };
+
     if let Some(missing) = present.names.difference(&newer.leaf.names).next() {
         return Err(format!(
             "it lacks the name {missing}, which the current one has"
@@ -279,6 +285,7 @@ fn renew(
             .check(&newer.certificates, *shown_by)
             .map_err(|error| error.to_string())?;
     }
+
     let certificate = &credentials.files().certificate;
     let present = std::fs::read(certificate).map_err(|error| error.to_string())?;
     if present
@@ -291,6 +298,7 @@ fn renew(
                 .to_owned(),
         );
     }
+
     durable::renew(certificate, &newer.encode()).map_err(|error| error.to_string())?;
     tracing::info!(certificate = %certificate.display(), not_after_unix_s = newer.leaf.not_after, "this node's certificate is renewed");
     Ok(())
@@ -299,11 +307,12 @@ fn renew(
 /// Lists the certificates that expire by `until_s`: the node's own, its roots, and those stored for
 /// others.
 fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<EndingCertificate> {
-    let told = |what: String, kind: &str, end| EndingCertificate {
+    let expiring = |what: String, kind: &str, end| EndingCertificate {
         what,
         not_after_unix_s: end,
         kind: kind.to_owned(),
     };
+
     let mut used = Vec::new();
     let mut all = Vec::new();
     let sides = [
@@ -318,7 +327,7 @@ fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<E
     for (side, credentials, kind, root) in sides {
         if let Ok(leaf) = LeafCertificate::of(&credentials.chain()) {
             used.push((side, leaf.key));
-            all.push(told(leaf.title(), kind, leaf.not_after));
+            all.push(expiring(leaf.title(), kind, leaf.not_after));
         }
         let roots = certificates(&credentials.files().roots).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the root certificates: their expiry is not monitored");
@@ -327,15 +336,19 @@ fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<E
         let ends = roots
             .iter()
             .filter_map(|root| LeafCertificate::of(std::slice::from_ref(root)).ok());
-        all.extend(ends.map(|leaf| told(root.to_owned(), "root", leaf.not_after)));
+        all.extend(ends.map(|leaf| expiring(root.to_owned(), "root", leaf.not_after)));
     }
-    all.retain(|of| of.not_after_unix_s <= until_s);
+
+    all.retain(|certificate| certificate.not_after_unix_s <= until_s);
     let kept = store
         .all()
-        .filter(|(place, of)| of.not_after <= until_s && !used.contains(place));
+        .filter(|(place, certificate)| certificate.not_after <= until_s && !used.contains(place));
     let mut kept: Vec<_> = kept
-        .map(|(_, of)| told(of.identity.clone(), "kept", of.not_after))
+        .map(|(_, certificate)| {
+            expiring(certificate.identity.clone(), "kept", certificate.not_after)
+        })
         .collect();
+
     let earliest_first = |a: &EndingCertificate, b: &EndingCertificate| {
         (a.not_after_unix_s, &a.what).cmp(&(b.not_after_unix_s, &b.what))
     };

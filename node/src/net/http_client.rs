@@ -221,14 +221,14 @@ async fn read(response: reqwest::Response) -> Option<Bytes> {
 
 /// Reads seconds or a date.
 fn retry_after(value: &str) -> Option<Duration> {
-    let asked = match value.trim().parse().map(Duration::from_secs) {
-        Ok(asked) => asked,
+    let delay = match value.trim().parse().map(Duration::from_secs) {
+        Ok(delay) => delay,
         Err(_) => httpdate::parse_http_date(value)
             .ok()?
             .duration_since(UNIX_EPOCH + Duration::from_nanos(unix_ns()))
             .unwrap_or_default(),
     };
-    Some(asked.min(RETRY_AFTER_MAX))
+    Some(delay.min(RETRY_AFTER_MAX))
 }
 
 #[cfg(test)]

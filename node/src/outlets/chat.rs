@@ -59,6 +59,7 @@ pub(super) fn defanged(untrusted: &str) -> String {
         .map_or(untrusted.len(), |(end, _)| end);
     let (shown, left_out) = untrusted.split_at(end);
     let shown = escape(shown);
+
     let mut characters = shown.chars();
     let mut quoted = String::with_capacity(shown.len());
     while let Some(character) = characters.next() {
@@ -77,6 +78,7 @@ pub(super) fn defanged(untrusted: &str) -> String {
             _ => quoted.push(character),
         }
     }
+
     if left_out.is_empty() {
         quoted
     } else {

@@ -48,6 +48,8 @@ impl OutletDispatcher {
     ) -> RecordDeliveryOutcome {
         let unsigned = self.delivery(outlet, message, report);
         loop {
+            // Signed anew on each attempt: the signature covers the origin, which changes when the
+            // log ends.
             let origin = self.state.view().origin(&self.origin);
             let signature = self
                 .node_key
@@ -58,6 +60,7 @@ impl OutletDispatcher {
                 signature,
                 ..unsigned.clone()
             };
+
             let prepared = match PreparedDelivery::new(delivery.clone(), &origin) {
                 Ok(prepared) => prepared,
                 Err(refusal) => return RecordDeliveryOutcome::Refused(Box::new(refusal)),
@@ -65,7 +68,7 @@ impl OutletDispatcher {
             let item = Item {
                 item: Some(item::Item::Delivery(delivery.clone())),
             };
-            let answer = match self
+            let result = match self
                 .inbox
                 .admit_command(Submission::new(item, PreparedItem::Delivery(prepared)))
             {
@@ -73,7 +76,8 @@ impl OutletDispatcher {
                 Err(AdmissionError::ShuttingDown) => return RecordDeliveryOutcome::Lost,
                 Err(AdmissionError::Full) => Err(SubmissionError::NotLeader),
             };
-            match answer {
+
+            match result {
                 Ok(AppliedSubmission {
                     outcome: Outcome::Refused(Refusal::AlreadyDone { .. }) | Outcome::Delivered(_),
                     ..

@@ -97,21 +97,23 @@ impl KeyDirectory<'_> {
                 .trim()
                 .strip_prefix("whsec_");
             let secret = encoded
-                .and_then(|it| {
+                .and_then(|text| {
                     base64::prelude::BASE64_STANDARD_NO_PAD
-                        .decode(it.trim_end_matches('='))
+                        .decode(text.trim_end_matches('='))
                         .ok()
                 })
                 .map(Zeroizing::new);
-            let secret = secret.filter(|it| (24..=64).contains(&it.len()));
+            let secret = secret.filter(|bytes| (24..=64).contains(&bytes.len()));
             let secret = secret.ok_or_else(|| {
                 format!("{name} must hold whsec_ and the base64 of 24 to 64 bytes")
             })?;
+
             return Ok(WebhookKey::Shared(ring::hmac::Key::new(
                 ring::hmac::HMAC_SHA256,
                 &secret,
             )));
         }
+
         match self.key(id)? {
             OutletKey::Ed25519(key) => Ok(WebhookKey::Ed25519(key)),
             OutletKey::Rsa(_) => Err(format!("key {id:?} is not an Ed25519 key")),
@@ -258,10 +260,8 @@ impl Jwk {
             }
             OutletKey::Rsa(key) => {
                 let public = PublicKeyComponents::<Vec<u8>>::from(key.public());
-                let (n, e) = (
-                    BASE64_URL_SAFE_NO_PAD.encode(&public.n),
-                    BASE64_URL_SAFE_NO_PAD.encode(&public.e),
-                );
+                let n = BASE64_URL_SAFE_NO_PAD.encode(&public.n);
+                let e = BASE64_URL_SAFE_NO_PAD.encode(&public.e);
                 Self {
                     kty: "RSA",
                     alg: "RS256",

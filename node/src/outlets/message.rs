@@ -41,6 +41,7 @@ impl HttpRequest {
             console_url: &outlet.console_url,
             origin,
         };
+
         match &outlet.kind {
             Some(Kind::SharedSignals(stream)) => {
                 let key = keys
@@ -49,6 +50,7 @@ impl HttpRequest {
                 let claims = claims(store, links, outlet, stream, message)?;
                 let body =
                     security_event::sign(stream, &key, &claims).map_err(ComposeError::Unable)?;
+
                 let mut headers = vec![
                     ("content-type", "application/secevent+jwt".to_owned()),
                     ("accept", "application/json".to_owned()),
@@ -63,8 +65,8 @@ impl HttpRequest {
                     body,
                 })
             }
-            Some(Kind::Webhook(it)) if it.format() == WebhookFormat::Slack => {
-                let said = match message.signal.kind() {
+            Some(Kind::Webhook(hook)) if hook.format() == WebhookFormat::Slack => {
+                let chat = match message.signal.kind() {
                     SignalKind::ApprovalWaits | SignalKind::Finding => {
                         notice::chat_message(links, message, &event(store, message.entry)?)
                     }
@@ -76,19 +78,22 @@ impl HttpRequest {
                     .map_err(ComposeError::Unable)?,
                     _ => webhook::chat_message(links, message, &change(store, message.entry)?),
                 };
+
                 let endpoint = keys
-                    .slack_url(it)
+                    .slack_url(hook)
                     .map_err(ComposeError::Unable)?
                     .to_string();
                 let headers = vec![("content-type", "application/json".to_owned())];
                 Ok(Self {
                     endpoint,
                     headers,
-                    body: said.slack_payload().map_err(ComposeError::Unable)?,
+                    body: chat.slack_payload().map_err(ComposeError::Unable)?,
                 })
             }
-            Some(Kind::Webhook(it)) => {
-                let key = keys.of_webhook(&it.key_id).map_err(ComposeError::Unable)?;
+            Some(Kind::Webhook(hook)) => {
+                let key = keys
+                    .of_webhook(&hook.key_id)
+                    .map_err(ComposeError::Unable)?;
                 let body = match message.signal.kind() {
                     SignalKind::ApprovalWaits | SignalKind::Finding => {
                         notice::payload(links, message, &event(store, message.entry)?)
@@ -99,6 +104,7 @@ impl HttpRequest {
                     _ => webhook::payload(links, message, &change(store, message.entry)?),
                 };
                 let body = body.map_err(ComposeError::Unable)?;
+
                 let mut headers = vec![("content-type", "application/json".to_owned())];
                 headers.extend(webhook::headers(
                     &key,
@@ -108,7 +114,7 @@ impl HttpRequest {
                     &body,
                 ));
                 Ok(Self {
-                    endpoint: it.endpoint.clone(),
+                    endpoint: hook.endpoint.clone(),
                     headers,
                     body,
                 })
@@ -146,7 +152,7 @@ fn claims(
 /// Returns the verification state that an operator asked to have echoed.
 fn verification_state(store: &impl Store, index: EntryIndex) -> Result<String, ComposeError> {
     match command(store, index)? {
-        (_, Action::VerifyOutlet(it)) => Ok(it.state),
+        (_, Action::VerifyOutlet(verification)) => Ok(verification.state),
         _ => Err(ComposeError::Unable(format!(
             "entry {index} asks for no verification"
         ))),

@@ -79,7 +79,8 @@ pub(super) fn chat_message(
     message: &QueuedMessage,
     event: &(Event, Decision),
 ) -> ChatMessage {
-    let (data, kind) = (data(links, message, event), message.signal.kind());
+    let data = data(links, message, event);
+    let kind = message.signal.kind();
     let link_label = if kind == SignalKind::ApprovalWaits {
         "Review the request"
     } else {
@@ -109,6 +110,7 @@ fn data<'a>(
         }
         own => own,
     };
+
     let answer_until = if is_approval_request {
         to_the_second(message.committed.0.saturating_add(APPROVAL_WAITS_NS))
     } else {
@@ -128,6 +130,7 @@ fn data<'a>(
     } else {
         ConsoleLinks::incident
     };
+
     NoticeData {
         text: String::new(),
         origin: links.origin,
@@ -184,6 +187,7 @@ fn sentence(data: &NoticeData<'_>, kind: SignalKind) -> String {
     } else {
         format!("{} ({})", data.rule_description, data.rule_id)
     };
+
     if data.rule_id == "built-in/events-lost" {
         format!(
             "{}. This is its own claim. Answers about the end of that log are incomplete.",
@@ -214,7 +218,7 @@ fn intent(event: &Event) -> Option<&ActionIntent> {
 }
 
 fn action(event: &Event) -> String {
-    let verb = |of: ActionVerb| of.label().to_ascii_lowercase().replace('_', " ");
+    let verb = |verb: ActionVerb| verb.label().to_ascii_lowercase().replace('_', " ");
     match (&event.body, intent(event)) {
         (_, Some(intent)) => match intent.tool.as_ref().filter(|tool| !tool.name.is_empty()) {
             Some(tool) => tool.name.clone(),
@@ -227,12 +231,16 @@ fn action(event: &Event) -> String {
 
 fn resources(event: &Event) -> Vec<&str> {
     match &event.body {
-        Some(Body::ActionIntent(intent)) => {
-            intent.resources.iter().map(|it| it.uri.as_str()).collect()
-        }
-        Some(Body::DataAccess(access)) => {
-            access.resource.iter().map(|it| it.uri.as_str()).collect()
-        }
+        Some(Body::ActionIntent(intent)) => intent
+            .resources
+            .iter()
+            .map(|resource| resource.uri.as_str())
+            .collect(),
+        Some(Body::DataAccess(access)) => access
+            .resource
+            .iter()
+            .map(|resource| resource.uri.as_str())
+            .collect(),
         _ => Vec::new(),
     }
 }

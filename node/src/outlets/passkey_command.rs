@@ -55,36 +55,43 @@ pub(super) fn chat_message(
 ) -> Result<ChatMessage, String> {
     let (operator, tenant) = signer_and_tenant(command)?;
     let what = match &command.1 {
-        Action::ResolveApproval(it) => {
-            let verb = if it.verdict() == Verdict::Allow {
+        Action::ResolveApproval(resolution) => {
+            let verb = if resolution.verdict() == Verdict::Allow {
                 "approve"
             } else {
                 "deny"
             };
             format!(
                 "{verb} the call in entry {} of session {}",
-                it.intent_index,
-                defanged(&it.session_id)
+                resolution.intent_index,
+                defanged(&resolution.session_id)
             )
         }
-        Action::WithdrawApproval(it) => {
+        Action::WithdrawApproval(withdrawal) => {
             format!(
                 "withdraw the approval of entry {} in session {}",
-                it.intent_index,
-                defanged(&it.session_id)
+                withdrawal.intent_index,
+                defanged(&withdrawal.session_id)
             )
         }
-        Action::Contain(it) => containment_in_words(it.action(), it.target.as_ref()),
-        Action::OpenIncident(it) => format!("open incident {}", defanged(&it.incident_id)),
-        Action::AdvanceIncident(it) => {
+        Action::Contain(contain) => containment_in_words(contain.action(), contain.target.as_ref()),
+        Action::OpenIncident(incident) => {
+            format!("open incident {}", defanged(&incident.incident_id))
+        }
+        Action::AdvanceIncident(incident) => {
             format!(
                 "mark incident {} as {}",
-                defanged(&it.incident_id),
-                it.stage().label().to_ascii_lowercase().replace('_', " ")
+                defanged(&incident.incident_id),
+                incident
+                    .stage()
+                    .label()
+                    .to_ascii_lowercase()
+                    .replace('_', " ")
             )
         }
         _ => "sign a command".to_owned(),
     };
+
     Ok(ChatMessage {
         sentence: format!("{} used a passkey to {what}.", defanged(operator)),
         link: links.entry(tenant, message.entry.0),
@@ -93,7 +100,10 @@ pub(super) fn chat_message(
 }
 
 fn signer_and_tenant((signed, action): &(SignedCommand, Action)) -> Result<(&str, &str), String> {
-    let signer = signed.signatures.first().map(|it| it.operator_id.as_str());
+    let signer = signed
+        .signatures
+        .first()
+        .map(|signature| signature.operator_id.as_str());
     signer
         .zip(passkey_tenant(action))
         .ok_or_else(|| "the command is none that a passkey signs".to_owned())

@@ -78,6 +78,7 @@ pub(super) fn classify(
         Ok(response) => response,
         Err(error) => return retry(error.code(), None),
     };
+
     let code = format!("http_{}", response.status);
     match (protocol, response.status) {
         (OutletProtocol::SharedSignals, 202)
@@ -118,7 +119,7 @@ fn refused(response: &HttpResponse, key_failures: u32) -> AttemptOutcome {
         .body
         .as_deref()
         .and_then(|body| serde_json::from_slice::<ReceiverError>(body).ok());
-    match refused.as_ref().map(|it| it.err.as_str()) {
+    match refused.as_ref().map(|refusal| refusal.err.as_str()) {
         Some(
             error @ ("invalid_request" | "invalid_issuer" | "invalid_audience" | "invalid_state"),
         ) => AttemptOutcome::DeadLetter {
@@ -190,7 +191,7 @@ pub(super) fn backoff(
     // without a pause.
     Some(not_before.map_or_else(
         || pause.mul_f64(1.0 + jitter(state)),
-        |asked| asked.max(policy.first),
+        |delay| delay.max(policy.first),
     ))
 }
 

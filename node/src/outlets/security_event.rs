@@ -222,6 +222,7 @@ fn events<'a>(
         friendly_name: None,
         proofline_link: links.incident(&target.tenant_id, message.entry.0),
     };
+
     let (name, event) = match signal.kind() {
         SignalKind::SessionRevoked => ("session-revoked", bare),
         SignalKind::TokenClaimsChange if !signal.token_issuer.is_empty() => (
@@ -233,16 +234,13 @@ fn events<'a>(
         ),
         // Only the subject can name a token, and that takes its issuer.
         SignalKind::TokenClaimsChange | SignalKind::CredentialChange => {
-            let (credential_type, change_type) = (Some(CREDENTIAL_TYPE), Some("revoke"));
-            (
-                "credential-change",
-                CaepEvent {
-                    credential_type,
-                    change_type,
-                    friendly_name: Some(&target.id),
-                    ..bare
-                },
-            )
+            let event = CaepEvent {
+                credential_type: Some(CREDENTIAL_TYPE),
+                change_type: Some("revoke"),
+                friendly_name: Some(&target.id),
+                ..bare
+            };
+            ("credential-change", event)
         }
         SignalKind::ContainmentChange
         | SignalKind::Verification
@@ -254,6 +252,7 @@ fn events<'a>(
             return Err("this kind of change is not sent to streams".to_owned());
         }
     };
+
     Ok(EventsClaim {
         types: CAEP_EVENT_TYPES,
         name,
@@ -271,6 +270,7 @@ fn subject<'a>(form: SubjectForm, signal: &'a Signal, target: &'a Target) -> Sub
             }
         });
     let is_of_session = !signal.session_id.is_empty();
+
     match (form, user) {
         _ if !signal.token_issuer.is_empty() => SubjectId::Simple(SubjectMember::JwtId {
             iss: &signal.token_issuer,

@@ -85,7 +85,7 @@ impl OutletSettings {
             None => return Err("the outlet is of no kind".to_owned()),
         };
         match (
-            Endpoint::parse(endpoint).map(|of| of.scheme),
+            Endpoint::parse(endpoint).map(|url| url.scheme),
             self.plaintext,
         ) {
             (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => {

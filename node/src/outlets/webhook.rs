@@ -61,12 +61,14 @@ pub(super) fn payload(
 ) -> Result<String, String> {
     let short = |name: &str, prefix: &str| name.trim_start_matches(prefix).to_ascii_lowercase();
     let kind = short(change.change().as_str_name(), "CONTAINMENT_CHANGE_");
+
     // A message that another outlet could not deliver is about one target of the change, when it
     // says so.
     let targets: Vec<&Target> = match &message.signal.target {
         Some(target) => vec![target],
         None => change.targets.iter().collect(),
     };
+
     let mut bytes = 0;
     let fitting = targets.iter().take_while(|target| {
         bytes += target.tenant_id.len() + target.id.len() + TARGET_FRAME_BYTES;
@@ -80,6 +82,7 @@ pub(super) fn payload(
         )
     };
     let fitting: Vec<_> = fitting.map(named).collect();
+
     let payload = WebhookEnvelope {
         r#type: format!("containment.{kind}"),
         timestamp: proofline_verifier::rfc3339_of_nanoseconds(message.committed.0),
@@ -104,7 +107,10 @@ pub(super) fn payload(
             incomplete: change.incomplete,
             escalated_from: &message.escalated_from,
             link: links.incident(
-                change.targets.first().map_or("", |it| &it.tenant_id),
+                change
+                    .targets
+                    .first()
+                    .map_or("", |target| &target.tenant_id),
                 message.entry.0,
             ),
         },
@@ -133,7 +139,10 @@ pub(super) fn chat_message(
     };
     ChatMessage {
         sentence: format!("Containment {} {what}.{reason}", message.containment),
-        link: links.incident(target.map_or("", |it| &it.tenant_id), message.entry.0),
+        link: links.incident(
+            target.map_or("", |target| &target.tenant_id),
+            message.entry.0,
+        ),
         link_label: "Open the containment",
     }
 }
@@ -154,15 +163,15 @@ pub(super) fn containment_in_words(action: ContainmentAction, target: Option<&Ta
 fn target_in_words(target: Option<&Target>) -> String {
     match target {
         None => "an unknown target".to_owned(),
-        Some(it) if it.kind() != TargetKind::Tenant => {
+        Some(target) if target.kind() != TargetKind::Tenant => {
             format!(
                 "{} {}",
-                it.kind().label().to_ascii_lowercase().replace('_', " "),
-                defanged(&it.id)
+                target.kind().label().to_ascii_lowercase().replace('_', " "),
+                defanged(&target.id)
             )
         }
-        Some(it) if it.tenant_id == "*" => "all agents of all tenants".to_owned(),
-        Some(it) => format!("all agents of tenant {}", defanged(&it.tenant_id)),
+        Some(target) if target.tenant_id == "*" => "all agents of all tenants".to_owned(),
+        Some(target) => format!("all agents of tenant {}", defanged(&target.tenant_id)),
     }
 }
 

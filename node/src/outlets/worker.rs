@@ -91,10 +91,11 @@ impl OutletWorker {
             let seen = progress.borrow_and_update().outlet_generation;
             let known = outlets::all(&*self.dispatcher.state.view())?
                 .into_iter()
-                .find(|it| it.outlet.outlet_id == self.outlet_id);
+                .find(|registered| registered.outlet.outlet_id == self.outlet_id);
             let Some(at) = known else {
                 return Ok(self.outlet_id);
             };
+
             let waiting = self.window(&at)?;
             match self.next(&at, waiting) {
                 WorkerStep::Escalate(late) => {
@@ -131,33 +132,41 @@ impl OutletWorker {
                 usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX),
             );
         }
+
         let mut found = from(Direction::Ascending, WINDOW)?;
         if found.len() == WINDOW {
-            let oldest: BTreeSet<String> = found.iter().map(|it| it.jti.clone()).collect();
+            let oldest: BTreeSet<String> =
+                found.iter().map(|message| message.jti.clone()).collect();
             found.extend(
                 from(Direction::Descending, WINDOW)?
                     .into_iter()
-                    .filter(|it| !oldest.contains(&it.jti)),
+                    .filter(|message| !oldest.contains(&message.jti)),
             );
         }
         Ok(found)
     }
 
     fn next(&self, at: &OutletAt, waiting: Vec<QueuedMessage>) -> WorkerStep {
-        let (now, unix_now) = (Instant::now(), UnixNanos(unix_ns()));
+        let now = Instant::now();
+        let unix_now = UnixNanos(unix_ns());
+
         let (late, waiting): (Vec<_>, Vec<_>) = waiting
             .into_iter()
-            .filter(|it| {
+            .filter(|message| {
                 self.attempts
-                    .get(&it.jti)
+                    .get(&message.jti)
                     .and_then(|tried| tried.held_until)
                     .is_none_or(|until| until <= now)
             })
-            .partition(|it| it.escalates_at.is_some_and(|at| at <= unix_now));
+            .partition(|message| message.escalates_at.is_some_and(|at| at <= unix_now));
         if !late.is_empty() {
             return WorkerStep::Escalate(late);
         }
-        let escalation = waiting.iter().filter_map(|it| it.escalates_at).min();
+
+        let escalation = waiting
+            .iter()
+            .filter_map(|message| message.escalates_at)
+            .min();
         let pause = escalation.map_or(RECHECK_INTERVAL, |at| {
             Duration::from_nanos(at.0 - unix_now.0).min(RECHECK_INTERVAL)
         });
@@ -169,15 +178,18 @@ impl OutletWorker {
         }) {
             return WorkerStep::Wait(pause.min(throttle.until - now));
         }
+
         // Messages without an attempt come first: the receiver may accept them even if it rejected
         // the others.
-        let due = |of: &QueuedMessage| self.attempts.get(&of.jti).map(|tried| tried.due);
+        let due = |message: &QueuedMessage| self.attempts.get(&message.jti).map(|tried| tried.due);
         // A receiver learns that its stream is enabled before it gets the backlog. If that fails,
         // no revocation waits for it.
-        match waiting
-            .into_iter()
-            .min_by_key(|it| (due(it), it.signal.kind() != SignalKind::StreamEnabled))
-        {
+        match waiting.into_iter().min_by_key(|message| {
+            (
+                due(message),
+                message.signal.kind() != SignalKind::StreamEnabled,
+            )
+        }) {
             None => WorkerStep::Wait(pause),
             Some(message) => match due(&message)
                 .map(|due| due.saturating_duration_since(now))
@@ -201,8 +213,8 @@ impl OutletWorker {
             result: DeliveryResult::Escalated,
             http_status: 0,
             error: String::new(),
-            attempts: tried.map_or(0, |it| it.attempts),
-            first_attempt_unix_ns: tried.map_or(0, |it| it.first_unix_ns),
+            attempts: tried.map_or(0, |tried| tried.attempts),
+            first_attempt_unix_ns: tried.map_or(0, |tried| tried.first_unix_ns),
             answered_unix_ns: unix_ns(),
         };
         self.record(at, message, report).await;
@@ -213,7 +225,9 @@ impl OutletWorker {
             self.wait(message, RECHECK_INTERVAL, |_| ());
             return Ok(());
         };
-        let (store, began) = (self.dispatcher.state.view(), unix_ns());
+
+        let store = self.dispatcher.state.view();
+        let began = unix_ns();
         let composed = HttpRequest::compose(
             &*store,
             &self.dispatcher.origin,
@@ -233,6 +247,7 @@ impl OutletWorker {
             }
         };
         self.logged_problem = None;
+
         let sent = post.send(&composed, |status| status == 400).await;
         self.wait(message, Duration::ZERO, |tried| {
             tried.attempts += 1;
@@ -242,6 +257,7 @@ impl OutletWorker {
                 tried.first_unix_ns
             };
         });
+
         self.conclude(at, message, &sent).await;
         Ok(())
     }
@@ -289,6 +305,7 @@ impl OutletWorker {
         let Some(tried) = self.attempts.get(&message.jti).cloned() else {
             return;
         };
+
         let verdict = classify(protocol, sent, tried.key_failures);
         let (result, error) = match verdict {
             AttemptOutcome::Delivered => {
@@ -299,10 +316,11 @@ impl OutletWorker {
             AttemptOutcome::Pause { error } => (DeliveryResult::Paused, error),
             AttemptOutcome::Disable { error } => (DeliveryResult::Disabled, error),
             AttemptOutcome::Retry { error, not_before } => {
-                self.throttle = not_before.map(|asked| Throttle {
-                    until: Instant::now() + asked,
+                self.throttle = not_before.map(|delay| Throttle {
+                    until: Instant::now() + delay,
                     outlet_active_since: at.active_since,
                 });
+
                 let since = message.committed.max(at.active_since).0;
                 let age = Duration::from_nanos(unix_ns().saturating_sub(since));
                 let state = RetryState {
@@ -315,6 +333,7 @@ impl OutletWorker {
                     first: settings.retry_first,
                     give_up_after: settings.give_up_after,
                 };
+
                 match schedule::backoff(protocol, state, policy, not_before) {
                     Some(pause) => {
                         let reason = sent
@@ -338,9 +357,10 @@ impl OutletWorker {
                 }
             }
         };
+
         let report = DeliveryReport {
             result,
-            http_status: sent.as_ref().map_or(0, |answer| answer.status.into()),
+            http_status: sent.as_ref().map_or(0, |response| response.status.into()),
             error,
             attempts: tried.attempts,
             first_attempt_unix_ns: tried.first_unix_ns,

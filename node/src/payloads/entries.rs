@@ -80,7 +80,8 @@ impl Vault {
         payload: &CommittedPayload,
         row: LocationRow,
     ) -> Result<(), VaultError> {
-        let (places, digest) = (self.family(PLACES)?, &payload.commitment.digest);
+        let places = self.family(PLACES)?;
+        let digest = &payload.commitment.digest;
         let is_linked = |scope: &&ErasureScope| {
             matches!(scope, ErasureScope::Session { .. } | ErasureScope::Owner(_))
         };
@@ -118,10 +119,12 @@ impl Vault {
         if self.is_backfilled() {
             return Ok(false);
         }
+
         let mut progress = self.store_row()?;
         let taken = self.list_after(progress.backfilled, COPIES_PER_STEP)?;
         self.is_backfilled
             .store(taken.is_empty(), Ordering::Release);
+
         let size = listing::head(&*store.view())?.size;
         let mut batch = WriteBatch::default();
         // A crash may have rolled the state back: it resumes when the entries are applied again.
@@ -134,6 +137,7 @@ impl Vault {
             {
                 self.index(&mut batch, &payload, row)?;
             }
+
             let arrival = ArrivalRow {
                 index: index.0,
                 digest: digest.clone(),
@@ -147,6 +151,7 @@ impl Vault {
             progress.backfilled = *number;
             batch.put_cf(self.family(PLACES)?, STORE, progress.encode_to_vec());
         }
+
         if batch.is_empty() {
             Ok(taken.is_empty())
         } else {

@@ -74,6 +74,7 @@ impl Vault {
         let Some((last, _)) = waiting.last() else {
             return Ok(0);
         };
+
         // In the order of the log: the newest counts.
         let scopes = waiting
             .iter()
@@ -83,6 +84,7 @@ impl Vault {
         let (subjects, others): (Vec<_>, Vec<_>) = scopes
             .into_iter()
             .partition(|(_, erasure)| matches!(erasure.scope, ErasureScope::Subject(_)));
+
         let mut noted = WriteBatch::default();
         let mut destroyed = WriteBatch::default();
         for (_, erasure) in others {
@@ -101,6 +103,9 @@ impl Vault {
                 destroyed.put_cf(self.family(ERASED)?, id, row.encode_to_vec());
             }
         }
+
+        // The erasures are marked as done only after their keys are gone, so a crash in between
+        // repeats them.
         self.write(noted)?;
         for (id, erasure) in &subjects {
             self.keys
@@ -152,6 +157,7 @@ impl Vault {
         let Some(id) = subject_of_rewrite(&key) else {
             return Err(VaultError::Damaged { what: REWRITES });
         };
+
         let (found, is_all) = self.sealed_in(&(generation(&id, 0)..generation(&id, row.index)))?;
         let mut batch = WriteBatch::default();
         let mut erased_rows = Vec::new();
@@ -162,6 +168,7 @@ impl Vault {
             })?);
         }
         self.remove(&mut batch, &row.tenant, &erased_rows)?;
+
         if is_all {
             // Even if there were no rows: payloads that expired earlier may still be in files.
             batch.delete_cf(self.family(REWRITES)?, &key);
@@ -171,6 +178,7 @@ impl Vault {
                 row.encode_to_vec(),
             );
         }
+
         self.write(batch)?;
         Ok(true)
     }
@@ -191,6 +199,7 @@ impl Vault {
         let first = tenant_prefix(tenant);
         let last = [&first[..], &[u8::MAX; 41]].concat();
         let keys = self.keys_in(PLACES, from.unwrap_or(&first), &last, ROWS_PER_STEP)?;
+
         let mut swept = SweepResult::default();
         let mut past = Vec::new();
         let mut is_over = keys.len() < ROWS_PER_STEP;
@@ -214,6 +223,7 @@ impl Vault {
                 None => past.push((index, digest)),
             }
         }
+
         if !past.is_empty() {
             let mut batch = WriteBatch::default();
             let deleted = self.remove(&mut batch, tenant, &past)?;
@@ -226,11 +236,11 @@ impl Vault {
             }
             self.write(batch)?;
         }
+
         swept.deleted = past.len() as u64;
-        swept.next = keys
-            .last()
-            .filter(|_| !is_over)
-            .map(|last| [&last[..], &[0]].concat());
+        if !is_over {
+            swept.next = keys.last().map(|last| [&last[..], &[0]].concat());
+        }
         Ok(swept)
     }
 
@@ -251,10 +261,8 @@ impl Vault {
         let has_rows = self
             .row::<RewriteRow>(REWRITES, &rewrite_key(ErasureStage::DeleteRows, &id, 0))?
             .is_some();
-        let (from, to) = (
-            rewrite_key(ErasureStage::RewriteFiles, &id, 0),
-            rewrite_key(ErasureStage::RewriteFiles, &id, u64::MAX),
-        );
+        let from = rewrite_key(ErasureStage::RewriteFiles, &id, 0);
+        let to = rewrite_key(ErasureStage::RewriteFiles, &id, u64::MAX);
         let is_rewritten = !has_rows && self.keys_in(REWRITES, &from, &to, 1)?.is_empty();
         Ok(ErasureStatus {
             by: row.index,
@@ -286,12 +294,14 @@ impl Vault {
         tenant: &str,
         removed: &[(EntryIndex, [u8; 32])],
     ) -> Result<Vec<DeletedRow>, VaultError> {
-        let (mut totals, mut deleted) = (self.totals_row(tenant)?, Vec::new());
+        let mut totals = self.totals_row(tenant)?;
+        let mut deleted = Vec::new();
         for (index, digest) in removed {
             let place_key = location_key(tenant, *index, digest);
             let Some(place) = self.row::<LocationRow>(PLACES, &place_key)? else {
                 continue;
             };
+
             let key = payload_key(&place.subject, place.since, *index, digest);
             batch.delete_cf(self.family(PAYLOADS)?, &key);
             for link in &place.links {
@@ -299,6 +309,7 @@ impl Vault {
             }
             batch.delete_cf(self.family(ARRIVALS)?, place.number.to_be_bytes());
             batch.delete_cf(self.family(PLACES)?, &place_key);
+
             let TotalsRow { payloads, bytes } = totals;
             totals = TotalsRow {
                 payloads: payloads.saturating_sub(1),
@@ -309,6 +320,7 @@ impl Vault {
                 links: place.links,
             });
         }
+
         batch.put_cf(
             self.family(TOTALS)?,
             tenant_prefix(tenant),
@@ -322,10 +334,8 @@ impl Vault {
         stage: ErasureStage,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
-        let (from, to) = (
-            rewrite_key(stage, &[0; 32], 0),
-            rewrite_key(stage, &[u8::MAX; 32], u64::MAX),
-        );
+        let from = rewrite_key(stage, &[0; 32], 0);
+        let to = rewrite_key(stage, &[u8::MAX; 32], u64::MAX);
         let mut found = Vec::new();
         for key in self.keys_in(REWRITES, &from, &to, limit)? {
             let row = self.row(REWRITES, &key)?.unwrap_or_default();
@@ -336,7 +346,8 @@ impl Vault {
 
     /// Returns the first payload keys in a range, and whether those are all.
     fn sealed_in(&self, range: &Range<Vec<u8>>) -> Result<(Vec<Vec<u8>>, bool), VaultError> {
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for row in self.db.iterator_cf(
             self.family(PAYLOADS)?,
             IteratorMode::From(&range.start, Direction::Forward),

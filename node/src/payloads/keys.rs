@@ -191,10 +191,8 @@ impl SubjectKeyFiles {
     /// Lists a subject's key files, each with the erasure index from its name (`None` for a partly
     /// written file).
     fn list(&self, subject: &[u8; 32]) -> Result<Vec<(PathBuf, Option<u64>)>, VaultError> {
-        let (directory, prefix) = (
-            self.directory(subject),
-            OsString::from(hex::encode(subject)),
-        );
+        let directory = self.directory(subject);
+        let prefix = OsString::from(hex::encode(subject));
         let failed = |source| VaultError::File {
             action: "listing",
             path: directory.clone(),
@@ -205,6 +203,7 @@ impl SubjectKeyFiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(source) => return Err(failed(source)),
         };
+
         let mut found = Vec::new();
         for entry in listed {
             let path = entry.map_err(failed)?.path();

@@ -34,10 +34,12 @@ impl Vault {
         batch: &mut WriteBatch,
         erasure: &ScopeErasure,
     ) -> Result<(), VaultError> {
-        let (id, index) = (scope_id(&erasure.scope), erasure.index.0);
+        let id = scope_id(&erasure.scope);
+        let index = erasure.index.0;
         if self.erased(&id)?.index >= index {
             return Ok(());
         }
+
         let (prefix, entries, digest) = match &erasure.scope {
             ErasureScope::Entry { tenant, index } => (
                 tenant_prefix(tenant),
@@ -65,6 +67,7 @@ impl Vault {
                 Vec::new(),
             ),
         };
+
         let row = ErasedRow {
             index,
             destroyed_unix_ns: 0,
@@ -72,6 +75,7 @@ impl Vault {
             to_index: erasure.entries.end,
         };
         batch.put_cf(self.family(ERASED)?, id, row.encode_to_vec());
+
         let [from, to] =
             [entries.start, entries.end].map(|index| link_key(&prefix, EntryIndex(index), &[]));
         let row = RewriteRow {
@@ -103,6 +107,7 @@ impl Vault {
             return Ok(false);
         };
         let id = subject_of_rewrite(&key).ok_or(VaultError::Damaged { what: REWRITES })?;
+
         let links = self.keys_in(PLACES, &row.from, &row.to, ROWS_PER_STEP)?;
         let linked = links
             .iter()
@@ -112,13 +117,20 @@ impl Vault {
             what: "the key of a payload's link",
         })?;
         linked.retain(|(_, digest)| row.digest.is_empty() || row.digest == digest);
+
         let mut batch = WriteBatch::default();
         let mut ranges = BTreeMap::<Vec<u8>, RewriteRow>::new();
         for row in self.remove(&mut batch, &row.tenant, &linked)? {
             row.extend(ranges.entry(row.generation().to_vec()).or_default());
         }
+
         let range_key = rewrite_key(ErasureStage::RewriteRange, &id, row.index);
-        let last = links.last().filter(|_| links.len() == ROWS_PER_STEP);
+        // A full step may have left links, and the next step continues after its last one.
+        let last = if links.len() == ROWS_PER_STEP {
+            links.last()
+        } else {
+            None
+        };
         let expired = if last.is_none() {
             self.expired_ranges(row.to.split_last_chunk::<8>().map_or(&[], |(link, _)| link))?
         } else {
@@ -131,16 +143,13 @@ impl Vault {
                 range.encode_to_vec(),
             );
         }
+
         if let Some(last) = last {
-            batch.put_cf(
-                self.family(REWRITES)?,
-                &key,
-                RewriteRow {
-                    from: [&last[..], &[0]].concat(),
-                    ..row
-                }
-                .encode_to_vec(),
-            );
+            let remaining = RewriteRow {
+                from: [&last[..], &[0]].concat(),
+                ..row
+            };
+            batch.put_cf(self.family(REWRITES)?, &key, remaining.encode_to_vec());
         } else {
             batch.delete_cf(self.family(REWRITES)?, &key);
             batch.put_cf(
@@ -152,6 +161,7 @@ impl Vault {
                 }
                 .encode_to_vec(),
             );
+
             // Another erasure may have deleted some of these payloads first. An empty range is done
             // when the ranges before it are.
             if !self.rewrites(ErasureStage::RewriteRange, 1)?.is_empty() {
@@ -162,6 +172,7 @@ impl Vault {
                 );
             }
         }
+
         self.write(batch).map(|()| true)
     }
 
@@ -171,7 +182,8 @@ impl Vault {
         batch: &mut WriteBatch,
         expired: &[DeletedRow],
     ) -> Result<(), VaultError> {
-        let (today, unlinked) = (self.today(), [Vec::new()]);
+        let today = self.today();
+        let unlinked = [Vec::new()];
         let mut ranges = BTreeMap::<Vec<u8>, RewriteRow>::new();
         for row in expired {
             for link in if row.links.is_empty() {
@@ -215,7 +227,8 @@ impl Vault {
     /// Returns the ranges of expired rows, if a purge is due. Today's stay, because the writer may
     /// still extend them.
     pub(super) fn ranges_to_purge(&self) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
-        let (first, today) = (expired_key(0), self.today());
+        let first = expired_key(0);
+        let today = self.today();
         if self
             .keys_in(
                 REWRITES,
@@ -242,7 +255,8 @@ impl Vault {
 
     /// Returns the key ranges of the expired payloads that a link prefix led to.
     fn expired_ranges(&self, link: &[u8]) -> Result<Vec<RewriteRow>, VaultError> {
-        let (mut ranges, mut next_day) = (Vec::new(), 0);
+        let mut ranges = Vec::new();
+        let mut next_day = 0;
         while let Some(first) = self
             .keys_in(REWRITES, &expired_key(next_day), &expired_key(u64::MAX), 1)?
             .pop()
@@ -277,10 +291,8 @@ impl Vault {
         let id = scope_id(scope);
         // Read first: the write that sets the time also queues the last ranges.
         let row = self.erased(&id)?;
-        let (from, to) = (
-            rewrite_key(ErasureStage::RewriteRange, &id, 0),
-            rewrite_key(ErasureStage::RewriteRange, &id, u64::MAX),
-        );
+        let from = rewrite_key(ErasureStage::RewriteRange, &id, 0);
+        let to = rewrite_key(ErasureStage::RewriteRange, &id, u64::MAX);
         if row.destroyed_unix_ns == 0 || !self.keys_in(REWRITES, &from, &to, 1)?.is_empty() {
             return Ok(ErasureStatus::default());
         }

@@ -115,6 +115,7 @@ impl PayloadMaintenance {
         let Some(retention) = payloads::retention(state, &turn.tenant)? else {
             return Ok(MaintenanceStep::Done);
         };
+
         let (from, before) = self.sweeping.remove(&turn.tenant).unwrap_or_default();
         let swept = vault.sweep(
             state,
@@ -122,6 +123,7 @@ impl PayloadMaintenance {
             vault.retention_time(state)?,
             from.as_deref(),
         )?;
+
         let held = before + swept.held;
         turn.deleted += swept.deleted;
         turn.skipped += swept.held;
@@ -130,6 +132,7 @@ impl PayloadMaintenance {
             Some(next) => drop(self.sweeping.insert(retention.tenant, (Some(next), held))),
             None => drop(self.held.insert(retention.tenant, held)),
         }
+
         if !is_counted && turn.skipped < SKIPPED_MAX {
             self.round.push_back(turn);
         } else if turn.deleted > 0 {
@@ -139,6 +142,7 @@ impl PayloadMaintenance {
                 "expired payloads were deleted"
             );
         }
+
         Ok(if is_counted {
             MaintenanceStep::Counted
         } else {

@@ -123,17 +123,20 @@ impl Vault {
         if self.is_expired(state, payload)? {
             return Ok(PutOutcome::Expired);
         }
+
         let location = location_key(&payload.tenant, payload.index, &payload.commitment.digest);
         if write.locations.contains(&location)
             || self.keep_stored(write, state, payload, &location)?
         {
             return Ok(PutOutcome::Kept);
         }
+
         let bytes = plain.content.len() as u64;
         if write.available_bytes <= bytes {
             return Ok(PutOutcome::Full);
         }
         write.available_bytes -= bytes;
+
         let id = self.current_key(state, subject)?;
         let key = write.keys.load_or_generate(&self.keys, id)?;
         let mut row = PlainRow {
@@ -144,7 +147,9 @@ impl Vault {
         row.encode_raw(&mut *encoded);
         row.content.zeroize();
         let sealed = key.seal(&seal_context(payload, &id.subject), &mut encoded)?;
-        let (batch, digest) = (&mut write.batch, &payload.commitment.digest);
+
+        let batch = &mut write.batch;
+        let digest = &payload.commitment.digest;
         let number = self.last_number() + write.locations.len() as u64 + 1;
         batch.put_cf(
             self.family(PAYLOADS)?,
@@ -160,6 +165,7 @@ impl Vault {
             links: Vec::new(),
         };
         self.index(batch, payload, row)?;
+
         let arrival = ArrivalRow {
             index: payload.index.0,
             digest: digest.clone(),
@@ -170,6 +176,7 @@ impl Vault {
             number.to_be_bytes(),
             arrival.encode_to_vec(),
         );
+
         let added = write.added.entry(payload.tenant.clone()).or_default();
         *added = TotalsRow {
             payloads: added.payloads + 1,
@@ -198,10 +205,8 @@ impl Vault {
     }
 
     fn current_key(&self, state: &impl Store, subject: &Subject) -> Result<KeyId, VaultError> {
-        let (known, subject) = (
-            payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0),
-            subject_id(subject),
-        );
+        let known = payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0);
+        let subject = subject_id(subject);
         Ok(KeyId {
             subject,
             since: known.max(self.erased(&subject)?.index),
@@ -231,6 +236,7 @@ impl Vault {
             Err(error) if error.is_damage() => (),
             Err(error) => return Err(error),
         }
+
         let digest = payload
             .commitment
             .digest
@@ -247,6 +253,7 @@ impl Vault {
         if write.batch.is_empty() {
             return Ok(());
         }
+
         for (tenant, added) in &write.added {
             let totals = self.totals_row(tenant)?;
             let totals = TotalsRow {
@@ -259,6 +266,7 @@ impl Vault {
                 totals.encode_to_vec(),
             );
         }
+
         let mut store = self.store_row()?;
         store.last_number = self.last_number() + write.locations.len() as u64;
         if self.is_backfilled() {
@@ -268,6 +276,7 @@ impl Vault {
             .batch
             .put_cf(self.family(PLACES)?, STORE, store.encode_to_vec());
         self.write(write.batch)?;
+
         // Only after the write, so that a reader who lists up to this number finds the payloads.
         self.last_number.store(store.last_number, Ordering::Release);
         Ok(())

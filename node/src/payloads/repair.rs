@@ -87,19 +87,24 @@ impl PayloadRepair {
         let mut saved = self
             .blocking(|vault, _| Ok(vault.row::<RepairRow>(PLACES, REPAIR)?.unwrap_or_default()))
             .await?;
+
+        // If key files have been lost since the cursors were saved, repair starts from the
+        // beginning.
         let has_all_keys = self.payloads.vault().keys.total() >= saved.keys;
         let mut reached: BTreeMap<_, _> = saved
             .cursors
             .iter()
             .filter(|_| has_all_keys)
-            .map(|it| (it.node_id, it.clone()))
+            .map(|cursor| (cursor.node_id, cursor.clone()))
             .collect();
+
         let mut rounds = tokio::time::interval(REPAIR_INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
             let members = self.peers.members();
             reached.retain(|node, _| members.is_empty() || members.contains_key(node));
+
             for node_id in members
                 .into_keys()
                 .filter(|node| *node != self.peers.node_id())
@@ -115,6 +120,7 @@ impl PayloadRepair {
                         Err(RepairError::RetryLater) => false,
                         Err(RepairError::Fatal(error)) => return Err(error),
                     };
+
                     let row = RepairRow {
                         cursors: reached.values().cloned().collect(),
                         keys: self.payloads.vault().keys.total(),
@@ -131,16 +137,15 @@ impl PayloadRepair {
 
     /// Processes the next page of a node's list, and returns whether there is another.
     async fn follow(&self, cursor: &mut PayloadReached) -> Result<bool, RepairError> {
-        let (node, request) = (
-            cursor.node_id,
-            ListPayloadsRequest {
-                after: cursor.number,
-                limit: PAGE,
-            },
-        );
+        let node = cursor.node_id;
+        let request = ListPayloadsRequest {
+            after: cursor.number,
+            limit: PAGE,
+        };
         let page = with_peer_timeout(self.peers.list_payloads(node, request))
             .await
             .map_err(|_| RepairError::RetryLater)?;
+
         // The other node has a new store, or an older copy of its own.
         if page.incarnation != cursor.incarnation || (1..cursor.number).contains(&page.through) {
             cursor.incarnation = page.incarnation;
@@ -148,6 +153,7 @@ impl PayloadRepair {
                 return Ok(true);
             }
         }
+
         let has_more = page.taken.len() >= PAGE as usize;
         let needs = self.blocking(move |vault, state| {
             let mut keys = KeyCache::default();
@@ -159,7 +165,9 @@ impl PayloadRepair {
                 .map(|(number, place)| Ok((number, need(vault, state, &mut keys, place)?)))
                 .collect::<Result<Vec<_>, _>>()
         });
-        let (mut missing, mut through) = (Vec::new(), cursor.number);
+
+        let mut missing = Vec::new();
+        let mut through = cursor.number;
         let mut is_whole = true;
         for (number, need) in needs.await? {
             match need {
@@ -177,6 +185,7 @@ impl PayloadRepair {
             }
             through = through.max(number);
         }
+
         while !missing.is_empty() {
             let count = batch_len(
                 missing
@@ -187,6 +196,7 @@ impl PayloadRepair {
             self.fetch(node, batch).await?;
             cursor.number = numbers.into_iter().fold(cursor.number, u64::max);
         }
+
         // Numbers at the end that are gone by now are not listed.
         cursor.number = if is_whole && !has_more {
             through.max(page.through)
@@ -223,7 +233,9 @@ impl PayloadRepair {
         {
             return Err(RepairError::RetryLater);
         }
-        let (mut arrived, mut is_complete) = (Vec::new(), true);
+
+        let mut arrived = Vec::new();
+        let mut is_complete = true;
         for (fetched, committed) in fetch_from(&self.peers, node, &batch)
             .await
             .into_iter()
@@ -246,6 +258,7 @@ impl PayloadRepair {
                 Err(_) => is_complete = false,
             }
         }
+
         let is_full = self
             .payloads
             .put_all(arrived)
@@ -262,7 +275,8 @@ impl PayloadRepair {
         &self,
         work: impl FnOnce(&Vault, &StateDb) -> Result<T, VaultError> + Send + 'static,
     ) -> Result<T, VaultError> {
-        let (vault, state) = (Arc::clone(self.payloads.vault()), self.state.view());
+        let vault = Arc::clone(self.payloads.vault());
+        let state = self.state.view();
         tokio::task::spawn_blocking(move || work(&vault, &state))
             .await
             .map_err(|_| VaultError::Stopped)?

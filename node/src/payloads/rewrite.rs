@@ -43,11 +43,13 @@ impl Vault {
         let Some((key, row)) = waiting.first() else {
             return Ok(true);
         };
+
         // Rewrite one row so that there is something to flush, which also rotates the write-ahead
         // log.
         let mut again = WriteBatch::default();
         again.put_cf(self.family(REWRITES)?, key, row.encode_to_vec());
         self.write(again)?;
+
         let subjects = subjects
             .iter()
             .filter_map(|(key, row)| Some((subject_of_rewrite(key)?, row.index)));
@@ -61,6 +63,7 @@ impl Vault {
                 .filter(|range| !range.is_empty()),
         );
         ranges.sort_by(|one, other| one.start.cmp(&other.start));
+
         let mut old = self.files("log")?;
         let families = FAMILIES
             .iter()
@@ -71,6 +74,7 @@ impl Vault {
         self.db
             .flush_cfs_opt(&families, &flush)
             .map_err(|error| VaultError::database("flushing", error))?;
+
         let tables = self.tables()?;
         let has_any = |table: &&SstFile| {
             ranges
@@ -83,6 +87,7 @@ impl Vault {
                 .filter(has_any)
                 .map(|table| table.path.clone()),
         );
+
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         options.set_exclusive_manual_compaction(false);
@@ -94,6 +99,7 @@ impl Vault {
                 &options,
             );
         }
+
         // RocksDB does not report whether it compacted, and deletes replaced files a little later.
         let until = Instant::now() + FILE_REMOVAL_TIMEOUT;
         while old.iter().any(|path| path.exists()) {
@@ -102,6 +108,8 @@ impl Vault {
             }
             thread::sleep(POLL_INTERVAL);
         }
+
+        // Only now are the erasures done: until here, a crash leaves them pending.
         let mut batch = WriteBatch::default();
         for (key, _) in &waiting {
             batch.delete_cf(self.family(REWRITES)?, key);
@@ -124,12 +132,12 @@ impl Vault {
         let sealed = live
             .into_iter()
             .filter(|file| file.column_family_name == PAYLOADS);
-        let of = |file: rocksdb::LiveFile| SstFile {
+        let describe = |file: rocksdb::LiveFile| SstFile {
             path: self.database().join(file.name.trim_start_matches('/')),
             first: file.start_key.unwrap_or_default(),
             last: file.end_key.unwrap_or_default(),
         };
-        Ok(sealed.map(of).collect())
+        Ok(sealed.map(describe).collect())
     }
 
     fn files(&self, ending: &str) -> Result<BTreeSet<PathBuf>, VaultError> {
@@ -141,7 +149,10 @@ impl Vault {
         let paths = fs::read_dir(self.database())
             .map_err(failed)?
             .map(|entry| entry.map(|entry| entry.path()).map_err(failed));
-        let is_one = |path: &PathBuf| path.extension().is_some_and(|it| it == ending);
+        let is_one = |path: &PathBuf| {
+            path.extension()
+                .is_some_and(|extension| extension == ending)
+        };
         paths
             .filter(|path| path.as_ref().map_or(true, is_one))
             .collect()

@@ -119,7 +119,8 @@ impl PayloadRepair {
         node: u64,
         batch: Vec<CommittedPayload>,
     ) -> Result<Vec<CommittedPayload>, VaultError> {
-        let (mut arrived, mut left) = (Vec::new(), Vec::new());
+        let mut arrived = Vec::new();
+        let mut left = Vec::new();
         for (fetched, committed) in fetch_from(&self.peers, node, &batch)
             .await
             .into_iter()
@@ -193,7 +194,8 @@ impl Vault {
         state: &StateDb,
         payloads: Vec<CommittedPayload>,
     ) -> Result<Vec<CommittedPayload>, VaultError> {
-        let (mut keys, mut damaged) = (KeyCache::default(), Vec::new());
+        let mut keys = KeyCache::default();
+        let mut damaged = Vec::new();
         for payload in payloads {
             let is_readable = match self.get_with(&mut keys, &payload) {
                 Err(error) if error.is_damage() => false,

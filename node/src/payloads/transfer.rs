@@ -28,7 +28,8 @@ pub(crate) async fn store_on(
     node: u64,
     payloads: Vec<HeldPayload>,
 ) -> Vec<Result<(), Status>> {
-    let (count, until) = (payloads.len(), Instant::now() + PEER_TIMEOUT);
+    let count = payloads.len();
+    let until = Instant::now() + PEER_TIMEOUT;
     match with_deadline(until, peers.store_payloads(node, payloads.clone()))
         .await
         .and_then(|statuses| one_each(statuses, count))
@@ -61,21 +62,23 @@ pub(crate) async fn fetch_from(
         index: payload.index.0,
         digest: payload.commitment.digest.clone(),
     };
-    let (places, until): (Vec<_>, _) = (
-        payloads.iter().map(place).collect(),
-        Instant::now() + PEER_TIMEOUT,
-    );
+    let places: Vec<_> = payloads.iter().map(place).collect();
+    let until = Instant::now() + PEER_TIMEOUT;
+
     let response = with_deadline(until, peers.fetch_payloads(node, places.clone())).await;
     let fetched: Vec<_> = match response.and_then(|results| one_each(results, places.len())) {
         Ok(results) => results
             .into_iter()
-            .map(|it| decode_status(it.status.unwrap_or_default()).map(|()| (it.salt, it.content)))
+            .map(|reply| {
+                decode_status(reply.status.unwrap_or_default())
+                    .map(|()| (reply.salt, reply.content))
+            })
             .collect(),
         Err(status) if status.code() == Code::Unimplemented => {
             let fetch = |place| async move {
                 with_deadline(until, peers.fetch_payload(node, place))
                     .await
-                    .map(|it| (it.salt, it.content))
+                    .map(|reply| (reply.salt, reply.content))
             };
             stream::iter(places)
                 .map(fetch)
@@ -85,6 +88,7 @@ pub(crate) async fn fetch_from(
         }
         Err(status) => vec![Err(status); places.len()],
     };
+
     let verified = |(payload, fetched): (&CommittedPayload, Result<SaltAndContent, Status>)| {
         match fetched {
             Ok((salt, content)) => match payload.check(&salt, &content) {

@@ -91,22 +91,22 @@ impl Vault {
             FAMILIES.map(|name| ColumnFamilyDescriptor::new(name, family_options(&cache, name)));
         let db = DB::open_cf_descriptors(&options, root.join(DATABASE), families)
             .map_err(|error| VaultError::database("opening", error))?;
+
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
-        let (keys, root) = (SubjectKeyFiles::open(root.join("keys"))?, root.to_owned());
-        let (last_number, is_backfilled) = (AtomicU64::new(0), AtomicBool::new(false));
         let mut vault = Self {
             db,
-            keys,
-            last_number,
-            is_backfilled,
+            keys: SubjectKeyFiles::open(root.join("keys"))?,
+            last_number: AtomicU64::new(0),
+            is_backfilled: AtomicBool::new(false),
             incarnation: Vec::new(),
             synced,
-            root,
+            root: root.to_owned(),
             reserve,
             retention_clock: RetentionClock::resume(None),
         };
         vault.retention_clock = RetentionClock::resume(vault.row(PLACES, CLOCK)?);
+
         let last = vault
             .db
             .iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End)
@@ -114,6 +114,7 @@ impl Vault {
             .map(arrival)
             .transpose()?
             .map(|(number, _)| number);
+
         let mut store = vault.store_row()?;
         let reused = vault.first_reused(store.backfilled)?;
         if store.incarnation.is_empty() || reused.is_some() {
@@ -126,6 +127,7 @@ impl Vault {
             batch.put_cf(vault.family(PLACES)?, STORE, store.encode_to_vec());
             vault.write(batch)?;
         }
+
         vault
             .last_number
             .store(last.unwrap_or(0).max(store.last_number), Ordering::Release);
@@ -230,6 +232,7 @@ impl Vault {
         let Some((place, key)) = self.locate(keys, payload)? else {
             return Ok(None);
         };
+
         let damaged = VaultError::Damaged { what: "a payload" };
         let row = payload_key(
             &place.subject,
@@ -244,6 +247,7 @@ impl Vault {
         let Some(sealed) = sealed else {
             return Ok(None);
         };
+
         let Ok(subject) = <[u8; 32]>::try_from(place.subject.as_slice()) else {
             return Err(damaged);
         };

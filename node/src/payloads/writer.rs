@@ -107,7 +107,8 @@ impl PayloadWriter {
             vault.save_retention_clock()?;
         }
 
-        let (vault, held) = (Arc::new(vault), Arc::<ArcSwap<_>>::default());
+        let vault = Arc::new(vault);
+        let held = Arc::<ArcSwap<_>>::default();
         let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
         let payloads = Payloads {
             vault: Arc::clone(&vault),
@@ -165,6 +166,7 @@ impl PayloadWriter {
     fn work(&mut self, rewriter: &Rewriter) -> Result<(), VaultError> {
         // What was removed before this process began may still be in files.
         rewriter.wake();
+
         let mut step = MaintenanceStep::Done;
         loop {
             let mut request = match self.requests.try_recv() {
@@ -174,7 +176,9 @@ impl PayloadWriter {
                     .ok_or(TryRecvError::Disconnected),
                 other => other,
             };
-            let (mut puts, mut bytes) = (Vec::new(), 0);
+
+            let mut puts = Vec::new();
+            let mut bytes = 0;
             loop {
                 match request {
                     Ok(WriterRequest::Sweep) => {
@@ -194,11 +198,13 @@ impl PayloadWriter {
                     Err(TryRecvError::Disconnected) if puts.is_empty() => return Ok(()),
                     Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
                 }
+
                 if bytes >= WRITE_BYTES_MAX || puts.len() >= QUEUE_CAPACITY {
                     break;
                 }
                 request = self.requests.try_recv();
             }
+
             for _ in 0..=self.put_all(puts)? / PAYLOAD_BATCH_MAX {
                 step = self.maintain(rewriter, step)?;
             }
@@ -258,6 +264,7 @@ impl Rewriter {
         let stopping = CancellationToken::new();
         let is_stopping = stopping.clone();
         let inherit_clock = clock::inheritance();
+
         let work = move || {
             inherit_clock();
             while woken.recv().is_ok() {
@@ -275,6 +282,7 @@ impl Rewriter {
                 }
             }
         };
+
         let thread = thread::Builder::new()
             .name("payload-files".to_owned())
             .spawn(work)?;
@@ -381,7 +389,8 @@ impl Payloads {
         shutdown: CancellationToken,
     ) {
         let clock = self.vault.retention_clock();
-        let (mut known, mut swept) = (None, (clock.now(), progress.borrow().last_committed.0));
+        let mut known = None;
+        let mut swept = (clock.now(), progress.borrow().last_committed.0);
         loop {
             let now = *progress.borrow_and_update();
             let seen = (now.erasures, now.taken);

@@ -199,12 +199,14 @@ pub async fn step_down_on_skew(
             () = shutdown.cancelled() => return,
             changed = reading.changed() => if changed.is_err() { return },
         }
+
         let verdict = reading.borrow_and_update().now();
         let disagrees = verdict == ClockVerdict::Disagrees;
         // Too few responses say nothing about this clock: keep the current state.
         if verdict == ClockVerdict::Unknown || disagrees == stands_aside {
             continue;
         }
+
         stands_aside = disagrees;
         if disagrees {
             tracing::error!(
@@ -214,6 +216,7 @@ pub async fn step_down_on_skew(
         } else {
             tracing::info!("this node's clock agrees with the other voters' again");
         }
+
         // Without heartbeats the others elect one of themselves; until they do, this node refuses
         // every write.
         raft.runtime_config().heartbeat(!disagrees);

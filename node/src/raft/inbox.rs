@@ -143,11 +143,11 @@ pub struct SubmissionGroup {
 }
 
 impl SubmissionGroup {
-    fn push(&mut self, waiting: QueuedSubmission) {
-        self.bytes += waiting.submission.bytes;
-        self.items.push(waiting.submission.item);
-        self.prepared.push(waiting.submission.prepared);
-        self.replies.push(waiting.reply);
+    fn push(&mut self, queued: QueuedSubmission) {
+        self.bytes += queued.submission.bytes;
+        self.items.push(queued.submission.item);
+        self.prepared.push(queued.submission.prepared);
+        self.replies.push(queued.reply);
     }
 }
 
@@ -171,21 +171,20 @@ pub struct InboxReceiver {
 /// Creates an inbox.
 #[must_use]
 pub fn inbox() -> (Inbox, InboxReceiver) {
-    let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
-    let (commands, waiting_commands) = mpsc::channel(COMMANDS_MAX);
-    let bytes = Arc::new(Semaphore::new(BYTES_MAX));
-    (
-        Inbox {
-            batches,
-            commands,
-            bytes,
-        },
-        InboxReceiver {
-            batches: waiting_batches,
-            commands: waiting_commands,
-            is_busy: false,
-        },
-    )
+    let (batch_sender, batch_receiver) = mpsc::channel(BATCHES_MAX);
+    let (command_sender, command_receiver) = mpsc::channel(COMMANDS_MAX);
+
+    let inbox = Inbox {
+        batches: batch_sender,
+        commands: command_sender,
+        bytes: Arc::new(Semaphore::new(BYTES_MAX)),
+    };
+    let receiver = InboxReceiver {
+        batches: batch_receiver,
+        commands: command_receiver,
+        is_busy: false,
+    };
+    (inbox, receiver)
 }
 
 impl Inbox {
@@ -213,13 +212,15 @@ impl Inbox {
             .acquire_many_owned(weight(&submission))
             .await;
         let held = held.map_err(|_| AdmissionError::ShuttingDown)?;
+
         let permit = self
             .batches
             .reserve()
             .await
             .map_err(|_| AdmissionError::ShuttingDown)?;
-        let (waiting, ticket) = queued(submission, Some(held));
-        permit.send(waiting);
+
+        let (entry, ticket) = queued(submission, Some(held));
+        permit.send(entry);
         Ok(ticket)
     }
 
@@ -251,14 +252,12 @@ fn queued(
     held: Option<OwnedSemaphorePermit>,
 ) -> (QueuedSubmission, SubmissionTicket) {
     let (sender, ticket) = oneshot::channel();
+    let reply = SubmissionReply {
+        sender,
+        _bytes_held: held,
+    };
     (
-        QueuedSubmission {
-            submission,
-            reply: SubmissionReply {
-                sender,
-                _bytes_held: held,
-            },
-        },
+        QueuedSubmission { submission, reply },
         SubmissionTicket(ticket),
     )
 }
@@ -268,8 +267,8 @@ fn send(
     submission: Submission,
     held: Option<OwnedSemaphorePermit>,
 ) -> Result<SubmissionTicket, AdmissionError> {
-    let (waiting, ticket) = queued(submission, held);
-    match queue.try_send(waiting) {
+    let (entry, ticket) = queued(submission, held);
+    match queue.try_send(entry) {
         Ok(()) => Ok(ticket),
         Err(mpsc::error::TrySendError::Full(_)) => Err(AdmissionError::Full),
         Err(mpsc::error::TrySendError::Closed(_)) => Err(AdmissionError::ShuttingDown),
@@ -288,10 +287,11 @@ impl InboxReceiver {
         };
         let mut group = SubmissionGroup::default();
         group.push(first);
+
         // Callers of the last group send again at once: a few yields to the runtime let them join
         // this one. For a lone caller that would only add latency.
-        let mut turns = 0;
-        while group.bytes < GROUP_BYTES_MAX && turns < IDLE_YIELDS_MAX {
+        let mut idle_yields = 0;
+        while group.bytes < GROUP_BYTES_MAX && idle_yields < IDLE_YIELDS_MAX {
             match self
                 .commands
                 .try_recv()
@@ -299,15 +299,16 @@ impl InboxReceiver {
             {
                 Ok(next) => {
                     group.push(next);
-                    turns = 0;
+                    idle_yields = 0;
                 }
                 Err(_) if !self.is_busy => break,
                 Err(_) => {
                     tokio::task::yield_now().await;
-                    turns += 1;
+                    idle_yields += 1;
                 }
             }
         }
+
         self.is_busy = group.items.len() > 1;
         Some(group)
     }
@@ -316,12 +317,13 @@ impl InboxReceiver {
     pub fn close(&mut self) {
         self.commands.close();
         self.batches.close();
-        while let Ok(waiting) = self
+
+        while let Ok(queued) = self
             .commands
             .try_recv()
             .or_else(|_| self.batches.try_recv())
         {
-            waiting.reply.resolve(Err(SubmissionError::ShuttingDown));
+            queued.reply.resolve(Err(SubmissionError::ShuttingDown));
         }
     }
 }

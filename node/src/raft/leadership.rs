@@ -41,19 +41,23 @@ pub async fn follow(
     leadership: watch::Sender<Leadership>,
     shutdown: CancellationToken,
 ) {
-    let (mut metrics, mut silence) = (raft.metrics(), silence.watch());
+    let mut metrics = raft.metrics();
+    let mut silence = silence.watch();
     let quorum_timeout = RaftTimeouts::of(&raft).quorum();
+    // The term in which this node's barrier entry was applied.
     let mut served_term = None;
+
     loop {
-        let (leader, term, silent) = {
-            let seen = metrics.borrow_and_update();
+        let (leader, term, since_quorum_ack) = {
+            let latest = metrics.borrow_and_update();
             (
-                seen.current_leader,
-                seen.current_term,
-                seen.millis_since_quorum_ack.map(Duration::from_millis),
+                latest.current_leader,
+                latest.current_term,
+                latest.millis_since_quorum_ack.map(Duration::from_millis),
             )
         };
-        let now = match leader {
+
+        let state = match leader {
             None => Leadership::NoLeader,
             Some(leader) if leader != node_id && *silence.borrow_and_update() => {
                 Leadership::NoLeader
@@ -62,18 +66,21 @@ pub async fn follow(
             Some(_) if *is_handing_over.borrow_and_update() => Leadership::NoLeader,
             Some(_)
                 if served_term == Some(term)
-                    && silent.is_some_and(|silent| silent > quorum_timeout) =>
+                    && since_quorum_ack
+                        .is_some_and(|since_quorum_ack| since_quorum_ack > quorum_timeout) =>
             {
                 Leadership::NoQuorum
             }
             Some(_) if served_term == Some(term) => Leadership::Here,
             Some(_) => Leadership::Elected,
         };
-        if matches!(now, Leadership::NoLeader | Leadership::Other(_)) {
+
+        if matches!(state, Leadership::NoLeader | Leadership::Other(_)) {
             served_term = None;
         }
-        leadership.send_if_modified(|held| std::mem::replace(held, now) != now);
-        if now == Leadership::Elected {
+        leadership.send_if_modified(|published| std::mem::replace(published, state) != state);
+
+        if state == Leadership::Elected {
             let mut lost = raft.metrics();
             let written = tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -81,11 +88,13 @@ pub async fn follow(
                 // Raft may never complete a write that it proposed before it lost leadership.
                 _ = lost.wait_for(|seen| seen.current_leader != Some(node_id) || seen.current_term != term) => false,
             };
+
             if written {
                 served_term = Some(term);
                 continue;
             }
         }
+
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = metrics.changed() => if changed.is_err() { return },

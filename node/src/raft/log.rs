@@ -120,7 +120,8 @@ impl RaftLog {
             recent: recent.clone(),
             bounds: Arc::clone(&thread.bounds),
         };
-        let (recent, unsynced) = (EntryCacheWriter::new(recent), writer.unsynced());
+        let recent = EntryCacheWriter::new(recent);
+        let unsynced = writer.unsynced();
         let vote = watch::Sender::new(reader.bounds().vote);
         Ok((
             Self {
@@ -255,6 +256,7 @@ impl RaftEntryReader {
                 .next()
                 .saturating_add(self.recent.entry(bounds.next()).is_some().into()),
         );
+
         let mut batch = EntryBatch {
             entries: Vec::new(),
             bytes: 0,
@@ -267,6 +269,7 @@ impl RaftEntryReader {
         let Some(from) = missing.filter(|_| !batch.is_full()) else {
             return Ok(batch.entries);
         };
+
         let reader = self.clone();
         let removals = bounds.removals;
         tokio::task::spawn_blocking(move || reader.read_on(batch, from, to, removals))

@@ -491,7 +491,7 @@ impl Peers {
 
 impl PreVoteClient for Peers {
     async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
-        let asked = peer::VoteRequest {
+        let vote_request = peer::VoteRequest {
             only_asks: true,
             ..convert::vote_request(&request)
         };
@@ -499,7 +499,7 @@ impl PreVoteClient for Peers {
             return false;
         };
         client
-            .request_vote(self.directories.request(voter, asked))
+            .request_vote(self.directories.request(voter, vote_request))
             .await
             .is_ok_and(|answer| answer.get_ref().granted)
     }

@@ -77,23 +77,29 @@ pub async fn probe_peers(
 ) {
     let mut ticks = tokio::time::interval(PERIOD);
     let mut failed_before = BTreeSet::new();
-    let (mut told, mut detector) = (PeerProblemLog::default(), DivergenceDetector::default());
+    let mut problem_log = PeerProblemLog::default();
+    let mut detector = DivergenceDetector::default();
+
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
             _ = ticks.tick() => (),
         }
+
         let begun = ClockInstant::now();
-        let (mut responses, mut failed) = (BTreeMap::new(), BTreeMap::new());
-        for (node, answer) in round(&peers).await {
-            match answer {
-                Ok(answer) => drop(responses.insert(node, answer)),
+        let mut responses = BTreeMap::new();
+        let mut failed = BTreeMap::new();
+        for (node, response) in round(&peers).await {
+            match response {
+                Ok(response) => drop(responses.insert(node, response)),
                 Err(reason) => drop(failed.insert(node, reason)),
             }
         }
+
         let members = peers.members();
         detector.retain(|node| members.contains_key(&node));
         let diverged = Arc::new(compare_states(&mut detector, &responses, &history));
+
         let ids = members
             .into_keys()
             .map(|node| (node, responses.get(&node).and_then(directory)));
@@ -103,6 +109,8 @@ pub async fn probe_peers(
         {
             tracing::warn!(%error, "cannot record the data directories of the members; will retry");
         }
+
+        // A node counts as unreachable only after two failed rounds in a row.
         let unreached = failed
             .iter()
             .filter(|(node, _)| failed_before.contains(*node));
@@ -112,9 +120,10 @@ pub async fn probe_peers(
                 reason: reason.clone(),
             })
             .collect();
-        told.log_unreachable(peers.node_id(), &responses, &unreached);
-        told.log_outdated(&responses, progress.borrow().apply_version);
+        problem_log.log_unreachable(peers.node_id(), &responses, &unreached);
+        problem_log.log_outdated(&responses, progress.borrow().apply_version);
         failed_before = failed.into_keys().collect();
+
         rounds.send_replace(ProbeRound {
             begun,
             responses: Arc::new(responses),
@@ -138,7 +147,10 @@ fn compare_states(
         detector.observe(*node, status, &history.borrow());
     }
     let diverged = detector.diverged();
-    for new in diverged.iter().filter(|it| !known.contains(it)) {
+    for new in diverged
+        .iter()
+        .filter(|divergence| !known.contains(divergence))
+    {
         tracing::error!(
             node = new.node_id,
             log_index = new.applied_log_index,
@@ -164,14 +176,14 @@ async fn round(peers: &Peers) -> Vec<(u64, Result<ProbeResponse, String>)> {
         .members()
         .into_keys()
         .filter(|node| *node != peers.node_id());
-    let asked = others.map(|node| async move {
+    let probes = others.map(|node| async move {
         let before = unix_ns();
         let answer = match tokio::time::timeout(timeout, peers.status(node)).await {
-            Ok(Ok(said)) => {
+            Ok(Ok(reported)) => {
                 let middle = i128::midpoint(before.into(), unix_ns().into());
                 Ok(ProbeResponse {
-                    offset_ns: i128::from(said.clock_unix_ns) - middle,
-                    response: said,
+                    offset_ns: i128::from(reported.clock_unix_ns) - middle,
+                    response: reported,
                     at: Instant::now(),
                 })
             }
@@ -180,7 +192,7 @@ async fn round(peers: &Peers) -> Vec<(u64, Result<ProbeResponse, String>)> {
         };
         (node, answer)
     });
-    futures::future::join_all(asked).await
+    futures::future::join_all(probes).await
 }
 
 /// A member, and one that it cannot call.
@@ -230,26 +242,30 @@ impl PeerProblemLog {
         responses: &BTreeMap<u64, ProbeResponse>,
         unreached: &[Unreached],
     ) {
-        let own = unreached.iter().map(|of| (node_id, of));
-        let theirs = responses.iter().flat_map(|(node, answer)| {
-            let of_node = answer
+        let own = unreached.iter().map(|peer| (node_id, peer));
+        let theirs = responses.iter().flat_map(|(node, probe)| {
+            let of_node = probe
                 .response
                 .status
                 .iter()
                 .flat_map(|status| &status.unreached);
-            let is_up =
-                |of: &&Unreached| of.node_id == node_id || responses.contains_key(&of.node_id);
-            of_node.filter(is_up).map(|of| (*node, of))
+            let is_up = |peer: &&Unreached| {
+                peer.node_id == node_id || responses.contains_key(&peer.node_id)
+            };
+            of_node.filter(is_up).map(|peer| (*node, peer))
         });
         let now: BTreeMap<NodePair, &str> = own
             .chain(theirs)
-            .map(|(node, of)| ((node, of.node_id), of.reason.as_str()))
+            .map(|(node, peer)| ((node, peer.node_id), peer.reason.as_str()))
             .collect();
+
+        // Only a problem that was there in the last round too is logged.
         let seen = std::mem::replace(&mut self.seen, now.keys().copied().collect());
         let lasting: BTreeMap<NodePair, &str> = now
             .into_iter()
             .filter(|(pair, _)| seen.contains(pair))
             .collect();
+
         for ((node, cannot_call), reason) in lasting
             .iter()
             .filter(|(pair, _)| !self.logged.contains(pair))
@@ -269,6 +285,7 @@ impl PeerProblemLog {
                 );
             }
         }
+
         for (node, called) in self
             .logged
             .iter()
@@ -280,6 +297,7 @@ impl PeerProblemLog {
                 "a node can call the other node again, or one of them is gone"
             );
         }
+
         self.logged = lasting.into_keys().collect();
     }
 }

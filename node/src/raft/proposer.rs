@@ -57,16 +57,18 @@ const IN_FLIGHT_MAX: usize = 2;
 /// Proposes groups until shutdown, in the order in which they were gathered.
 pub async fn propose(
     raft: Raft,
-    mut outbox: InboxReceiver,
+    mut inbox: InboxReceiver,
     gates: ProposalGates,
     shutdown: CancellationToken,
 ) {
     let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let answering = TaskTracker::new();
+    let responders = TaskTracker::new();
+
     loop {
+        // The permit comes first, so that the group includes what arrives while waiting for it.
         let next = async {
             let permit = Arc::clone(&permits).acquire_owned().await.ok()?;
-            Some((permit, outbox.group().await?))
+            Some((permit, inbox.group().await?))
         };
         let next = tokio::select! {
             () = shutdown.cancelled() => break,
@@ -75,15 +77,17 @@ pub async fn propose(
         let Some((permit, gathered)) = next else {
             break;
         };
-        if let Some(lost) = gates.closed() {
-            resolve_all(gathered.replies, lost);
+
+        if let Some(error) = gates.closed() {
+            resolve_all(gathered.replies, error);
             continue;
         }
+
         let (group, replies) = timestamped_group(gathered, &gates.wall);
         match raft.client_write_ff(group).await {
             Ok(written) => {
                 let leadership = gates.leadership.clone();
-                answering.spawn(async move {
+                responders.spawn(async move {
                     respond(written, replies, leadership).await;
                     drop(permit);
                 });
@@ -91,9 +95,10 @@ pub async fn propose(
             Err(_) => resolve_all(replies, SubmissionError::FateUnknown),
         }
     }
-    outbox.close();
-    answering.close();
-    answering.wait().await;
+
+    inbox.close();
+    responders.close();
+    responders.wait().await;
 }
 
 /// Builds a group from the queued submissions, with the current time.
@@ -105,22 +110,17 @@ fn timestamped_group(gathered: SubmissionGroup, wall: &WallClock) -> (Group, Vec
         ..
     } = gathered;
     let proposed = wall.now();
-    let bytes = GroupMessage {
+
+    let message = GroupMessage {
         proposed_unix_ns: proposed.0,
         items,
-    }
-    .encode_to_vec()
-    .into();
-    (
-        Group::with_prepared(
-            bytes,
-            Arc::new(PreparedGroup {
-                proposed,
-                items: prepared,
-            }),
-        ),
-        replies,
-    )
+    };
+    let bytes = message.encode_to_vec().into();
+    let prepared = Arc::new(PreparedGroup {
+        proposed,
+        items: prepared,
+    });
+    (Group::with_prepared(bytes, prepared), replies)
 }
 
 /// Responds to a group's submissions. Raft drops the response to an entry that a snapshot overtook,
@@ -134,6 +134,7 @@ async fn respond(
         written = written => written,
         _ = leadership.wait_for(|seen| *seen != Leadership::Here) => return resolve_all(replies, SubmissionError::FateUnknown),
     };
+
     match written {
         Ok(Ok(written)) => {
             let log_index = LogIndex(written.log_id.index);
@@ -152,8 +153,8 @@ async fn respond(
     }
 }
 
-fn resolve_all(replies: Vec<SubmissionReply>, lost: SubmissionError) {
+fn resolve_all(replies: Vec<SubmissionReply>, error: SubmissionError) {
     for reply in replies {
-        reply.resolve(Err(lost));
+        reply.resolve(Err(error));
     }
 }

@@ -88,7 +88,8 @@ pub async fn follow_published(
     shutdown: CancellationToken,
 ) -> Result<(), DivergenceError> {
     let mut seen = None;
-    let version = |of: &Progress| (of.installed, of.checkpoint_generation);
+    let version = |progress: &Progress| (progress.installed, progress.checkpoint_generation);
+
     loop {
         let read_at = version(&progress.borrow_and_update());
         let view = state.view();
@@ -107,6 +108,7 @@ pub async fn follow_published(
             }
         }
         drop(view);
+
         tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
             changed = progress.wait_for(|now| version(now) != read_at) => if changed.is_err() { return Ok(()) },

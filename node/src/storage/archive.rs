@@ -59,16 +59,16 @@ impl TileArchiveReader {
             );
             return Err(io::Error::other(short).into());
         }
+
         for first in (range.start / WIDTH..range.end.div_ceil(WIDTH)).map(|bundle| bundle * WIDTH) {
-            let (name, width) = (
-                number_path(logs::within(first) / WIDTH),
-                WIDTH.min(self.size - first),
-            );
+            let name = number_path(logs::within(first) / WIDTH);
+            let width = WIDTH.min(self.size - first);
             let path = self.directory.join("tile/entries").join(if width == WIDTH {
                 name
             } else {
                 format!("{name}.p/{width}")
             });
+
             let mut bundle = Bytes::from(read(&path)?);
             for index in first..first + width {
                 let length = bundle

@@ -99,8 +99,8 @@ impl DirectoryIds {
         members: impl IntoIterator<Item = (u64, Option<String>)>,
     ) -> io::Result<()> {
         let before = self.0.members.load();
-        let known = |(node, said): (u64, Option<String>)| {
-            Some((node, before.get(&node).cloned().or(said)?))
+        let known = |(node, reported): (u64, Option<String>)| {
+            Some((node, before.get(&node).cloned().or(reported)?))
         };
         let now: BTreeMap<u64, String> = members.into_iter().filter_map(known).collect();
         if now == **before {

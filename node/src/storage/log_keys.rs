@@ -125,7 +125,8 @@ pub(crate) fn signed_alone(
     signer: &str,
     key: &SigningKey,
 ) -> Option<SignedNote> {
-    let (size, root) = (TreeSize(tree.size.0), LogHash::from_bytes(tree.root.0));
+    let size = TreeSize(tree.size.0);
+    let root = LogHash::from_bytes(tree.root.0);
     let text = Checkpoint {
         origin: KeyName::parse(origin).ok()?,
         size,

@@ -138,6 +138,7 @@ pub(crate) fn own(
         .map(|key| key.to_pkcs8_der())
         .transpose()
         .map_err(|error| io::Error::other(error.to_string()))?;
+
     let mut files = Vec::new();
     // A directory that is not there yet holds nothing.
     let listed = match outlet_keys.map(fs::read_dir).transpose() {
@@ -162,6 +163,7 @@ pub(crate) fn own(
             });
         }
     }
+
     Ok(GetSharedKeysResponse {
         log_key: log_key
             .map(|der| der.as_bytes().to_vec())
@@ -188,6 +190,7 @@ pub(crate) fn keep(
     if let Some(file) = given.outlet_keys.iter().find(|file| !is_name(&file.name)) {
         return Err(SharedKeysError::Name(file.name.clone()));
     }
+
     for file in given.outlet_keys {
         let content = Zeroizing::new(file.content);
         match paths
@@ -198,6 +201,7 @@ pub(crate) fn keep(
             Some(_) | None => (),
         }
     }
+
     // Only a member of a successor runs without the first key.
     let Some(key) = key else { return Ok(None) };
     let pem = key

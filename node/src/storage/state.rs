@@ -92,6 +92,7 @@ impl StateStore {
         {
             return Err(StoreError::LaterVersion(later));
         }
+
         let numbers = DirectoryCounter::clean(&root, &pointer)?;
         let caches = Caches::new();
         let directory = Arc::new(Directory::persistent(pointer.database_path(&root)));
@@ -105,6 +106,7 @@ impl StateStore {
             }
             None => None,
         };
+
         pointer.write(&root)?;
         let store = Self {
             current: Arc::new(ArcSwap::new(current)),
@@ -209,6 +211,7 @@ impl StateStore {
         let (installs, installed) = &*self.installed;
         let until = Instant::now() + INSTALL_TIMEOUT;
         let mut held = installs.lock().unwrap_or_else(PoisonError::into_inner);
+
         while self
             .view()
             .position()?
@@ -230,6 +233,7 @@ impl StateStore {
                 .0;
         }
         drop(held);
+
         // Making or installing that snapshot flushed the same state.
         let is_flushed = self
             .snapshot()

@@ -28,10 +28,8 @@ type FetchError = Box<dyn Error + Send + Sync>;
 pub(crate) async fn share_last_backup(context: NodeContext) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (newest, last) = (
-            context.last_backup_among(&context.probed_members()),
-            context.last_backup.clone(),
-        );
+        let newest = context.last_backup_among(&context.probed_members());
+        let last = context.last_backup.clone();
         if newest > last.unix_ns()
             && let Ok(Err(error)) = spawn_blocking(move || last.set(newest)).await
         {
@@ -43,19 +41,23 @@ pub(crate) async fn share_last_backup(context: NodeContext) {
 
 /// Fetches the ended logs that this node lacks.
 pub(crate) async fn fetch_ended_logs(context: NodeContext) {
-    let (mut missing_before, mut backoff, mut attempts) = (BTreeSet::new(), BACKOFF, 0_usize);
+    let mut missing_before = BTreeSet::new();
+    let mut backoff = BACKOFF;
+    let mut attempts = 0_usize;
     let mut deferred = BTreeSet::new();
+
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (newest, ended) = (context.state.view().log(), context.state.ended());
-        let (here, moved, members) = (
-            ended.before(newest),
-            ended.moved(newest),
-            context.probed_members(),
-        );
+
+        let newest = context.state.view().log();
+        let ended = context.state.ended();
+        let here = ended.before(newest);
+        let moved = ended.moved(newest);
+        let members = context.probed_members();
         let missing: BTreeSet<u32> = (0..newest)
             .filter(|log| !here.contains(log) && !moved.contains(log))
             .collect();
+
         // A log that has just ended is missing for a moment.
         for log in missing.intersection(&missing_before).copied() {
             let keepers: Vec<&v1::NodeStatus> = members
@@ -68,6 +70,7 @@ pub(crate) async fn fetch_ended_logs(context: NodeContext) {
             else {
                 continue;
             };
+
             if members.iter().any(|node| node.moved_logs.contains(&log)) {
                 if deferred.insert(log) {
                     tokio::time::sleep(ANNOUNCEMENT_DELAY).await;
@@ -81,6 +84,7 @@ pub(crate) async fn fetch_ended_logs(context: NodeContext) {
                     continue;
                 }
             }
+
             match fetch(&context, log, keeper.node_id).await {
                 Ok(()) => {
                     tracing::info!(log, from = keeper.name, "fetched an ended log");
@@ -93,6 +97,7 @@ pub(crate) async fn fetch_ended_logs(context: NodeContext) {
                 }
             }
         }
+
         missing_before = missing;
     }
 }
@@ -104,17 +109,18 @@ async fn fetch(context: &NodeContext, log: u32, from: u64) -> Result<(), FetchEr
         .timeout(STALL_TIMEOUT)
         .map(|chunk| chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("no progress"))));
     let mut chunks = std::pin::pin!(chunks);
+
     let header = transfer_header(&mut chunks).await?;
-    let (needed, room) = (
-        header.size_bytes,
-        context.payloads.vault().available_bytes()?,
-    );
+    let needed = header.size_bytes;
+    let room = context.payloads.vault().available_bytes()?;
     if needed > room {
         return Err(
             format!("it takes {needed} bytes, and the disk has {room} beyond its reserve").into(),
         );
     }
-    let (state, ended) = (context.state.view(), context.state.ended().clone());
+
+    let state = context.state.view();
+    let ended = context.state.ended().clone();
     let files = receive_files(chunks, ended.begin_fetch(log)?, header.files).await?;
     Ok(spawn_blocking(move || ended.finish_fetch(&state, log, &files)).await??)
 }

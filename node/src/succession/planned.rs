@@ -39,18 +39,25 @@ impl NodeContext {
         if let Err(problem) = self.log_key(log_public_key).await {
             return not_ready(&problem, false);
         }
+
         let size = self.progress.borrow().tree_size;
-        self.preparation.send_modify(|it| {
-            it.is_tallied &= it.requested.is_some_and(|(log, _)| log == size.log());
-            it.requested = Some((size.log(), Instant::now()));
+        self.preparation.send_modify(|preparation| {
+            preparation.is_tallied &= preparation
+                .requested
+                .is_some_and(|(log, _)| log == size.log());
+            preparation.requested = Some((size.log(), Instant::now()));
         });
         let mut preparation = self.preparation.subscribe();
-        if tokio::time::timeout(PEER_TIMEOUT, preparation.wait_for(|it| it.is_tallied))
-            .await
-            .is_err()
+        if tokio::time::timeout(
+            PEER_TIMEOUT,
+            preparation.wait_for(|current| current.is_tallied),
+        )
+        .await
+        .is_err()
         {
             return not_ready("it is hashing the rows that the next log inherits", true);
         }
+
         if size
             .0
             .saturating_sub(self.confirmed.borrow().size.max(size.start()).0)
@@ -67,10 +74,12 @@ impl NodeContext {
     /// Returns the key of a successor. If it is not on this disk, fetches it from another member,
     /// and keeps it.
     pub(crate) async fn log_key(&self, public_key: &[u8]) -> Result<SigningKey, String> {
-        let (files, own) = (self.log_keys.files.clone(), self.peers.node_id());
+        let files = self.log_keys.files.clone();
+        let own = self.peers.node_id();
         if let Some(key) = files.read(public_key) {
             return Ok(key);
         }
+
         let signed = shared_keys::request(&self.node_key, &self.origin, own, unix_ns());
         let request = GetSharedKeysRequest {
             log_public_key: public_key.to_vec(),
@@ -79,24 +88,27 @@ impl NodeContext {
         let ask = |node| {
             tokio::time::timeout(PEER_TIMEOUT, self.peers.shared_keys(node, request.clone()))
         };
-        let mut answers: FuturesUnordered<_> = self
+        let mut responses: FuturesUnordered<_> = self
             .peers
             .members()
             .into_keys()
             .filter(|node| *node != own)
             .map(ask)
             .collect();
-        while let Some(answer) = answers.next().await {
-            let Ok(Ok(given)) = answer else { continue };
+
+        while let Some(response) = responses.next().await {
+            let Ok(Ok(given)) = response else { continue };
             let key = SigningKey::from_pkcs8_der(&Zeroizing::new(given.log_key)).ok();
             let Some(key) = key.filter(|key| key.verifying_key().as_bytes() == public_key) else {
                 continue;
             };
+
             let kept = tokio::task::spawn_blocking(move || files.store(&key).map(|()| key))
                 .await
                 .unwrap_or_else(|error| Err(error.into()));
             return kept.map_err(|error| format!("cannot write the log key: {error}"));
         }
+
         Err(format!(
             "no member that answers has the log key {}",
             hex::encode(public_key)
@@ -111,24 +123,27 @@ pub(crate) async fn keep_tally(
     tallying: TallyHandle,
 ) -> Result<(), ApplyError> {
     let mut preparation = context.preparation.subscribe();
-    let is_wanted = |it: &SuccessorPreparation| {
-        it.requested
+    let is_wanted = |preparation: &SuccessorPreparation| {
+        preparation
+            .requested
             .is_some_and(|(log, at)| log == context.state.view().log() && at.elapsed() < READY_TTL)
     };
-    let tell = |now| {
-        context
-            .preparation
-            .send_if_modified(|it| std::mem::replace(&mut it.is_tallied, now) != now)
+    let set_tallied = |now| {
+        context.preparation.send_if_modified(|preparation| {
+            std::mem::replace(&mut preparation.is_tallied, now) != now
+        })
     };
+
     while preparation.wait_for(is_wanted).await.is_ok() {
         while is_wanted(&preparation.borrow()) {
-            let behind = tallying.advance().await?;
-            tell(behind.is_some_and(|chunks| chunks <= CHUNKS_LEFT_MAX));
-            if behind.is_some_and(|chunks| chunks <= CHUNKS_LEFT_MAX / 2) {
+            let remaining = tallying.advance().await?;
+            set_tallied(remaining.is_some_and(|chunks| chunks <= CHUNKS_LEFT_MAX));
+            if remaining.is_some_and(|chunks| chunks <= CHUNKS_LEFT_MAX / 2) {
                 tokio::time::sleep(TALLY_INTERVAL).await;
             }
         }
-        tell(false);
+
+        set_tallied(false);
         tallying.stop().await?;
     }
     Ok(())
@@ -137,9 +152,12 @@ pub(crate) async fn keep_tally(
 /// Fetches the newest log's key if this node missed it, finishes ended logs, and closes those that
 /// were moved away.
 pub(crate) async fn maintain_ended_logs(context: NodeContext) {
-    let (mut progress, mut told) = (context.progress.clone(), Ok(()));
+    let mut progress = context.progress.clone();
+    let mut previous = Ok(());
+
     loop {
-        let (state, ended) = (context.state.view(), context.state.ended().clone());
+        let state = context.state.view();
+        let ended = context.state.ended().clone();
         let log = state.log();
         if let Some(successor) = state.successor().cloned() {
             let has_key = context.log_key(&successor.log_public_key).await.map(drop);
@@ -150,18 +168,21 @@ pub(crate) async fn maintain_ended_logs(context: NodeContext) {
                     .note_first_ended()
                     .map_err(|error| error.to_string()),
             );
+
             let open = move || {
                 ended.remember(log).err().or((0..log)
                     .filter_map(|earlier| ended.get(&state, earlier).err())
                     .next_back())
             };
             let unread = tokio::task::spawn_blocking(open).await.unwrap_or_default();
+
             let now = has_key.and(unread.map_or(Ok(()), |error| Err(error.to_string())));
-            if let (Err(problem), true) = (&now, now != told) {
+            if let (Err(problem), true) = (&now, now != previous) {
                 tracing::warn!(problem, "this node cannot sign or serve all of its logs");
             }
-            told = now;
+            previous = now;
         }
+
         if let Ok(Err(_)) = tokio::time::timeout(
             MAINTENANCE_INTERVAL,
             progress.wait_for(|now| now.tree_size.log() > log),
@@ -177,7 +198,8 @@ pub(crate) async fn maintain_ended_logs(context: NodeContext) {
 pub(crate) async fn sweep(context: NodeContext) {
     let mut progress = context.progress.clone();
     loop {
-        let (installed, state) = (progress.borrow().installed, context.state.view());
+        let installed = progress.borrow().installed;
+        let state = context.state.view();
         match tokio::task::spawn_blocking(move || state.sweep()).await {
             Ok(Ok(true)) => {
                 tracing::info!("the entries of ended logs are swept from the state");

@@ -57,7 +57,12 @@ fn is_ordered(state: &impl Store, order: &v1::SignedCommand) -> Option<()> {
     let ((ledger, log), (ended_ledger, ended)) = (logs::split(&own), logs::split(&order.origin));
     (order.origin == own || (ended_ledger == ledger && ended > log)).then_some(())?;
     PreparedCommand::new(order.clone(), &order.origin).ok()?;
-    let has_signed = |key: &&Vec<u8>| order.signatures.iter().any(|it| it.public_key == **key);
+    let has_signed = |key: &&Vec<u8>| {
+        order
+            .signatures
+            .iter()
+            .any(|signature| signature.public_key == **key)
+    };
     (listing::registrar_keys(state)
         .ok()?
         .iter()
@@ -77,7 +82,7 @@ pub(crate) async fn watch(context: NodeContext, transport: Transport) {
             .borrow()
             .unreached
             .iter()
-            .filter_map(|it| members.remove(&it.node_id))
+            .filter_map(|node| members.remove(&node.node_id))
             .collect();
         let losses = losses(&transport, unreached).await;
         if let Err(failure) = check(&*context.state.view(), &losses) {

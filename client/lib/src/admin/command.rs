@@ -166,7 +166,8 @@ impl Client {
     {
         let is_open = AtomicBool::new(false);
         let watched = |link: Link| {
-            let (attempt, is_open) = (call(link), &is_open);
+            let attempt = call(link);
+            let is_open = &is_open;
             async move {
                 // Stays set until there is a definite response, even if the attempt is cancelled.
                 let before = is_open.swap(true, Ordering::Relaxed);

@@ -83,6 +83,7 @@ impl Client {
                     .await
             })
             .await?;
+
         let mut named = leader_of(first);
         for link in self
             .current_links()
@@ -92,14 +93,17 @@ impl Client {
             if named.is_some() {
                 break;
             }
-            let asked = with_timeout(
+            let status = with_timeout(
                 self.retry().within,
                 link.control_api()
                     .cluster_status(v1::ClusterStatusRequest {}),
             )
             .await;
-            named = asked.ok().and_then(|answer| leader_of(answer.into_inner()));
+            named = status
+                .ok()
+                .and_then(|answer| leader_of(answer.into_inner()));
         }
+
         let leader = named.ok_or(MembershipError::NoLeader)?;
         let is_leader = |link: &&Link| {
             link.endpoint()

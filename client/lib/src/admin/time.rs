@@ -28,9 +28,9 @@ impl Client {
             // Release 0.3.0 does not say.
             Some(response.ok()?.ok()?.into_inner().time_unix_ns).filter(|time| *time > 0)
         };
-        let asked: tokio::task::JoinSet<_> = self.each_node().map(ask).collect();
+        let requests: tokio::task::JoinSet<_> = self.each_node().map(ask).collect();
 
-        let mut times: Vec<u64> = asked.join_all().await.into_iter().flatten().collect();
+        let mut times: Vec<u64> = requests.join_all().await.into_iter().flatten().collect();
         times.sort_unstable();
         let median = Duration::from_nanos(*times.get(times.len().checked_sub(1)? / 2)?);
         (median.abs_diff(clock::since_epoch()) > SKEW_MAX).then(|| UNIX_EPOCH + median)

@@ -153,20 +153,22 @@ impl OwnCertificate {
         let not_ours = |reason: String| RenewalError::NotOurs { reason };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let chain = chain.map_err(|error| not_ours(error.to_string()))?;
-        let given = chain
+        let renewed = chain
             .first()
             .and_then(Self::of)
             .ok_or_else(|| not_ours("it is not a certificate".to_owned()))?;
-        if given.key != self.key {
+
+        if renewed.key != self.key {
             return Err(not_ours("it is for another key".to_owned()));
         }
-        if given.not_after_unix_s <= self.not_after_unix_s {
+        if renewed.not_after_unix_s <= self.not_after_unix_s {
             return Ok(None);
         }
-        if let Some(missing) = self.names.difference(&given.names).next() {
+        if let Some(missing) = self.names.difference(&renewed.names).next() {
             return Err(not_ours(format!("it does not name {missing}")));
         }
         check(&files.roots, &chain).map_err(not_ours)?;
+
         let path = &files.certificate;
         let failed = |source| RenewalError::File {
             path: path.clone(),
@@ -176,7 +178,7 @@ impl OwnCertificate {
             return Err(RenewalError::HoldsMore { path: path.clone() });
         }
         write_file(path, &certificates_alone(pem), IfExists::Replaced).map_err(failed)?;
-        Ok(Some(given.not_after_unix_s))
+        Ok(Some(renewed.not_after_unix_s))
     }
 }
 
@@ -233,10 +235,8 @@ impl RenewalSchedule {
 
     /// Returns `true` to at most one caller an hour in the whole process.
     pub(crate) fn is_time(&self) -> bool {
-        let (now, next) = (
-            self.since.elapsed().as_secs(),
-            self.next.load(Ordering::Relaxed),
-        );
+        let now = self.since.elapsed().as_secs();
+        let next = self.next.load(Ordering::Relaxed);
         let later = now.saturating_add(CHECK_INTERVAL.as_secs());
         if now < next
             || self

@@ -74,6 +74,7 @@ impl Client {
             / u32::try_from(profile.endpoints.len())
                 .unwrap_or(u32::MAX)
                 .max(1);
+
         let mut logs = KnownLogsCache::open(&profile.origin, &profile.path);
         // A collector needs no policy, so an unreadable one is not an error here.
         let policy = profile
@@ -84,12 +85,11 @@ impl Client {
         logs.of_policy = policy
             .and_then(|policy| policy.newest_log(&profile.origin))
             .unwrap_or(0);
+
         let logs = Arc::new(logs);
         let topology = Topology::open(profile, share, Arc::clone(&logs))?;
-        let (links, current) = (
-            Arc::new(topology.links(&link::Selection::default())),
-            Arc::<AtomicUsize>::default(),
-        );
+        let links = Arc::new(topology.links(&link::Selection::default()));
+        let current = Arc::<AtomicUsize>::default();
         let ledger = SharedState {
             profile_path: profile.path.clone(),
             topology,
@@ -98,6 +98,7 @@ impl Client {
             logs,
             surveyed: tokio::sync::Mutex::default(),
         };
+
         let renewal = profile
             .tls
             .as_ref()
@@ -288,9 +289,12 @@ impl Client {
         F: FnMut(Link) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let (mut attempts, mut has_searched) = (self.attempts(), self.is_pinned);
+        let mut attempts = self.attempts();
+        let mut has_searched = self.is_pinned;
+
         loop {
-            let (link, newest) = (self.link().clone(), self.newest_log());
+            let link = self.link().clone();
+            let newest = self.newest_log();
             let fault = match with_timeout(self.retry.attempt, call(link.clone())).await {
                 Ok(answer) => {
                     self.maintain_in_background();
@@ -298,12 +302,14 @@ impl Client {
                 }
                 Err(fault) => fault,
             };
+
             let fault = self.follow(newest, fault).await;
             // The nodes may know a server of that log.
             if fault.is(Reason::LogNotHere) && !std::mem::replace(&mut has_searched, true) {
                 Box::pin(self.learn_members()).await;
                 attempts = self.attempts();
             }
+
             self.fail_over(&link, &fault);
             attempts.back_off(&link.endpoint, fault).await?;
         }
@@ -326,28 +332,28 @@ impl Client {
         Fut: Future<Output = Result<Response<T>, Status>> + Send + 'static,
     {
         let until = Instant::now() + within;
-        let mut attempts = RetryState::begin(
-            RetryPolicy {
-                within,
-                attempt: within,
-            },
-            self.current_links().len(),
-            None,
-        );
-        let mut last = (self.link().endpoint.clone(), Fault::TimedOut(within));
-        let (mut in_flight, mut next, mut last_called) =
-            (JoinSet::new(), Instant::now(), None::<Link>);
+        let policy = RetryPolicy {
+            within,
+            attempt: within,
+        };
+        let mut attempts = RetryState::begin(policy, self.current_links().len(), None);
+        let mut last_failure = (self.link().endpoint.clone(), Fault::TimedOut(within));
+
+        let mut in_flight = JoinSet::new();
+        // When the next node is called. At `until`, no further node is.
+        let mut next = Instant::now();
+        let mut last_called = None::<Link>;
         loop {
             tokio::select! {
                 biased;
-                Some(answered) = in_flight.join_next() => match answered {
-                    Ok((_, Ok(answer))) => {
+                Some(joined) = in_flight.join_next() => match joined {
+                    Ok((_, Ok(response))) => {
                         self.maintain_in_background();
-                        return Ok(answer);
+                        return Ok(response);
                     }
                     Ok((link, Err(fault))) => {
                         self.fail_over(&link, &fault);
-                        last = (link.endpoint.clone(), fault.clone());
+                        last_failure = (link.endpoint.clone(), fault.clone());
                         match attempts.next_backoff(&link.endpoint, fault) {
                             Ok(pause) => next = next.min(Instant::now() + pause),
                             // Another node may still respond.
@@ -362,18 +368,20 @@ impl Client {
                     if let Some(silent) = &last_called {
                         self.fail_over(silent, &Fault::TimedOut(hedge_delay));
                     }
+
                     let link = last_called.insert(self.link().clone()).clone();
-                    let answer = with_timeout(within, call(link.clone()));
-                    let (client, newest) = (self.clone(), self.newest_log());
+                    let response = with_timeout(within, call(link.clone()));
+                    let client = self.clone();
+                    let newest = self.newest_log();
                     in_flight.spawn(async move {
-                        match answer.await {
-                            Ok(answer) => (link, Ok(answer.into_inner())),
+                        match response.await {
+                            Ok(response) => (link, Ok(response.into_inner())),
                             Err(fault) => (link, Err(client.follow(newest, fault).await)),
                         }
                     });
                     next = Instant::now() + hedge_delay;
                 }
-                () = tokio::time::sleep_until(until) => return Err(attempts.gave_up(&last.0, last.1)),
+                () = tokio::time::sleep_until(until) => return Err(attempts.gave_up(&last_failure.0, last_failure.1)),
             }
         }
     }

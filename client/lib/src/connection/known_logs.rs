@@ -132,7 +132,9 @@ impl KnownLogs {
             .iter()
             .filter(|answer| is_chain(&self.ledger, &answer.logs))
             .collect();
-        let (mut chosen, mut settled): (&[v1::LogSummary], _) = (&[], self.list.settled);
+        let mut chosen: &[v1::LogSummary] = &[];
+        let mut settled = self.list.settled;
+
         for log in 1..=logs::NUMBER_MAX {
             let ours = self.list.logs.get(..=log as usize);
             let theirs = voters
@@ -146,6 +148,7 @@ impl KnownLogs {
             let best = claims
                 .filter(|(_, (yes, no))| *no < 2 || yes >= no)
                 .max_by_key(|(_, (yes, _))| *yes);
+
             chosen = match (ours.filter(|_| log <= self.list.settled), best) {
                 (Some(ours), _) => ours,
                 (None, Some((claim, (yes, _)))) => {
@@ -156,11 +159,13 @@ impl KnownLogs {
                 }
                 (None, None) => break,
             };
+
             // Lost machines get no vote on later logs.
             if last_end(chosen).is_some_and(|end| end.loss().is_some()) {
                 voters.retain(|answer| begins_with(&answer.logs, chosen));
             }
         }
+
         Self {
             ledger: self.ledger.clone(),
             list: LogList::of(chosen, settled),
@@ -178,7 +183,8 @@ impl LogList {
             })
             .collect();
         if let Some(newest) = logs.last_mut() {
-            (newest.end, newest.last) = (None, None);
+            newest.end = None;
+            newest.last = None;
         }
         Self { logs, settled }
     }
@@ -295,7 +301,8 @@ impl KnownLogsCache {
     pub(crate) fn refresh(&self, answer: &v1::ListLogsResponse) -> bool {
         let mut is_same = false;
         self.change(|known| {
-            let (ours, theirs) = (&known.list.logs, &answer.logs);
+            let ours = &known.list.logs;
+            let theirs = &answer.logs;
             is_same = theirs.len().max(1) == ours.len().max(1)
                 && begins_with(theirs, ours)
                 && is_chain(&known.ledger, theirs);

@@ -66,7 +66,7 @@ impl MemberList {
             .log_servers
             .iter()
             .take(SERVERS_MAX)
-            .filter_map(|it| Some((it.log, endpoint(&it.client_address)?)))
+            .filter_map(|server| Some((server.log, endpoint(&server.client_address)?)))
             .collect();
         (1..=VOTERS_MAX).contains(&voters.len()).then(|| Self {
             from: from.to_owned(),
@@ -102,11 +102,9 @@ fn names(profile: &Profile) -> Vec<String> {
 impl KnownMembers {
     /// What the profile alone says.
     pub(crate) fn of(profile: &Profile) -> Self {
-        let (voters, spares, servers) = (
-            BTreeSet::new(),
-            names(profile).into_iter().collect(),
-            BTreeSet::new(),
-        );
+        let voters = BTreeSet::new();
+        let spares = names(profile).into_iter().collect();
+        let servers = BTreeSet::new();
         Self {
             origin: profile.origin.clone(),
             profile: names(profile),
@@ -183,6 +181,7 @@ impl KnownMembers {
         let Some(best) = best.filter(|best| self.reaches_directly(best)) else {
             return self.clone();
         };
+
         let agreeing = agreeing(best);
         let is_alias = |node: &String| {
             !self.voters.contains(node) && agreeing.iter().any(|list| list.from == *node)
@@ -199,10 +198,12 @@ impl KnownMembers {
             )
             .cloned()
             .collect();
+
         let servers = agreeing
             .iter()
             .flat_map(|list| list.servers.iter().cloned())
             .collect();
+
         Self {
             nodes,
             voters: best.voters.clone(),

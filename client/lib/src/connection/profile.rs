@@ -286,17 +286,22 @@ impl Profile {
             certificate: beside(tls.certificate),
             key: beside(tls.key),
         });
+
         if endpoints.is_empty() {
             return Err(ProfileError::NoEndpoint {
                 path: path.to_owned(),
             });
         }
+
         let mut all = endpoints
             .iter()
             .chain(ended.iter().flat_map(|log| &log.endpoints));
-        if let (None, Some(endpoint)) = (&tls, all.find(|it| it.channel == ChannelKind::Tls)) {
+        if tls.is_none()
+            && let Some(endpoint) = all.find(|endpoint| endpoint.channel == ChannelKind::Tls)
+        {
             return Err(ProfileError::TlsMissing(endpoint.to_string()));
         }
+
         Ok(Self {
             path: path.to_owned(),
             origin: written.origin,
@@ -314,9 +319,9 @@ impl Profile {
             .is_file()
             .then(|| ProfileFile::read(&self.path).ok())
             .flatten();
-        written.is_some_and(|it| {
-            it.discover != Some(false)
-                && parse_endpoints(&it.endpoints).is_ok_and(|all| all == self.endpoints)
+        written.is_some_and(|file| {
+            file.discover != Some(false)
+                && parse_endpoints(&file.endpoints).is_ok_and(|all| all == self.endpoints)
         })
     }
 

@@ -64,17 +64,19 @@ impl Client {
         let request = v1::GetCertificatesRequest {
             public_keys: vec![present.key.to_vec()],
         };
-        let (mut failed, mut has_answered) = (None, false);
+
+        let mut failure = None;
+        let mut has_answered = false;
         for link in self.links_in_turn() {
-            let given = match with_timeout(
+            let certificates = match with_timeout(
                 self.retry().attempt,
                 link.control_api().get_certificates(request.clone()),
             )
             .await
             {
-                Ok(answer) => answer.into_inner().certificates,
+                Ok(response) => response.into_inner().certificates,
                 Err(fault) => {
-                    failed = Some(RenewalError::Unanswered {
+                    failure = Some(RenewalError::Unanswered {
                         endpoint: link.endpoint().to_owned(),
                         fault,
                     });
@@ -82,7 +84,8 @@ impl Client {
                 }
             };
             has_answered = true;
-            for certificate in given {
+
+            for certificate in certificates {
                 match present.replace(&renewal.files, &certificate.pem) {
                     Ok(None) => (),
                     Ok(Some(not_after_unix_s)) => {
@@ -99,7 +102,11 @@ impl Client {
                 }
             }
         }
-        failed.filter(|_| !has_answered).map_or(Ok(None), Err)
+
+        match failure {
+            Some(error) if !has_answered => Err(error),
+            _ => Ok(None),
+        }
     }
 
     /// Replaces the profile's certificate with a renewed one for its key, without a connection.
@@ -143,9 +150,10 @@ impl Client {
             refused: Vec::new(),
             fault: None,
         };
-        for (round, some) in certificates.chunks(BATCH_CERTIFICATES_MAX).enumerate() {
+
+        for (round, chunk) in certificates.chunks(BATCH_CERTIFICATES_MAX).enumerate() {
             let request = v1::PutCertificatesRequest {
-                certificates: some.to_vec(),
+                certificates: chunk.to_vec(),
             };
             match with_timeout(
                 self.retry().within,
@@ -153,9 +161,9 @@ impl Client {
             )
             .await
             {
-                Ok(answer) => {
-                    let answer = answer.into_inner();
-                    let behind = |reason| {
+                Ok(response) => {
+                    let response = response.into_inner();
+                    let with_offset = |reason| {
                         if round == 0 {
                             reason
                         } else {
@@ -165,10 +173,11 @@ impl Client {
                             )
                         }
                     };
-                    result.taken = result.taken.saturating_add(answer.taken);
+
+                    result.taken = result.taken.saturating_add(response.taken);
                     result
                         .refused
-                        .extend(answer.refused.into_iter().map(behind));
+                        .extend(response.refused.into_iter().map(with_offset));
                 }
                 Err(fault) => {
                     return PublishedCertificates {

@@ -140,12 +140,15 @@ impl RetryState {
         if let Some(watch) = &self.watch {
             watch.record_fault(endpoint.to_string(), fault.clone());
         }
+
         if !fault.is_retryable() {
             return Err(match fault {
                 Fault::Refused(refusal) => CallError::Refused(refusal),
                 Fault::Connection(_) | Fault::TimedOut(_) => self.gave_up(endpoint, fault),
             });
         }
+
+        // Waiting cannot help once every node has said that it lacks the ended log.
         if let (Some((log, lacking)), Fault::Refused(refusal)) = (&mut self.ended, &fault)
             && refusal.reason == Reason::LogNotHere
             && refusal.number("log") == Some(u64::from(*log))
@@ -154,22 +157,26 @@ impl RetryState {
         {
             return Err(self.gave_up(endpoint, fault));
         }
+
         let waited = self.since.elapsed();
         if self.has_untried_node(&fault) && waited < self.policy.within {
             tracing::debug!(%endpoint, %fault, attempt = self.made, "failing over to another node");
             return Ok(Duration::ZERO);
         }
-        let longest = if fault.is(Reason::LogEnding) {
+
+        let backoff_max = if fault.is(Reason::LogEnding) {
             BACKOFF_WHILE_ENDING
         } else {
             BACKOFF_MAX
         };
+        // A node's `retry_after` takes precedence over the cap.
         let backoff = jittered_backoff(waited)
-            .min(longest)
+            .min(backoff_max)
             .max(fault.retry_after().unwrap_or_default());
         if waited + backoff >= self.policy.within {
             return Err(self.gave_up(endpoint, fault));
         }
+
         tracing::debug!(%endpoint, %fault, attempt = self.made, pause_ms = backoff.as_millis(), "retrying after backoff");
         Ok(backoff)
     }

@@ -57,11 +57,15 @@ impl SlowCallTimer {
             return None;
         }
         let last = Arc::<Mutex<Option<(String, Fault)>>>::default();
-        let (told, met) = (listener.clone(), Arc::clone(&last));
+        let listener = listener.clone();
+        let last_fault = Arc::clone(&last);
         let task = tokio::spawn(async move {
             tokio::time::sleep(SLOW_THRESHOLD).await;
-            let last = met.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            (told.0)(SlowCall {
+            let last = last_fault
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .clone();
+            (listener.0)(SlowCall {
                 waited: SLOW_THRESHOLD,
                 within,
                 last,

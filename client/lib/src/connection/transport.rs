@@ -144,12 +144,14 @@ pub(crate) fn channel(
         .path_and_query("/")
         .build()
         .unwrap_or_default();
+
     let settings = tonic::transport::Endpoint::from(uri)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+
     let connect_timeout = Arc::new(ConnectTimeout::new(share));
     match (endpoint.channel(), tls) {
         (ChannelKind::Plaintext, _) => {
@@ -160,10 +162,12 @@ pub(crate) fn channel(
         }
         (ChannelKind::Tls, None) => Err(TlsError::Missing(endpoint.to_string())),
         (ChannelKind::Tls, Some(files)) => {
+            // Each connection reads the files again. This only reports unusable ones at once.
             client_config(files)?;
             let files = files.clone();
             Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
-                let (connect_timeout, files) = (Arc::clone(&connect_timeout), files.clone());
+                let connect_timeout = Arc::clone(&connect_timeout);
+                let files = files.clone();
                 async move { connect_timeout.wait(connect_tls(uri, files)).await }
             })))
         }
@@ -216,12 +220,14 @@ fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
         path: files.key.clone(),
         source,
     })?;
+
     let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
         .map_err(refused(&files.certificate))?
         .with_root_certificates(roots(&files.roots)?)
         .with_client_auth_cert(certificates(&files.certificate)?, key)
         .map_err(refused(&files.certificate))?;
+
     // A resumed session would outlive a certificate that was replaced.
     config.resumption = Resumption::disabled();
     config.alpn_protocols = vec![ALPN.to_vec()];

@@ -56,7 +56,7 @@ impl AtomicFile {
         }
         let directory = path
             .parent()
-            .filter(|it| !it.as_os_str().is_empty())
+            .filter(|parent| !parent.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
         File::open(directory)?.sync_all()
     }
@@ -97,7 +97,8 @@ impl Drop for AtomicFile {
 /// # Errors
 /// Any I/O error; [`io::ErrorKind::AlreadyExists`] if the file exists and must be kept.
 pub fn write_file(path: &Path, bytes: &[u8], existing: IfExists) -> io::Result<()> {
-    let is_stream = fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir());
+    let is_stream =
+        fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
     if is_stream || path.starts_with("/dev") || path.starts_with("/proc") {
         return fs::write(path, bytes);
     }

@@ -31,6 +31,7 @@ pub fn read_text_from(input: impl Read) -> io::Result<String> {
             format!("it has more than {TEXT_BYTES_MAX} bytes"),
         ));
     }
+
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
         (pairs, []) => char::decode_utf16(pairs.iter().copied().map(unit))
             .map(Result::ok)
@@ -48,6 +49,7 @@ pub fn read_text_from(input: impl Read) -> io::Result<String> {
             "it is not Unicode text: save it as UTF-8",
         )
     })?;
+
     Ok(text.replace("\r\n", "\n"))
 }
 

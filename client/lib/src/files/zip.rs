@@ -33,25 +33,28 @@ impl<W: Write> ArchiveWriter<W> {
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
         encoder.write_all(bytes)?;
         let packed = encoder.finish()?;
+
         let too_large = |_| io::Error::from(io::ErrorKind::FileTooLarge);
-        let (packed_bytes, unpacked_bytes) = (
-            u32::try_from(packed.len()).map_err(too_large)?,
-            u32::try_from(bytes.len()).map_err(too_large)?,
-        );
+        let packed_bytes = u32::try_from(packed.len()).map_err(too_large)?;
+        let unpacked_bytes = u32::try_from(bytes.len()).map_err(too_large)?;
         let at = u32::try_from(self.at).map_err(too_large)?;
         let name_bytes = u16::try_from(name.len()).map_err(too_large)?;
+
+        // These fields are the same in the local header and in the central directory.
         let mut shared = Vec::new();
-        [20_u16, 0, DEFLATED, 0, DATE]
-            .iter()
-            .for_each(|number| shared.extend(number.to_le_bytes()));
-        [crc.sum(), packed_bytes, unpacked_bytes]
-            .iter()
-            .for_each(|number| shared.extend(number.to_le_bytes()));
-        [name_bytes, 0]
-            .iter()
-            .for_each(|number| shared.extend(number.to_le_bytes()));
+        for number in [20_u16, 0, DEFLATED, 0, DATE] {
+            shared.extend(number.to_le_bytes());
+        }
+        for number in [crc.sum(), packed_bytes, unpacked_bytes] {
+            shared.extend(number.to_le_bytes());
+        }
+        for number in [name_bytes, 0] {
+            shared.extend(number.to_le_bytes());
+        }
+
         let local = [b"PK\x03\x04", &shared[..], name.as_bytes(), &packed].concat();
         self.file.write_all(&local)?;
+
         self.directory.extend(
             [
                 b"PK\x01\x02\x14\x00",
@@ -62,6 +65,7 @@ impl<W: Write> ArchiveWriter<W> {
             ]
             .concat(),
         );
+
         self.at += local.len() as u64;
         self.count = self
             .count
@@ -73,10 +77,8 @@ impl<W: Write> ArchiveWriter<W> {
     /// Writes the directory, and returns the file.
     pub(crate) fn finish(mut self) -> io::Result<W> {
         let too_large = |_| io::Error::from(io::ErrorKind::FileTooLarge);
-        let (at, size) = (
-            u32::try_from(self.at).map_err(too_large)?,
-            u32::try_from(self.directory.len()).map_err(too_large)?,
-        );
+        let at = u32::try_from(self.at).map_err(too_large)?;
+        let size = u32::try_from(self.directory.len()).map_err(too_large)?;
         let count = self.count.to_le_bytes();
         let end = [
             b"PK\x05\x06\0\0\0\0",

@@ -61,6 +61,7 @@ impl Client {
             .prove(policy, EntryIndex(index), rules.entry)
             .await
             .map_err(|cause| error(cause.to_string()))?;
+
         let command = if let Body::Command(signed) = proven.entry.body {
             v1::Command::decode(&signed.command[..]).ok()
         } else {
@@ -70,6 +71,7 @@ impl Client {
         else {
             return Err(error("it is another kind of entry".to_owned()));
         };
+
         let deflated = rules
             .bundle
             .map(|bundle| bundle.deflated)

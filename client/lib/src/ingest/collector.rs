@@ -135,7 +135,7 @@ impl Collector {
         let journal = Journal::open(directory, signer.name())?;
         client.recall_logs(&directory.join(migration::LOGS));
         let since = journal.state().next_submission();
-        let (untold, permitted) = (Vec::new(), BTreeSet::new());
+
         Ok(Self {
             privacy: Some(Privacy::new(&client, directory)),
             content: None,
@@ -145,8 +145,8 @@ impl Collector {
             chain: ChainState::Unopened,
             pipeline: None,
             since,
-            unreported: untold,
-            permitted,
+            unreported: Vec::new(),
+            permitted: BTreeSet::new(),
             migration: None,
             logs_checked_at: None,
             lost_sources: 0,
@@ -199,19 +199,21 @@ impl Collector {
     /// Takes the receipts that arrived before a call failed. Their events are in the log, and no
     /// other call returns them. Receipts for an earlier process are in `earlier`.
     pub fn take_untold(&mut self) -> AppendReport {
-        if let Some(moving) = &mut self.migration {
-            moving.receipts.clear();
+        if let Some(migration) = &mut self.migration {
+            migration.receipts.clear();
         }
-        let untold = std::mem::take(&mut self.unreported);
-        let (earlier, receipts): (Vec<_>, Vec<_>) = untold
+
+        let unreported = std::mem::take(&mut self.unreported);
+        let (earlier, current): (Vec<_>, Vec<_>) = unreported
             .into_iter()
             .partition(|(submission, _)| *submission < self.since);
-        let told = |of: Vec<(Submission, v1::AppendResponse)>| {
-            of.into_iter().map(|(_, receipt)| receipt).collect()
+
+        let receipts_of = |batches: Vec<(Submission, v1::AppendResponse)>| {
+            batches.into_iter().map(|(_, receipt)| receipt).collect()
         };
         AppendReport {
-            receipts: told(receipts),
-            earlier: told(earlier),
+            receipts: receipts_of(current),
+            earlier: receipts_of(earlier),
             known: 0,
         }
     }
@@ -236,18 +238,18 @@ impl Collector {
     /// # Errors
     /// [`AppendError`].
     pub async fn recover(&mut self) -> Result<AppendReport, AppendError> {
-        let done = if self.migration.is_some() {
+        let report = if self.migration.is_some() {
             self.ready().await?
         } else {
             self.reopen().await?
         };
-        Ok(self.mark_reported(done))
+        Ok(self.mark_reported(report))
     }
 
     /// Marks the receipts as returned to the caller, so that they are not returned again.
-    fn mark_reported(&mut self, done: AppendReport) -> AppendReport {
+    fn mark_reported(&mut self, report: AppendReport) -> AppendReport {
         self.unreported.clear();
-        done
+        report
     }
 
     async fn reopen(&mut self) -> Result<AppendReport, AppendError> {
@@ -256,18 +258,20 @@ impl Collector {
             self.pipeline = None;
             self.chain = ChainState::Unopened;
             self.journal.sync().await?;
+
             self.check_before_opening().await?;
             let position = self.open_lane().await?;
             self.check_opened(&position)?;
+
             match self.resume_at(&position, &mut earlier).await {
-                // That log has ended meanwhile.
+                // The log ended after the lane was opened, so open it again in the successor.
                 Err(AppendError::Call(CallError::Refused(_)))
                     if self.client.known_logs().successor() != position.successor() =>
                 {
                     ()
                 }
-                done => {
-                    return done.map(|()| AppendReport {
+                resumed => {
+                    return resumed.map(|()| AppendReport {
                         earlier,
                         ..AppendReport::default()
                     });
@@ -288,9 +292,12 @@ impl Collector {
         } else {
             self.leave_log(position, receipts).await?;
         }
+
         // Boxed, so that this rare path does not enlarge the future of every append.
         Box::pin(self.drop_foreign_outcomes(log, position)).await?;
-        (self.chain, self.is_loss_report_deferred) = (ChainState::Open(position.clone()), false);
+
+        self.chain = ChainState::Open(position.clone());
+        self.is_loss_report_deferred = false;
         self.send_waiting(receipts).await
     }
 
@@ -301,8 +308,8 @@ impl Collector {
     /// [`AppendError`]. Whatever the error, events that reached the journal will be sent, and their
     /// sources are recorded.
     pub async fn append(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
-        let done = self.append_all(events).await?;
-        Ok(self.mark_reported(done))
+        let report = self.append_all(events).await?;
+        Ok(self.mark_reported(report))
     }
 
     async fn append_all(
@@ -316,11 +323,13 @@ impl Collector {
             known,
             ..AppendReport::default()
         };
+
         flushed.extend(self.flush_all().await?);
         appended.earlier = [flushed.earlier, flushed.receipts].concat();
         if batches.is_empty() {
             return Ok(appended);
         }
+
         appended.extend(self.ready().await?);
         for batch in batches {
             let submission = self.sign(batch).await?;
@@ -352,14 +361,17 @@ impl Collector {
                 bytes: event.len(),
             });
         }
+
         for event in &mut events {
             self.filter(event).await?;
         }
+
         let flushed = self.flush_all().await?;
         let mut appended = AppendReport {
             earlier: [flushed.earlier, flushed.receipts].concat(),
             ..AppendReport::default()
         };
+
         appended.extend(self.ready().await?);
         let submission = self.sign(DraftBatch::read(events, position)).await?;
         appended
@@ -380,8 +392,8 @@ impl Collector {
     /// # Errors
     /// [`AppendError`], as for [`Self::append`].
     pub async fn enqueue(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
-        let done = self.enqueue_all(events).await?;
-        Ok(self.mark_reported(done))
+        let report = self.enqueue_all(events).await?;
+        Ok(self.mark_reported(report))
     }
 
     async fn enqueue_all(
@@ -392,9 +404,11 @@ impl Collector {
         self.filter_new(&mut events).await?;
         let (batches, known) = self.batches(events)?;
         let mut appended = AppendReport { known, ..followed };
+
         if batches.is_empty() && self.waiting() == 0 {
             return Ok(appended);
         }
+
         appended.extend(self.ready().await?);
         for batch in batches {
             self.sign(batch).await?;
@@ -414,16 +428,17 @@ impl Collector {
     /// [`AppendError`], as for [`Self::append`].
     pub async fn drive(&mut self) -> Result<AppendReport, AppendError> {
         if self.migration.is_some() {
-            let done = self.ready().await?;
-            return Ok(self.mark_reported(done));
+            let report = self.ready().await?;
+            return Ok(self.mark_reported(report));
         }
-        let Some(others) = self
-            .waiting()
-            .checked_sub(1)
-            .filter(|_| self.is_under_way())
-        else {
+
+        let Some(others) = self.waiting().checked_sub(1) else {
             return std::future::pending().await;
         };
+        if !self.is_under_way() {
+            return std::future::pending().await;
+        }
+
         // Only one receipt: there must be no await between recording it and returning it.
         let receipts = self.send_with_retry(others).await?;
         Ok(self.mark_reported(AppendReport {
@@ -437,14 +452,15 @@ impl Collector {
     /// # Errors
     /// [`AppendError`].
     pub async fn flush(&mut self) -> Result<AppendReport, AppendError> {
-        let done = self.flush_all().await?;
-        Ok(self.mark_reported(done))
+        let report = self.flush_all().await?;
+        Ok(self.mark_reported(report))
     }
 
     async fn flush_all(&mut self) -> Result<AppendReport, AppendError> {
         if !self.has_backlog() {
             return Ok(AppendReport::default());
         }
+
         let mut appended = self.ready().await?;
         if self.pipeline.is_some() {
             appended.receipts.extend(self.send_with_retry(0).await?);
@@ -461,6 +477,7 @@ impl Collector {
     pub async fn close(mut self) -> Result<AppendReport, AppendError> {
         self.permitted.clear();
         let appended = self.flush().await?;
+
         // Runs a second time if the log ends first: the lane is then open in the successor.
         while matches!(self.chain, ChainState::Open(_)) {
             let submission = self.sign(DraftBatch::default()).await?;
@@ -481,6 +498,7 @@ impl Collector {
                 ..AppendReport::default()
             });
         }
+
         match self.chain {
             // The proposal's caller gave up. A retry could consume an approval for nothing, so end
             // the epoch to learn whether the ledger has it.
@@ -517,11 +535,13 @@ impl Collector {
         let mut known = 0;
         let mut seen = HashSet::new();
         let mut batches = vec![DraftBatch::default()];
+
         for (place, event) in events.into_iter().enumerate() {
             let bytes = event.event.len();
             if bytes > EVENT_BYTES_MAX {
                 return Err(AppendError::EventTooLarge { place, bytes });
             }
+
             if event
                 .source
                 .is_some_and(|source| self.journal.state().knows(&source) || !seen.insert(source))
@@ -529,11 +549,13 @@ impl Collector {
                 known += 1;
                 continue;
             }
+
             match batches.last_mut().filter(|batch| batch.has_capacity(bytes)) {
                 Some(batch) => batch.push(event),
                 None => batches.push(DraftBatch::of(event)),
             }
         }
+
         batches.retain(|batch| !batch.events.is_empty());
         Ok((batches, known))
     }
@@ -554,13 +576,19 @@ impl Collector {
     ) -> Result<(), AppendError> {
         loop {
             while let Some((submission, waiting)) = self.journal.state().first_waiting() {
-                let is_own = matches!(waiting.purpose, Purpose::ReportLoss(_));
+                let is_loss_report = matches!(waiting.purpose, Purpose::ReportLoss(_));
                 if waiting.status == BatchStatus::Orphaned {
                     let draft = DraftBatch::from_pending(waiting);
                     self.sign_as(submission, draft).await?;
                 }
-                receipts.extend(Some(self.deliver(submission).await?).filter(|_| !is_own));
+
+                // No caller appended a loss report, so none expects its receipt.
+                let receipt = self.deliver(submission).await?;
+                if !is_loss_report {
+                    receipts.push(receipt);
+                }
             }
+
             let next = match self.missing_outcome() {
                 Some(outcome) => Some(outcome),
                 None if self.journal.state().unreported_losses().is_empty() => None,

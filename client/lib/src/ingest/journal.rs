@@ -132,36 +132,33 @@ impl Journal {
             .create(directory)
             .map_err(at(directory))?;
         let lock = lock(directory)?;
-        let path = directory.join(JOURNAL);
+
         // Left by a crash during compaction.
         remove_if_there(&directory.join(COMPACTED))?;
+
+        let path = directory.join(JOURNAL);
         let (file, records) = file::open(&path)?;
+        let contradiction = |why: &'static str| JournalError::Contradiction {
+            path: path.clone(),
+            why,
+        };
         let mut state = JournalState::default();
         for record in records {
-            state
-                .apply(record)
-                .map_err(|why| JournalError::Contradiction {
-                    path: path.clone(),
-                    why,
-                })?;
+            state.apply(record).map_err(contradiction)?;
         }
-        state
-            .check_intents()
-            .map_err(|why| JournalError::Contradiction {
-                path: path.clone(),
-                why,
-            })?;
+        state.check_intents().map_err(contradiction)?;
+
         let bytes = file.metadata().map_err(at(&path))?.len();
-        let (file, boot) = (Arc::new(file), boot::id().to_vec());
         let mut journal = Self {
             directory: directory.to_owned(),
-            file,
+            file: Arc::new(file),
             _lock: lock,
             state,
             bytes,
             health: Health::Sound,
-            boot,
+            boot: boot::id().to_vec(),
         };
+
         match journal.state.founded() {
             Some(found) if found != lane => {
                 return Err(JournalError::OtherLane {
@@ -228,6 +225,7 @@ impl Journal {
             .map(report)
             .into_iter()
             .collect();
+
         let head = LanePosition {
             epoch: head.0.0,
             sequence: head.1.0,
@@ -268,6 +266,7 @@ impl Journal {
         } else {
             Vec::new()
         };
+
         self.append(Step::signed(submission, batch, sources, purpose, boot))?;
         self.health = Health::Unsynced;
         Ok(())
@@ -281,12 +280,15 @@ impl Journal {
         receipt: v1::AppendResponse,
     ) -> Result<(), JournalError> {
         // If an intent has no receipt, no caller got its verdict, unless a system crash lost the
-        // receipt.
-        let of_another_run = self
+        // receipt. So after a reboot it gets a deadline that has long passed, which makes its
+        // outcome UNKNOWN instead of CANCELLED.
+        let from_earlier_boot = self
             .state
             .waiting_at(submission)
-            .filter(|of| !of.boot.is_empty() && of.boot != self.boot);
-        let told_until_unix_s = vec![1; of_another_run.map_or(0, |of| of.intents().len())];
+            .filter(|pending| !pending.boot.is_empty() && pending.boot != self.boot);
+        let told_until_unix_s =
+            vec![1; from_earlier_boot.map_or(0, |pending| pending.intents().len())];
+
         self.append(Step::Acknowledged(ReceiptRecord {
             submission: submission.0,
             receipt: Some(receipt),
@@ -342,8 +344,10 @@ impl Journal {
         if self.health == Health::Failed {
             return Err(JournalError::Failed);
         }
+
         let record = Record { step: Some(step) };
         let framed = file::frame(&record).map_err(at(&self.directory))?;
+
         // Validate before writing, so that the file is never inconsistent.
         self.state
             .apply(record)
@@ -351,6 +355,7 @@ impl Journal {
                 path: self.directory.clone(),
                 why,
             })?;
+
         self.bytes = self.bytes.saturating_add(framed.len() as u64);
         let mut file = &*self.file;
         file.write_all(&framed)
@@ -365,6 +370,7 @@ impl Journal {
             Health::Unsynced => {}
             Health::Failed => return Err(JournalError::Failed),
         }
+
         let file = Arc::clone(&self.file);
         let synced = tokio::task::spawn_blocking(move || file.sync_data()).await;
         match synced.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())) {
@@ -425,20 +431,25 @@ impl Journal {
     /// using the replaced file.
     fn compact(&mut self) -> Result<(), JournalError> {
         self.health = Health::Failed;
-        let (path, fresh) = (self.directory.join(JOURNAL), self.directory.join(COMPACTED));
+
+        let path = self.directory.join(JOURNAL);
+        let fresh = self.directory.join(COMPACTED);
         let mut file = File::options()
             .read(true)
             .append(true)
             .create_new(true)
             .open(&fresh)
             .map_err(at(&fresh))?;
+
         for record in self.state.snapshot() {
             let framed = file::frame(&record).map_err(at(&fresh))?;
             file.write_all(&framed).map_err(at(&fresh))?;
         }
         file.sync_all().map_err(at(&fresh))?;
+
         fs::rename(&fresh, &path).map_err(at(&path))?;
         sync_directory(&self.directory)?;
+
         self.bytes = file.metadata().map_err(at(&path))?.len();
         self.file = Arc::new(file);
         // The new file is synced, and includes any records that were not.

@@ -116,6 +116,7 @@ impl ChainPosition {
         let last = answer.last.as_ref()?;
         let previous = last.digest.as_slice().try_into().ok()?;
         let last = (Epoch(last.epoch), Sequence(last.sequence));
+
         Some(Self {
             epoch: Epoch(answer.epoch),
             sequence: Sequence(1),
@@ -210,6 +211,7 @@ impl LaneSigner {
                 bytes,
             });
         }
+
         let mut batch = v1::Batch {
             public_key: self.public_key(),
             collector_id: self.name.collector_id.clone(),
@@ -220,11 +222,11 @@ impl LaneSigner {
             events,
             signature: Vec::new(),
         };
-        let signed = batch_signed_bytes(
-            at.successor().unwrap_or(&self.name.origin),
-            &statement(&batch),
-        )?;
+
+        let origin = at.successor().unwrap_or(&self.name.origin);
+        let signed = batch_signed_bytes(origin, &statement(&batch))?;
         batch.signature = self.key.sign(&signed).to_vec();
+
         Ok((batch, at.after(&BatchDigest::of(&signed))))
     }
 
@@ -244,16 +246,20 @@ impl LaneSigner {
     ) -> Result<ChainPosition, LaneError> {
         loop {
             let logs = client.known_logs();
+            let origin = logs.successor().unwrap_or(&self.name.origin);
             let request = v1::OpenLaneRequest {
-                open: Some(self.opening(logs.successor().unwrap_or(&self.name.origin), nonce)?),
+                open: Some(self.opening(origin, nonce)?),
             };
             let call = |link: crate::Link| {
                 let request = request.clone();
                 async move { link.ingest_api().open_lane(request).await }
             };
-            let answer = client.call(call).await;
+            let response = client.call(call).await;
+
+            // The request is signed for one log. If the client has learned of a successor
+            // meanwhile, it must be signed again.
             if client.known_logs().successor() == logs.successor() {
-                let opened = ChainPosition::opened(&answer?).ok_or(LaneError::NoHead)?;
+                let opened = ChainPosition::opened(&response?).ok_or(LaneError::NoHead)?;
                 return Ok(ChainPosition {
                     successor: logs.successor().map(Arc::from),
                     ..opened
@@ -270,10 +276,9 @@ impl LaneSigner {
             nonce: nonce.to_vec(),
             signature: Vec::new(),
         };
-        open.signature = self
-            .key
-            .sign(&open_lane_signed_bytes(origin, &open)?)
-            .to_vec();
+
+        let signed = open_lane_signed_bytes(origin, &open)?;
+        open.signature = self.key.sign(&signed).to_vec();
         Ok(open)
     }
 

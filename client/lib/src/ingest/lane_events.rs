@@ -90,16 +90,16 @@ impl LaneEventReader {
             batch: (epoch, sequence),
         } = self.cursor;
         let call = |link: Link| {
-            let (collector_id, lane) = (self.lane.collector_id.clone(), self.lane.lane);
             let request = v1::ListLaneEventsRequest {
-                collector_id,
-                lane,
+                collector_id: self.lane.collector_id.clone(),
+                lane: self.lane.lane,
                 after_epoch: epoch.0,
                 after_sequence: sequence.0,
             };
             async move { link.browse_api().list_lane_events(request).await }
         };
         let page = self.client.of_log(log).call(call).await?;
+
         match page.last {
             Some(last) => {
                 self.last_batch = (Epoch(last.epoch), Sequence(last.sequence));
@@ -126,8 +126,11 @@ impl LaneEventReader {
         &mut self,
         last: (Epoch, Sequence),
     ) -> Result<Option<Vec<v1::LaneEvent>>, CallError> {
-        let (began, within, mut attempts) = (Instant::now(), self.client.retry().within, 0);
+        let began = Instant::now();
+        let within = self.client.retry().within;
+        let mut attempts = 0;
         let mut is_applied = false;
+
         loop {
             attempts += 1;
             let page = self.next_page().await?;
@@ -136,6 +139,7 @@ impl LaneEventReader {
             if page.is_some() || self.last_batch >= last || is_applied {
                 return Ok(page);
             }
+
             is_applied = self.client.newest_batch(&self.lane).await? >= last;
             if began.elapsed() >= within {
                 let last = Box::new(Fault::Connection(format!(
@@ -149,6 +153,7 @@ impl LaneEventReader {
                     last,
                 });
             }
+
             sleep(CATCH_UP_PAUSE).await;
         }
     }

@@ -108,6 +108,7 @@ impl Client {
             let request = request.clone();
             async move { link.payloads_api().get_payload(request).await }
         };
+
         let error = match self.call(call).await {
             Ok(v1::GetPayloadResponse { salt, content, .. }) => {
                 verify_payload(commitment, &salt, &content)
@@ -116,6 +117,7 @@ impl Client {
             }
             Err(error) => error,
         };
+
         let CallError::Refused(refusal) = &error else {
             return Err(error.into());
         };

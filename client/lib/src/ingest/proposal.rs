@@ -141,11 +141,12 @@ impl Proposal {
         if let Some(Body::ActionIntent(intent)) = &mut self.event.body {
             intent.action_digest = Sha256::digest(text).to_vec();
         }
+
         let initiator = self
             .event
             .attribution
             .as_ref()
-            .and_then(|by| by.initiator.as_ref());
+            .and_then(|attribution| attribution.initiator.as_ref());
         if text.len() <= PAYLOAD_BYTES_MAX
             && initiator.is_some_and(|initiator| !initiator.subject.is_empty())
         {
@@ -156,6 +157,7 @@ impl Proposal {
             self.event.payloads.push(content.commitment.clone());
             self.arguments = Some(content);
         }
+
         Ok(Self {
             exact_arguments: Some(ExactArguments(text.to_owned())),
             ..self

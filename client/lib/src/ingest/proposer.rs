@@ -114,8 +114,8 @@ impl Proposer {
         lanes: usize,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         Self::take(client, signer, directory, lanes, |mut collector| {
-            let left = collector.adopt_intents(unix_s());
-            Some((collector, left))
+            let intents = collector.adopt_intents(unix_s());
+            Some((collector, intents))
         })
     }
 
@@ -135,8 +135,11 @@ impl Proposer {
         configure: impl Fn(Collector) -> Collector,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         Self::take(client, signer, directory, lanes, |mut collector| {
-            let left = collector.adopt_intents(0);
-            Some((configure(collector).once_granted(is_granted.clone()), left))
+            let intents = collector.adopt_intents(0);
+            Some((
+                configure(collector).once_granted(is_granted.clone()),
+                intents,
+            ))
         })
     }
 
@@ -150,51 +153,58 @@ impl Proposer {
         adopt: impl Fn(Collector) -> Option<(Collector, Vec<(Submission, v1::Event)>)>,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         let client = client.with_retry(RETRY);
-        let (mut taken, mut permits, mut unused) = (Lanes::default(), Vec::new(), Vec::new());
         let default_privacy = Privacy::new(&client, directory);
-        let (mut privacy, mut has_content_queue) = (None, false);
+
+        let mut taken = Lanes::default();
+        let mut permits = Vec::new();
+        let mut unused = Vec::new();
+        let mut privacy = None;
+        let mut has_content_queue = false;
         for number in (1..LANES).rev() {
+            // Even with enough lanes, existing journals are opened: they may have a backlog.
             let path = directory.join(format!("lane-{number}"));
             let has_enough = taken.all().len() >= lanes;
             if has_enough && !path.is_dir() {
                 continue;
             }
+
             let collector = match Collector::open(client.clone(), signer.on_lane(number), &path) {
                 Ok(collector) => collector.with_privacy(default_privacy.clone()),
                 Err(JournalError::InUse { .. }) => continue,
                 Err(error) => return Err(AppendError::from(error).into()),
             };
-            let Some((collector, left)) = adopt(collector) else {
+            let Some((collector, intents)) = adopt(collector) else {
                 continue;
             };
-            (privacy, has_content_queue) =
-                (collector.privacy().cloned(), collector.content().is_some());
-            if has_enough && left.is_empty() && !collector.has_backlog() {
+            privacy = collector.privacy().cloned();
+            has_content_queue = collector.content().is_some();
+
+            if has_enough && intents.is_empty() && !collector.has_backlog() {
                 unused.push((signer.on_lane(number), path));
                 continue;
             }
+
             let lane = taken.add(collector);
-            permits.extend(left.into_iter().map(|(submission, event)| {
+            permits.extend(intents.into_iter().map(|(submission, event)| {
                 let permit = Permit::resumed(Arc::clone(&lane), number, submission, &event);
                 (event, permit)
             }));
         }
+
         if taken.all().is_empty() {
             return Err(ProposeError::NoLaneFree(Duration::ZERO));
         }
         taken.deliver_backlogs();
-        let collector_id = signer.name().collector_id.clone();
-        Ok((
-            Self(Arc::new(LanePool {
-                client,
-                collector_id,
-                privacy,
-                has_content_queue,
-                lanes: taken,
-                unused,
-            })),
-            permits,
-        ))
+
+        let pool = LanePool {
+            client,
+            collector_id: signer.name().collector_id.clone(),
+            privacy,
+            has_content_queue,
+            lanes: taken,
+            unused,
+        };
+        Ok((Self(Arc::new(pool)), permits))
     }
 
     /// Proposes an action, and returns the ledger's verdict. If an approval is required, waits for
@@ -206,29 +216,32 @@ impl Proposer {
         &self,
         proposal: &Proposal,
     ) -> Result<ProposalResult<Permit>, ProposeError> {
+        let pool = &self.0;
         let approval_deadline = Instant::now() + proposal.approval_timeout;
-        let (mut until, mut backoff) = (Instant::now() + proposal.within, BACKOFF);
-        let proposal = &Arc::new(
-            proposal
-                .filter(self.0.privacy.as_ref(), &self.0.collector_id)
-                .await?,
-        );
+        let mut until = Instant::now() + proposal.within;
+        let mut backoff = BACKOFF;
+
+        let filtered = proposal
+            .filter(pool.privacy.as_ref(), &pool.collector_id)
+            .await?;
+        let proposal = &Arc::new(filtered);
+
         loop {
-            let proposed = self
-                .0
+            let verdict = pool
                 .lanes
                 .request_verdict(Arc::clone(proposal), until)
                 .await?;
-            let ProposalResult::ApprovalNeeded(decided) = &proposed else {
-                return Ok(proposed.map(|permit| permit.handed_to_caller(proposal)));
+            let ProposalResult::ApprovalNeeded(decision) = &verdict else {
+                return Ok(verdict.map(|permit| permit.handed_to_caller(proposal)));
             };
-            if !self
-                .0
-                .wait_for_approval(decided, proposal, approval_deadline, &mut backoff)
-                .await
-            {
-                return Ok(proposed);
+
+            let should_retry = pool
+                .wait_for_approval(decision, proposal, approval_deadline, &mut backoff)
+                .await;
+            if !should_retry {
+                return Ok(verdict);
             }
+
             // An approval is valid once, so the attempt that consumes it gets all the remaining
             // time.
             until = approval_deadline.max(Instant::now() + proposal.within);
@@ -263,6 +276,7 @@ impl Proposer {
                 collector.report_losses().await?;
             }
         }
+
         if !self.0.client.known_logs().has_loss() {
             return Ok(());
         }
@@ -287,11 +301,12 @@ impl Proposer {
         for lane in self.0.lanes.all() {
             closing.spawn(Arc::clone(lane).close());
         }
-        let mut ended = Ok(());
+
+        let mut result = Ok(());
         while let Some(closed) = closing.join_next().await {
-            ended = ended.and(closed.unwrap_or(Err(AppendError::NotOpen)));
+            result = result.and(closed.unwrap_or(Err(AppendError::NotOpen)));
         }
-        ended
+        result
     }
 }
 
@@ -310,25 +325,30 @@ impl LanePool {
             // approved.
             return false;
         }
-        let mut are_kept = self.has_content_queue;
+
+        let mut is_upload_handled = self.has_content_queue;
         loop {
-            are_kept = are_kept || self.upload_arguments(decided.index, proposal).await;
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            is_upload_handled =
+                is_upload_handled || self.upload_arguments(decided.index, proposal).await;
+
+            let remaining = until.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return false;
             }
+
             match self
                 .client
-                .await_approvals(&self.collector_id, &[decided.index], left)
+                .await_approvals(&self.collector_id, &[decided.index], remaining)
                 .await
             {
                 Ok(states) if states.iter().any(|state| *state != ApprovalState::Waiting) => {
                     return true;
                 }
                 Ok(_) | Err(CallError::GaveUp { .. }) => {}
-                // A node of the first release.
+                // A node of the first release cannot report approval states, so poll by proposing
+                // again.
                 Err(CallError::Refused(_)) => {
-                    tokio::time::sleep(left.min(backoff.next_delay())).await;
+                    tokio::time::sleep(remaining.min(backoff.next_delay())).await;
                     return true;
                 }
             }
@@ -348,6 +368,7 @@ impl LanePool {
             salt: arguments.salt.to_vec(),
             content: arguments.bytes.clone(),
         };
+
         let client = self.client.with_retry(RetryPolicy {
             within: UPLOAD_TIMEOUT,
             attempt: UPLOAD_TIMEOUT,

@@ -62,10 +62,11 @@ const STEPS: [Budget; 6] = [
 ];
 
 /// Walking the protobuf descriptor also covers fields that are added later.
-static EVENT: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
+static EVENT: LazyLock<MessageDescriptor> = LazyLock::new(|| {
     DescriptorPool::decode(proofline_proto::DESCRIPTORS)
-        .ok()?
+        .expect("the descriptors are generated at build time")
         .get_message_by_name("proofline.v1.Event")
+        .expect("the descriptors include the event")
 });
 
 /// A limit of the ledger that an event exceeds.
@@ -120,6 +121,7 @@ pub fn truncate_event(event: v1::Event) -> v1::Event {
     if exceeded_limit(&event).is_none() {
         return event;
     }
+
     let mut shorter = STEPS
         .iter()
         .filter_map(|budget| budget.apply(event.clone()));
@@ -129,7 +131,7 @@ pub fn truncate_event(event: v1::Event) -> v1::Event {
 }
 
 fn reflect(event: &v1::Event) -> Option<DynamicMessage> {
-    DynamicMessage::decode(EVENT.clone()?, event.encode_to_vec().as_slice()).ok()
+    DynamicMessage::decode(EVENT.clone(), event.encode_to_vec().as_slice()).ok()
 }
 
 fn long_list(message: &DynamicMessage) -> Option<(String, usize)> {
@@ -138,6 +140,7 @@ fn long_list(message: &DynamicMessage) -> Option<(String, usize)> {
         if values.len() > LIST_MAX {
             return Some((field.name().to_owned(), values.len()));
         }
+
         let (path, count) = values
             .iter()
             .filter_map(Value::as_message)
@@ -180,6 +183,7 @@ impl Budget {
         if let Some(provenance) = &mut event.provenance {
             cut_list(&mut provenance.targets, self.values, merge_origins);
         }
+
         match &mut event.body {
             Some(Body::ActionIntent(intent)) => {
                 cut_list(&mut intent.resources, self.resources, merge_resources)
@@ -196,15 +200,12 @@ impl Budget {
             if let Value::List(values) = value
                 && matches!(values.first(), Some(Value::String(_)))
             {
-                cut_list(
-                    values,
-                    if field.name() == "tags" {
-                        self.tags
-                    } else {
-                        self.values
-                    },
-                    |rest| Value::String(more(&rest)),
-                );
+                let max = if field.name() == "tags" {
+                    self.tags
+                } else {
+                    self.values
+                };
+                cut_list(values, max, |rest| Value::String(more(&rest)));
             }
             self.cut_value(value);
         }
@@ -270,6 +271,7 @@ fn merge_resources(rest: Vec<v1::Resource>) -> v1::Resource {
         merged.environment = merged.environment.max(resource.environment);
         tags.extend(resource.tags);
     }
+
     // Shortest first: if the tags are cut too, padding goes before the names that rules look for.
     merged.tags = tags.into_iter().collect();
     merged.tags.sort_by_key(String::len);
@@ -288,6 +290,7 @@ fn merge_accesses(rest: Vec<v1::DataAccess>) -> v1::DataAccess {
         .iter()
         .max_by_key(weight)
         .map_or((0, 0), |access| (access.verb, access.status));
+
     v1::DataAccess {
         verb,
         status,

@@ -104,6 +104,7 @@ impl TenantKeys {
                 });
             }
         };
+
         let malformed = |line| PrivacyError::KeyForm {
             path: path.to_owned(),
             line,
@@ -120,6 +121,7 @@ impl TenantKeys {
         let keys = lines
             .map(|line| parse(line).map(PseudonymKey::new))
             .collect::<Result<Vec<_>, _>>()?;
+
         if keys.is_empty() {
             Err(malformed(1))
         } else {
@@ -221,10 +223,8 @@ impl TenantKeys {
     /// # Errors
     /// [`PrivacyError`] if a file cannot be read or written.
     pub fn rotate_pseudonym_key(&self, tenant: &str) -> Result<(), PrivacyError> {
-        let (path, older) = (
-            self.shared_file(tenant, PSEUDONYM_FILE)?,
-            self.pseudonym_keys(tenant)?,
-        );
+        let path = self.shared_file(tenant, PSEUDONYM_FILE)?;
+        let older = self.pseudonym_keys(tenant)?;
         let written = random_key()
             .and_then(|key| write(&path, &[vec![key], older].concat(), IfExists::Replaced));
         written.map_err(|source| PrivacyError::KeyFile { path, source })
@@ -250,6 +250,7 @@ impl TenantKeys {
                     fingerprints,
                 }));
             }
+
             let mut files = files.into_iter();
             let missing = KeyFile {
                 path: shared,
@@ -259,6 +260,7 @@ impl TenantKeys {
             };
             Ok::<_, PrivacyError>((files.next().unwrap_or(missing), files.collect()))
         };
+
         let (pseudonym, older) = existing(PSEUDONYM_FILE, self.pseudonym_files(tenant)?)?;
         Ok(KeyReport {
             pseudonym,

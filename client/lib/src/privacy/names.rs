@@ -61,16 +61,20 @@ impl Privacy {
         let initiator = event
             .attribution
             .as_ref()
-            .and_then(|it| it.initiator.clone());
-        let initiator =
-            initiator.filter(|it| self.would_change(&it.issuer) || self.would_change(&it.subject));
+            .and_then(|attribution| attribution.initiator.clone());
+        let initiator = initiator.filter(|principal| {
+            self.would_change(&principal.issuer) || self.would_change(&principal.subject)
+        });
         if initiator.is_none() && !session_ids(event).any(|id| self.would_change(id)) {
             return Ok(false);
         }
-        let (tenant, mut filtered) = (event.tenant_id.as_str(), event.clone());
+
+        let tenant = event.tenant_id.as_str();
+        let mut filtered = event.clone();
         for id in session_ids(&mut filtered).filter(|id| self.would_change(id)) {
             *id = self.session_id(collector_id, tenant, id).await?;
         }
+
         if let Some(initiator) = initiator {
             let bound = match &filtered.session {
                 Some(session) => {
@@ -82,6 +86,7 @@ impl Privacy {
             };
             self.filter_initiator(&mut filtered, &initiator, bound.as_ref())?;
         }
+
         let is_changed = filtered != *event;
         *event = filtered;
         Ok(is_changed)
@@ -112,6 +117,7 @@ impl Privacy {
             Some(bound) => bound.issuer.clone(),
             None => self.pseudonym(&event.tenant_id, &given.issuer)?,
         };
+
         if given.kind() != v1::PrincipalKind::Agent && self.would_change(&given.subject) {
             let spellings = self.spellings(&event.tenant_id, &given.issuer, &given.subject)?;
             let kept =
@@ -122,10 +128,11 @@ impl Privacy {
                 kept.unwrap_or(spellings.current()),
             );
         }
+
         if let Some(initiator) = event
             .attribution
             .as_mut()
-            .and_then(|it| it.initiator.as_mut())
+            .and_then(|attribution| attribution.initiator.as_mut())
         {
             initiator.issuer = issuer;
         }
@@ -154,11 +161,9 @@ impl Privacy {
         tenant: &str,
         session_id: &str,
     ) -> Result<SessionBinding, PrivacyError> {
-        let (collector_id, tenant_id, session_id) = (
-            collector_id.to_owned(),
-            tenant.to_owned(),
-            session_id.to_owned(),
-        );
+        let collector_id = collector_id.to_owned();
+        let tenant_id = tenant.to_owned();
+        let session_id = session_id.to_owned();
         let request = &v1::GetSessionBindingRequest {
             collector_id,
             tenant_id,

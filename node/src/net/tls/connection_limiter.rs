@@ -149,7 +149,7 @@ impl ConnectionSlot {
                 .filter(|seat| seat.auth() == standing)
                 .count();
             if held >= (self.limiter.capacity / SHARE).max(1) {
-                taken.evict(|of| *of == standing);
+                taken.evict(|candidate| *candidate == standing);
             }
         }
         *self

@@ -159,7 +159,9 @@ impl Credentials {
     ) -> Result<(), rustls::Error> {
         self.refresh();
         let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
-        let (roots, now) = (Arc::clone(&self.loaded.load().roots), TlsClock::now());
+        let roots = Arc::clone(&self.loaded.load().roots);
+        let now = TlsClock::now();
+
         match shown_by {
             CertificateUsage::Server => {
                 let algorithms = self.provider.signature_verification_algorithms.all;
@@ -249,6 +251,7 @@ impl LoadedCredentials {
                 source,
             })?;
         let roots = Arc::new(roots(&files.roots)?);
+
         let verifier = || {
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider))
         };
@@ -261,6 +264,7 @@ impl LoadedCredentials {
             .allow_unauthenticated()
             .build()
             .map_err(refused)?;
+
         let server = |callers, protocols: &[&[u8]]| {
             let server =
                 ServerConfig::builder_with_details(Arc::clone(provider), Arc::new(TlsClock))
@@ -279,10 +283,9 @@ impl LoadedCredentials {
             server.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
             Ok::<_, CredentialsError>(Arc::new(server))
         };
-        let (named, anybody) = (
-            server(named, &[ALPN])?,
-            server(anybody, &[ALPN, b"http/1.1"])?,
-        );
+
+        let named = server(named, &[ALPN])?;
+        let anybody = server(anybody, &[ALPN, b"http/1.1"])?;
         Ok(Self {
             seen,
             chain,
@@ -322,12 +325,12 @@ impl TlsFiles {
     }
 
     fn state(&self) -> Result<FileState, CredentialsError> {
-        let of = |path: &Path| {
+        let stamp = |path: &Path| {
             let metadata = fs::metadata(path)?;
             Ok((metadata.modified()?, metadata.len()))
         };
         let state = |path: &PathBuf| {
-            of(path).map_err(|source| CredentialsError::File {
+            stamp(path).map_err(|source| CredentialsError::File {
                 path: path.clone(),
                 source,
             })

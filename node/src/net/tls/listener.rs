@@ -58,7 +58,8 @@ pub fn incoming(
     if matches!(security, Security::Plaintext) && !address.ip().is_loopback() {
         return Err(ListenError::PlaintextBeyondLoopback { address });
     }
-    let (handshakes, accepted_into) = (limiter.capacity() + 1, limiter);
+    let handshakes = limiter.capacity() + 1;
+    let accepted_into = limiter;
     Ok(TcpListenerStream::new(listener)
         // The slot is acquired at once: a connection over the limit evicts another, whose handshake
         // then ends.

@@ -84,17 +84,20 @@ impl SpiffeId {
             return Err(SpiffeError::NotOne { found: uris.len() });
         };
         let id = Self::parse(uri)?;
+
         // X509-SVID 5.2 asks for these two checks. rustls makes the third: that the certificate is
         // not a CA.
         if id.path().is_empty() {
             return Err(SpiffeError::NoPath(id.text));
         }
+
         let usage = certificate
             .key_usage()
             .map_err(|_| SpiffeError::Unparsable)?;
         if usage.is_some_and(|usage| usage.value.key_cert_sign() || usage.value.crl_sign()) {
             return Err(SpiffeError::Signing);
         }
+
         Ok(id)
     }
 

@@ -97,7 +97,8 @@ impl Transport {
     /// # Errors
     /// [`AddressError`] when the member cannot be addressed at all.
     pub fn channel(&self, member: &Member) -> Result<Channel, AddressError> {
-        let (name, address) = (member.name.clone(), member.peer_address.clone());
+        let name = member.name.clone();
+        let address = member.peer_address.clone();
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .ok()
             .filter(|endpoint| endpoint.uri().port_u16().is_some())
@@ -110,6 +111,7 @@ impl Transport {
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+
         Ok(match self {
             Self::Plaintext => endpoint.connect_with_connector_lazy(service_fn(connect_plaintext)),
             Self::Mutual {

@@ -69,7 +69,8 @@ impl EntryCacheWriter {
         let index = entry.log_id.index;
         if index != self.next {
             self.clear();
-            (self.oldest, self.next) = (index, index);
+            self.oldest = index;
+            self.next = index;
         }
         self.bytes = self.bytes.saturating_add(payload_bytes(&entry));
         self.next = index.saturating_add(1);

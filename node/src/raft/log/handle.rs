@@ -47,17 +47,15 @@ pub(super) struct RaftLogQueue {
 }
 
 pub(super) fn channel() -> (WriterHandle, RaftLogQueue) {
-    let ((requests, next), (sender, seen)) =
-        (mpsc::sync_channel(QUEUE_CAPACITY), watch::channel(None));
+    let (requests, next) = mpsc::sync_channel(QUEUE_CAPACITY);
+    let (sender, seen) = watch::channel(None);
     let thread = RaftLogQueue {
         next,
         committed: Arc::default(),
         unsynced: Arc::new(sender),
     };
-    let (committed, ahead) = (
-        Arc::clone(&thread.committed),
-        Arc::downgrade(&thread.unsynced),
-    );
+    let committed = Arc::clone(&thread.committed);
+    let ahead = Arc::downgrade(&thread.unsynced);
     (
         WriterHandle {
             requests,

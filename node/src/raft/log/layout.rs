@@ -22,12 +22,15 @@ impl<'a> ByteCursor<'a> {
     }
 
     pub(super) fn log_id(&mut self) -> Option<LogId<u64>> {
-        let (term, leader, index) = (self.u64()?, self.u64()?, self.u64()?);
+        let term = self.u64()?;
+        let leader = self.u64()?;
+        let index = self.u64()?;
         Some(LogId::new(CommittedLeaderId::new(term, leader), index))
     }
 
     pub(super) fn vote(&mut self) -> Option<Vote<u64>> {
-        let (term, node) = (self.u64()?, self.u64()?);
+        let term = self.u64()?;
+        let node = self.u64()?;
         match self.byte()? {
             0 => Some(Vote::new(term, node)),
             1 => Some(Vote::new_committed(term, node)),

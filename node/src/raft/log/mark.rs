@@ -171,7 +171,8 @@ impl HighWaterFile {
             self.file
                 .sync_data()
                 .map_err(|source| file_error("writing", &self.path, source))?;
-            (self.generation, self.is_ahead) = (self.generation.saturating_add(1), false);
+            self.generation = self.generation.saturating_add(1);
+            self.is_ahead = false;
         }
         Ok(())
     }

@@ -54,16 +54,22 @@ pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<VerifiedRaft
     if !RecordDb::exist(records_path) && !mark_path.exists() {
         HighWaterFile::create(mark_path)?;
     }
+
     let (mut high_water, mark) = HighWaterFile::open(mark_path)?;
     let records = RecordDb::open(records_path)?;
-    let (vote, committed, purged) = (records.vote()?, records.committed()?, records.purged()?);
+    let vote = records.vote()?;
+    let committed = records.committed()?;
+    let purged = records.purged()?;
+
     let (tip, sizes) = verify(&records, purged, &mark)?;
     check_vote(vote, &mark)?;
+
     // After a power cut the mark may lag entries that were acknowledged. Opening the database has
     // synced them.
     if tip.next_index() > mark.tip.next_index() {
         high_water.write(&HighWaterMark { vote, tip })?;
     }
+
     Ok(VerifiedRaftLog {
         records,
         high_water,

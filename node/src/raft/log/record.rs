@@ -92,12 +92,14 @@ pub(super) fn encode(
             (RecordKind::Membership, &membership)
         }
     };
+
     let mut record = Vec::with_capacity(HEADER_BYTES + payload.len() + HASH_BYTES);
     record.push(VERSION);
     put_log_id(&mut record, &entry.log_id);
     record.push(kind as u8);
     record.extend_from_slice(&previous.0);
     record.extend_from_slice(payload);
+
     let hash = ChainHash::over(&record);
     record.extend_from_slice(&hash.0);
     Ok((record, hash))

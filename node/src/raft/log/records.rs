@@ -73,10 +73,12 @@ impl RecordDb {
         options.set_use_direct_io_for_flush_and_compaction(supports_direct_io(path));
         options.set_keep_log_file_num(4);
         options.set_max_log_file_size(INFO_LOG_BYTES);
+
         let families =
             [RECORDS, META].map(|name| ColumnFamilyDescriptor::new(name, family_options()));
         let db = DB::open_cf_descriptors(&options, path, families)
             .map_err(|error| RaftLogError::database("opening", error))?;
+
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         Ok(Self { db, synced })
@@ -115,11 +117,10 @@ impl RecordDb {
     ///
     /// On return: they are gone for good. A crash inside leaves all of them or none.
     pub(super) fn purge(&self, purged: &PurgePoint) -> Result<(), RaftLogError> {
-        let (start, last, end) = (
-            0_u64.to_be_bytes(),
-            purged.log_id.index.to_be_bytes(),
-            purged.log_id.index.saturating_add(1).to_be_bytes(),
-        );
+        let start = 0_u64.to_be_bytes();
+        let last = purged.log_id.index.to_be_bytes();
+        let end = purged.log_id.index.saturating_add(1).to_be_bytes();
+
         let mut row = Vec::with_capacity(56);
         put_log_id(&mut row, &purged.log_id);
         row.extend_from_slice(&purged.chain.0);
@@ -127,6 +128,7 @@ impl RecordDb {
         batch.put_cf(self.family(META)?, PURGED, row);
         batch.delete_range_cf(self.family(RECORDS)?, start, end);
         self.commit(batch)?;
+
         // Frees whole files at once; the range above covers the rest. This range includes its end:
         // with the exclusive end used above, a file that ends with the first record after the purge
         // would be deleted, and that record with it.

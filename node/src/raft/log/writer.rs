@@ -167,13 +167,15 @@ impl RaftLogWriter {
             Some(left) => self.requests.next.recv_timeout(left),
         };
         let is_dropped = matches!(next, Err(RecvTimeoutError::Disconnected));
+
         let (result, done) = match next {
             Ok(RaftLogRequest { command, done }) => (self.execute(command), done),
             Err(_) => (self.settle(), None),
         };
         self.publish_bounds();
+
         let failure = result.as_ref().err().and_then(failure);
-        let ends = is_dropped || failure.is_some() || (result.is_err() && done.is_none());
+        let is_stopping = is_dropped || failure.is_some() || (result.is_err() && done.is_none());
         if let Some(failure) = failure {
             self.failures.report(failure);
         }
@@ -181,7 +183,7 @@ impl RaftLogWriter {
             // There is no receiver if the Raft task was dropped; the write stays in effect.
             drop(done.send(result));
         }
-        !ends
+        !is_stopping
     }
 
     fn publish_bounds(&self) {
@@ -228,7 +230,8 @@ impl RaftLogWriter {
         let mut tip = self.state.tip;
         let mut encoded = Vec::with_capacity(entries.len());
         for entry in entries {
-            let (expected, got) = (tip.next_index(), entry.log_id.index);
+            let expected = tip.next_index();
+            let got = entry.log_id.index;
             if got != expected {
                 return Err(RaftLogError::OutOfOrder { expected, got });
             }
@@ -239,14 +242,16 @@ impl RaftLogWriter {
             };
             encoded.push((got, bytes));
         }
+
         let sizes: Vec<usize> = encoded.iter().map(|(_, bytes)| bytes.len()).collect();
         self.records.append(encoded.into_iter())?;
         self.state.tip = tip;
-        sizes
-            .into_iter()
-            .for_each(|bytes| self.state.sizes.push(bytes));
+        for bytes in sizes {
+            self.state.sizes.push(bytes);
+        }
         self.high_water.raise(&self.state.mark())?;
         self.settle_soon();
+
         // Publish before the next unsynced append: readers expect at most one entry beyond the
         // bounds.
         self.publish_bounds();
@@ -298,9 +303,11 @@ impl RaftLogWriter {
         {
             return Ok(());
         }
+
         (self.flush_state)(upto.index)
             .map_err(|reason| RaftLogError::StateNotFlushed { reason })?;
         let purged = self.purge_point(upto)?;
+
         let after = upto.index.saturating_add(1);
         let first = self
             .state
@@ -315,6 +322,7 @@ impl RaftLogWriter {
                 chain: purged.chain,
             };
         }
+
         self.publish_removal();
         self.records.purge(&purged)?;
         if takes_all { self.raise_mark() } else { Ok(()) }

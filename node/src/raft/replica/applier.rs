@@ -82,12 +82,13 @@ impl ApplierHandle {
     /// Runs `command` on the apply thread. An apply returns one element per entry, other commands
     /// none.
     pub(super) async fn run(&self, command: ApplierCommand) -> Result<Vec<Outcomes>, ApplyError> {
-        let (done, answer) = oneshot::channel();
+        let (done, result) = oneshot::channel();
         self.0
             .send(ApplierRequest { command, done })
             .await
             .map_err(|_| ApplyError::Stopped)?;
-        answer.await.map_err(|_| ApplyError::Stopped)?
+
+        result.await.map_err(|_| ApplyError::Stopped)?
     }
 }
 
@@ -98,9 +99,9 @@ pub struct TallyHandle(pub(super) ApplierHandle);
 impl TallyHandle {
     /// Hashes for a moment. Returns how many chunks are left; `None` until each was hashed once.
     pub(crate) async fn advance(&self) -> Result<Option<usize>, ApplyError> {
-        let (tell, behind) = oneshot::channel();
-        self.0.run(ApplierCommand::Tally(tell)).await?;
-        behind.await.map_err(|_| ApplyError::Stopped)
+        let (sender, remaining) = oneshot::channel();
+        self.0.run(ApplierCommand::Tally(sender)).await?;
+        remaining.await.map_err(|_| ApplyError::Stopped)
     }
 
     /// Frees the memory, and spares later applies the work.
@@ -133,10 +134,11 @@ impl Applier {
         let database = writer.database();
         let ledger = opened(&database)?;
         writer.written_under(ledger.apply_version())?;
+
         let applied = database.position()?.applied.map(|at| at.index);
         let (progress, _) = watch::channel(Progress::opened(&ledger, applied));
         let (states, _) = broadcast::channel(STATES_MAX);
-        let (keys, history) = (RecentKeys::default(), watch::Sender::default());
+
         let mut applier = Self {
             writer,
             ledger,
@@ -144,11 +146,12 @@ impl Applier {
             tally: None,
             progress,
             states,
-            keys,
+            keys: RecentKeys::default(),
             facts: RecentFacts::default(),
-            history,
+            history: watch::Sender::default(),
             failures,
         };
+
         applier.record_state(applied);
         applier.succeed_if_ended()?;
         Ok(applier)
@@ -185,13 +188,14 @@ impl Applier {
         while let Some(ApplierRequest { command, done }) = requests.blocking_recv() {
             let result = self.execute(command);
             let failure = result.as_ref().err().and_then(ApplyError::failure);
-            let ends = failure.is_some();
+            let is_fatal = failure.is_some();
             if let Some(failure) = failure {
                 self.failures.report(failure);
             }
+
             // The receiver is gone if the Raft task was dropped; what was applied stays applied.
             drop(done.send(result));
-            if ends {
+            if is_fatal {
                 return;
             }
         }
@@ -204,10 +208,10 @@ impl Applier {
             }
             ApplierCommand::Adopt(snapshot) => self.writer.adopt(snapshot)?,
             ApplierCommand::Install(meta, files) => self.install(&meta, &files)?,
-            ApplierCommand::Tally(tell) => {
+            ApplierCommand::Tally(sender) => {
                 let tally = self.tally.get_or_insert_default();
                 tally.advance(&*self.writer.database(), TALLY_CHUNKS_PER_STEP)?;
-                let _gave_up = tell.send(tally.behind());
+                let _gave_up = sender.send(tally.behind());
             }
             ApplierCommand::DropTally => self.tally = None,
             ApplierCommand::Succeed(ending) => self.succeed(*ending)?,
@@ -218,20 +222,17 @@ impl Applier {
     fn apply(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, ApplyError> {
         let outcomes = match &entry.payload {
             EntryPayload::Blank => self.pass(entry, None)?,
-            EntryPayload::Membership(membership) => self.pass(
-                entry,
-                Some(&StoredMembership::new(
-                    Some(entry.log_id),
-                    membership.clone(),
-                )),
-            )?,
+            EntryPayload::Membership(membership) => {
+                let stored = StoredMembership::new(Some(entry.log_id), membership.clone());
+                self.pass(entry, Some(&stored))?
+            }
             EntryPayload::Normal(group) => self.apply_group(group, &entry.log_id)?,
         };
+
         self.record_state(Some(entry.log_id.index));
-        self.ledger
-            .take_keys()
-            .into_iter()
-            .for_each(|found| self.keys.push(found));
+        if let Some(keys) = self.ledger.take_keys() {
+            self.keys.push(keys);
+        }
         self.facts.extend(self.ledger.take_facts());
         if self.progress.borrow().tree_size != self.ledger.tree_size() {
             // There may be no subscriber.
@@ -240,15 +241,19 @@ impl Applier {
                 digest: self.ledger.state_digest(),
             }));
         }
+
         match (self.progress.borrow().is_ending, self.ledger.is_ending()) {
             (false, true) => tracing::info!("the end of the log is ordered"),
             (true, false) => tracing::info!("the last entry of the log is written"),
             _ => (),
         }
+
+        // Progress is published last, so that whoever it wakes finds the entry's keys and facts.
         self.progress.send_modify(|progress| {
             *progress = progress.after(&self.ledger, entry.log_id.index);
             progress.checkpoint_generation += u64::from(outcomes.contains(&Outcome::Published));
         });
+
         self.succeed_if_ended()?;
         Ok(Outcomes::new(outcomes))
     }
@@ -284,12 +289,14 @@ impl Applier {
             .ledger
             .apply_in_place(&*state, &group.prepared(&state.origin(&self.origin)))?;
         group.release_prepared();
+
         if outcomes
             .iter()
             .any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Forged { .. })))
         {
             // A leader checks signatures before it proposes, so this one is faulty or malicious.
-            let (leader, log_index) = (log_id.leader_id.node_id, log_id.index);
+            let leader = log_id.leader_id.node_id;
+            let log_index = log_id.index;
             match state.successor() {
                 None => tracing::error!(
                     leader,
@@ -303,10 +310,11 @@ impl Applier {
                 ),
             }
         }
+
         self.writer.written_under(self.ledger.apply_version())?;
-        self.tally
-            .iter_mut()
-            .for_each(|tally| tally.note(&self.ledger.written().collect()));
+        if let Some(tally) = &mut self.tally {
+            tally.note(&self.ledger.written().collect());
+        }
         self.writer.commit(self.ledger.written(), log_id, None)?;
         Ok(outcomes)
     }
@@ -333,15 +341,14 @@ impl Applier {
     }
 
     fn succeed(&mut self, ending: LogEnd) -> Result<(), ApplyError> {
-        let (began, tally) = (
-            std::time::Instant::now(),
-            self.tally.take().unwrap_or_default(),
-        );
+        let began = std::time::Instant::now();
+        let tally = self.tally.take().unwrap_or_default();
         tracing::info!(
             origin = self.ledger.origin(),
             entries = self.ledger.tree_size().leaves(),
             "the log has ended"
         );
+
         let changes = self
             .ledger
             .succeed(&*self.writer.database(), tally, ending)
@@ -349,6 +356,8 @@ impl Applier {
                 SuccessionError::Refused(refusal) => ApplyError::NoSuccessor(Box::new(refusal)),
                 SuccessionError::Store(fault) => fault.into(),
             })?;
+
+        // As for a snapshot, this is set before readers can see the new state.
         self.progress
             .send_modify(|progress| progress.taken = TreeSize(u64::MAX));
         self.writer.succeed(changes)?;
@@ -360,11 +369,13 @@ impl Applier {
     /// Reopens the ledger after the state was replaced.
     fn reopen(&mut self) -> Result<(), ApplyError> {
         let state = self.writer.database();
-        (self.ledger, self.tally) = (opened(&state)?, None);
+        self.ledger = opened(&state)?;
+        self.tally = None;
         drop(self.states.send(StateAt {
             size: self.ledger.tree_size(),
             digest: self.ledger.state_digest(),
         }));
+
         let installed = self.progress.borrow().installed + 1;
         let applied = state.position()?.applied.map(|at| at.index);
         self.record_state(applied);

@@ -58,22 +58,27 @@ pub async fn compact_log(
     has_disk_space: impl Fn() -> bool,
 ) {
     let mut metrics = raft.data_metrics();
-    let (mut late, mut applied_before) = (LaggingFollowers::default(), None);
+    let mut lagging = LaggingFollowers::default();
+    let mut applied_before = None;
+
     while metrics.changed().await.is_ok() {
         let seen = metrics.borrow_and_update().clone();
-        let needed = late
+        let needed = lagging
             .lowest_needed_index(&seen, store.oldest_leased(), Instant::now())
             .map(|from| FollowerNeed {
                 from,
                 has_disk_space: has_disk_space(),
             });
-        store.recall_before(
-            raft.metrics()
-                .borrow()
-                .purged
-                .map_or(0, |purged| purged.index),
-        );
-        let (snapshot, applied) = (seen.snapshot.next_index(), seen.last_applied.next_index());
+
+        let purged = raft
+            .metrics()
+            .borrow()
+            .purged
+            .map_or(0, |purged| purged.index);
+        store.recall_before(purged);
+
+        let snapshot = seen.snapshot.next_index();
+        let applied = seen.last_applied.next_index();
         if applied_before
             .replace(applied)
             .is_some_and(|before| before != applied)
@@ -82,6 +87,7 @@ pub async fn compact_log(
             let arrivals = store.arrivals().clone();
             drop(tokio::task::spawn_blocking(move || arrivals.clear()).await);
         }
+
         let done = match due(journal.extent(), entries, snapshot, applied, needed) {
             CompactionAction::Nothing => Ok(()),
             CompactionAction::Snapshot => raft.trigger().snapshot().await,
@@ -90,6 +96,7 @@ pub async fn compact_log(
         if done.is_err() {
             return;
         }
+
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
@@ -105,28 +112,31 @@ impl LaggingFollowers {
     fn lowest_needed_index(
         &mut self,
         seen: &RaftDataMetrics<u64>,
-        oldest_lent: Option<u64>,
+        oldest_leased: Option<u64>,
         now: Instant,
     ) -> Option<u64> {
         let followers = seen.replication.clone().unwrap_or_default();
         self.0
             .retain(|node, _| node.is_none_or(|node| followers.contains_key(&node)));
-        if let Some(end) = oldest_lent {
+        if let Some(end) = oldest_leased {
             self.0.insert(None, (end + 1, now));
         }
+
         for (node, matching) in followers {
             let next = matching.next_index();
             let (before, since) = self.0.entry(Some(node)).or_insert((next, now));
             if *before != next {
-                (*before, *since) = (next, now);
+                *before = next;
+                *since = now;
             }
         }
-        let coming_on = self
+
+        let catching_up = self
             .0
             .values()
             .filter(|(_, since)| now.duration_since(*since) < PROGRESS_WINDOW);
         // A follower with an empty log needs a snapshot first.
-        coming_on
+        catching_up
             .map(|(next, _)| *next)
             .filter(|next| *next > 0)
             .min()
@@ -148,19 +158,21 @@ fn due(
     else {
         return CompactionAction::Nothing;
     };
-    let behind = applied.saturating_sub(snapshot).min(log.records);
-    if behind.saturating_mul(average) > UNSNAPSHOT_BYTES_MAX {
+
+    let after_snapshot = applied.saturating_sub(snapshot).min(log.records);
+    if after_snapshot.saturating_mul(average) > UNSNAPSHOT_BYTES_MAX {
         return CompactionAction::Snapshot;
     }
+
     let kept = (KEPT_BYTES / average).min(entries.kept());
     let is_long = log.bytes > NEEDED_BYTES_MAX
         || log.records > entries.0.saturating_mul(NEEDED_SNAPSHOTS_MAX);
-    let end = snapshot.saturating_sub(kept).min(
-        needed
-            .filter(|it| it.has_disk_space || !is_long)
-            .map_or(u64::MAX, |it| it.from),
-    );
-    let first = snapshot.saturating_sub(log.records.saturating_sub(behind));
+    let needed_from = needed
+        .filter(|need| need.has_disk_space || !is_long)
+        .map_or(u64::MAX, |need| need.from);
+    let end = snapshot.saturating_sub(kept).min(needed_from);
+
+    let first = snapshot.saturating_sub(log.records.saturating_sub(after_snapshot));
     // Raft waits for each purge: rather a few large ones.
     if end.saturating_sub(first) < kept.max(1) {
         return CompactionAction::Nothing;

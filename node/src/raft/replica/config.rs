@@ -141,7 +141,8 @@ impl ElectionSlice {
     }
 
     fn millis(self) -> (u64, u64) {
-        let (low, high) = (millis(self.timeouts.call()), millis(self.timeouts.lease()));
+        let low = millis(self.timeouts.call());
+        let high = millis(self.timeouts.lease());
         let width = ((high - low) / self.nodes).max(1);
         let from = low + width * (self.position % self.nodes);
         (from, from + width)

@@ -22,7 +22,12 @@ pub(crate) fn start_preparing(
     origin: &Arc<str>,
 ) -> Vec<JoinHandle<()>> {
     let groups: Vec<Group> = groups.filter(|group| !group.is_prepared()).collect();
-    if groups.iter().map(|it| it.bytes().len()).sum::<usize>() < WORTH_A_THREAD_BYTES {
+    if groups
+        .iter()
+        .map(|group| group.bytes().len())
+        .sum::<usize>()
+        < WORTH_A_THREAD_BYTES
+    {
         return Vec::new();
     }
     let share = groups.len().div_ceil(*PROCESSORS).max(1);

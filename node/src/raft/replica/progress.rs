@@ -53,7 +53,8 @@ impl Progress {
     /// Describes a ledger opened over an existing state, from another node or from before a
     /// restart.
     pub(super) fn opened(ledger: &Ledger, applied: Option<u64>) -> Self {
-        let (tree_size, last_committed) = (ledger.tree_size(), ledger.last_committed());
+        let tree_size = ledger.tree_size();
+        let last_committed = ledger.last_committed();
         Self {
             applied: applied.map(LogIndex),
             tree_size,
@@ -73,7 +74,8 @@ impl Progress {
 
     /// Describes the ledger after one more Raft entry.
     pub(super) fn after(self, ledger: &Ledger, applied: u64) -> Self {
-        let (tree_size, last_committed) = (ledger.tree_size(), ledger.last_committed());
+        let tree_size = ledger.tree_size();
+        let last_committed = ledger.last_committed();
         let containment_generation = self
             .containment_generation
             .max(ledger.containment_generation());

@@ -104,11 +104,9 @@ impl RecentFacts {
                 .run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL))
                 .await
                 .is_none();
-            let (newest, facts, directory) = (
-                self.ring().facts.back().map(|facts| facts.index),
-                self.clone(),
-                directory.clone(),
-            );
+            let newest = self.ring().facts.back().map(|facts| facts.index);
+            let facts = self.clone();
+            let directory = directory.clone();
             if newest != saved {
                 match tokio::task::spawn_blocking(move || facts.save(&directory))
                     .await

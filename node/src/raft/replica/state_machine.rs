@@ -63,12 +63,10 @@ impl StateMachine {
     ) -> Result<(Self, JoinHandle<()>), ApplyError> {
         let origin: Arc<str> = Arc::from(origin);
         let applier = Applier::new(writer, Arc::clone(&origin), failures)?;
-        let (progress, states, keys, history) = (
-            applier.progress(),
-            applier.states(),
-            applier.keys(),
-            applier.history(),
-        );
+        let progress = applier.progress();
+        let states = applier.states();
+        let keys = applier.keys();
+        let history = applier.history();
         let facts = applier.facts.clone();
         let (applier, thread) = applier.start()?;
         Ok((

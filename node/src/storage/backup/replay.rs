@@ -45,9 +45,12 @@ impl BackupReader {
         sizes: &[u64],
         is_cancelled: impl Fn() -> bool,
     ) -> io::Result<S> {
-        let (mut shared, keys, stored) = (empty.shared(), RecentKeys::default(), self.sizes()?);
+        let mut shared = empty.shared();
+        let keys = RecentKeys::default();
+        let stored = self.sizes()?;
         let mut replay = Replay::over(empty).map_err(|error| self.diverged(&error))?;
         replay.defer_map_checks(keys.clone());
+
         for (log, size) in (0..).zip(sizes.iter().copied()) {
             let Some((head, stored)) = self
                 .heads
@@ -61,6 +64,7 @@ impl BackupReader {
                     self.root.display()
                 )));
             };
+
             self.replay_log(
                 &mut replay,
                 logs::first(log)..size,
@@ -73,6 +77,7 @@ impl BackupReader {
                     .map_err(|error| self.diverged(&error))?;
             }
         }
+
         Ok(replay.finish().map_err(|error| self.diverged(&error))?.1)
     }
 
@@ -84,14 +89,17 @@ impl BackupReader {
         (shared, keys): (&mut SharedState, &RecentKeys),
         is_cancelled: &impl Fn() -> bool,
     ) -> io::Result<()> {
-        let (log, mut told) = (logs::log_of(range.start), Instant::now());
+        let log = logs::log_of(range.start);
+        let mut logged_at = Instant::now();
         let archive = TileArchiveReader::open(&self.archive(), log)?;
+
         thread::scope(|scope| {
             let (checks, due) = mpsc::sync_channel::<MapCheck>(1);
             let indexing = scope.spawn(move || {
                 due.into_iter()
                     .try_for_each(|check| check.run(shared, keys))
             });
+
             let applied = self
                 .prepare_pages(scope, &archive, range.clone())
                 .try_for_each(|page| {
@@ -105,15 +113,17 @@ impl BackupReader {
                             "stopped during the replay: the next start begins again",
                         ));
                     }
-                    if told.elapsed() > LOG_INTERVAL {
+
+                    if logged_at.elapsed() > LOG_INTERVAL {
                         tracing::info!(
                             log,
                             done = logs::within(first),
                             of = logs::within(range.end),
                             "restoring"
                         );
-                        told = Instant::now();
+                        logged_at = Instant::now();
                     }
+
                     replay.sign_with_checked(signatures);
                     entries.into_iter().try_for_each(|entry| {
                         replay
@@ -126,6 +136,7 @@ impl BackupReader {
                             .map_err(io::Error::other)
                     })
                 });
+
             drop(checks);
             // A wrong map is at an earlier entry than anything found since.
             joined(indexing)
@@ -150,24 +161,26 @@ impl BackupReader {
             .next()
             .unwrap_or_default()
             .to_owned();
+
         scope.spawn(move || {
             while !range.is_empty() {
-                let (first, origin, path) = (
-                    range.start,
-                    origin.clone(),
-                    self.root.join(logs::backup_page(range.start)),
-                );
-                let page = decoded::<v1::SignaturesPage>(&path).and_then(|it| {
-                    if it.next_index > first {
-                        Ok(it)
+                let first = range.start;
+                let origin = origin.clone();
+                let path = self.root.join(logs::backup_page(first));
+                let page = decoded::<v1::SignaturesPage>(&path).and_then(|page| {
+                    if page.next_index > first {
+                        Ok(page)
                     } else {
                         Err(damaged(&path))
                     }
                 });
+
                 range.start = page
                     .as_ref()
                     .map_or(range.end, |page| page.next_index.min(range.end));
-                let (covered, mut entries) = (first..range.start, Vec::new());
+
+                let covered = first..range.start;
+                let mut entries = Vec::new();
                 let preparing = scope.spawn(move || {
                     let signatures = CheckedSignatures::check(page?.statements, &origin);
                     archive.each(covered, |_, entry| {
@@ -185,6 +198,7 @@ impl BackupReader {
                 }
             }
         });
+
         prepared.into_iter().map(joined)
     }
 

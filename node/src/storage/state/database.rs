@@ -130,12 +130,14 @@ impl StateDb {
         });
         let families = families.chain([(POSITION, options::of_table(&caches.blocks, Table::Head))]);
         let families = families.map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
+
         let db = open(
             &options::of_database(),
             directory.path(),
             families.collect(),
         )
         .map_err(|error| StoreError::database("opening", error))?;
+
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         let opened = Self {
@@ -147,6 +149,7 @@ impl StateDb {
             damage: caches.damage.clone(),
             directory,
         };
+
         match opened.apply_version()? {
             later if later > APPLY_VERSION => Err(StoreError::LaterVersion(later)),
             _ => opened.identified(),
@@ -161,10 +164,10 @@ impl StateDb {
         } else {
             listing::genesis(&self, log)?
         };
-        self.successor = genesis.map(|it| Successor {
+        self.successor = genesis.map(|genesis| Successor {
             log,
-            origin: it.origin.into(),
-            log_public_key: it.log_public_key,
+            origin: genesis.origin.into(),
+            log_public_key: genesis.log_public_key,
         });
         Ok(self)
     }
@@ -178,13 +181,17 @@ impl StateDb {
     /// Returns the number of the log.
     #[must_use]
     pub fn log(&self) -> u32 {
-        self.successor.as_ref().map_or(0, |it| it.log)
+        self.successor.as_ref().map_or(0, |successor| successor.log)
     }
 
     /// Returns the origin of the log, given that of the first one.
     #[must_use]
     pub fn origin(&self, first: &Arc<str>) -> Arc<str> {
-        Arc::clone(self.successor.as_ref().map_or(first, |it| &it.origin))
+        Arc::clone(
+            self.successor
+                .as_ref()
+                .map_or(first, |successor| &successor.origin),
+        )
     }
 
     /// Returns the apply version under which the state was last written.
@@ -292,14 +299,14 @@ impl StateDb {
         bytes: usize,
     ) -> Result<WriteBatch, StoreError> {
         let mut batch = WriteBatch::with_capacity_bytes(bytes + POSITION_BYTES);
-        let mut of = None;
+        let mut previous = None;
         for (table, key, value) in rows {
             // Rows of one table are mostly adjacent.
-            let family = match of {
+            let family = match previous {
                 Some((last, family)) if last == table => family,
                 Some(_) | None => self.family(table.name())?,
             };
-            of = Some((table, family));
+            previous = Some((table, family));
             match value {
                 Some(value) => batch.put_cf(family, key, value),
                 None => batch.delete_cf(family, key),
@@ -549,10 +556,12 @@ pub(super) fn read_all_at(path: &Path, step: impl Fn()) -> Result<(), StoreError
         .chain([POSITION])
         .collect();
     let db = DB::open_cf_for_read_only(&options, path, &names, false).map_err(failed)?;
+
     for name in names {
         let mut reading = ReadOptions::default();
         reading.fill_cache(false);
         reading.set_readahead_size(READ_AHEAD_BYTES);
+
         let mut rows = db.raw_iterator_cf_opt(family_of(&db, name)?, reading);
         rows.seek_to_first();
         while rows.valid() {

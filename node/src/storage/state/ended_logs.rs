@@ -111,7 +111,8 @@ fn check_end(state: &StateDb, path: &Path, end: &v1::Predecessor) -> Result<Tree
     if (head.size.0, &head.root.0[..]) == (end.size, &end.root[..]) {
         return Ok(head.size);
     }
-    let (found, named) = (head.size, &end.origin);
+    let found = head.size;
+    let named = &end.origin;
     let reason = format!(
         "it is not the log {named}, which ends at {}: it ends at {found}, with another root",
         end.size
@@ -212,7 +213,8 @@ impl EndedLogs {
         log: u32,
         files: &SnapshotFiles,
     ) -> Result<(), StoreError> {
-        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|it| it.predecessor) else {
+        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|genesis| genesis.predecessor)
+        else {
             return Ok(());
         };
         files.verify()?;
@@ -227,7 +229,8 @@ impl EndedLogs {
 
     /// Moves the final state of a log here, replacing what an interrupted attempt left.
     pub(super) fn take(&self, log: u32, from: &Path) -> Result<(), StoreError> {
-        let (path, closing) = (self.path(log), self.path(log).with_extension(CLOSING));
+        let path = self.path(log);
+        let closing = self.path(log).with_extension(CLOSING);
         let emptied = durable::create_directory(&self.root)
             .and_then(|()| remove(&path))
             .and_then(|()| remove(&closing));
@@ -256,15 +259,19 @@ impl EndedLogs {
     /// [`StoreError`] when its directory cannot be read, or holds another log.
     pub fn get(&self, newest: &StateDb, log: u32) -> Result<Option<Arc<EndedLog>>, StoreError> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let (path, closing) = (self.path(log), self.path(log).with_extension(CLOSING));
+        let path = self.path(log);
+        let closing = self.path(log).with_extension(CLOSING);
         if log >= newest.log() {
             return Ok(None);
         }
+
         if let Some(known) = open.get(&log).filter(|_| path.exists()) {
             return Ok(Some(Arc::clone(known)));
         }
         open.remove(&log);
-        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|it| it.predecessor) else {
+
+        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|genesis| genesis.predecessor)
+        else {
             return Ok(None);
         };
         if !path.exists() {
@@ -277,6 +284,7 @@ impl EndedLogs {
                 &end,
             )?;
         }
+
         let opened = Arc::new(EndedLog::open_with(&path, &end, &self.caches)?);
         open.insert(log, Arc::clone(&opened));
         Ok(Some(opened))

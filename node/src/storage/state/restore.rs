@@ -29,10 +29,8 @@ pub(crate) struct RestoreTarget {
 
 impl RestoreTarget {
     pub(crate) fn begin(dir: &DataDir) -> Result<Self, StoreError> {
-        let (scratch, caches) = (
-            Directory::temporary(dir.root().join("restoring")),
-            Caches::new(),
-        );
+        let scratch = Directory::temporary(dir.root().join("restoring"));
+        let caches = Caches::new();
         let target = StatePointer::read(&dir.state())?.database_path(&dir.state());
         for left_over in [scratch.path(), &target] {
             drop(fs::remove_dir_all(left_over));
@@ -84,10 +82,8 @@ impl WritableStore for RestoreTarget {
     }
 
     fn leave_log(&mut self) -> Result<(), StoreFault> {
-        let (log, copy) = (
-            listing::head(&self.state)?.size.log(),
-            self.scratch.path().join("ended"),
-        );
+        let log = listing::head(&self.state)?.size.log();
+        let copy = self.scratch.path().join("ended");
         let kept = self
             .state
             .0

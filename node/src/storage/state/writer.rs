@@ -134,7 +134,8 @@ impl StateWriter {
     /// # Errors
     /// [`StoreError`] when the disk fails.
     pub fn succeed(&mut self, changes: Changes) -> Result<(), StoreError> {
-        let (old, root) = (self.store.view(), self.store.root.clone());
+        let old = self.store.view();
+        let root = self.store.root.clone();
         let copy = |number| {
             let copy = Directory::temporary(StatePointer::database_name(&root, number));
             old.checkpoint(copy.path())

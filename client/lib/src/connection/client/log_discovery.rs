@@ -151,24 +151,30 @@ impl Client {
         let is_clear = |logs: &KnownLogs| {
             logs.is_settled() && expected_origin.is_none_or(|origin| logs.has(origin))
         };
+        // A survey that began while this one waited for the lock is recent enough.
         if surveyed.is_some_and(|began| began > requested_at) || is_clear(&self.known_logs()) {
             return;
         }
+
         let links = self.ledger.topology.nodes();
-        let (began, nodes) = (Instant::now(), links.len());
+        let began = Instant::now();
+        let nodes = links.len();
         let mut requests: JoinSet<_> = links
             .into_iter()
             .map(|link| with_timeout(self.retry.attempt, list(link)))
             .collect();
-        let (mut responses, mut until) = (Vec::new(), began + self.retry.attempt);
-        while let Ok(Some(answered)) = tokio::time::timeout_at(until, requests.join_next()).await {
-            let Ok(Ok(answer)) = answered else { continue };
-            responses.push(answer.into_inner());
+
+        let mut responses = Vec::new();
+        let mut until = began + self.retry.attempt;
+        while let Ok(Some(joined)) = tokio::time::timeout_at(until, requests.join_next()).await {
+            let Ok(Ok(response)) = joined else { continue };
+            responses.push(response.into_inner());
             until = until.min(Instant::now() + SURVEY_GRACE_PERIOD);
             if is_clear(&self.known_logs().weigh(&responses, nodes)) {
                 break;
             }
         }
+
         self.ledger.logs.learn(&responses, nodes);
         *surveyed = Some(began);
     }

@@ -44,10 +44,8 @@ impl MemberChecks {
     }
 
     fn is_time(&self) -> bool {
-        let (now, next) = (
-            self.since.elapsed().as_secs(),
-            self.next.load(Ordering::Relaxed),
-        );
+        let now = self.since.elapsed().as_secs();
+        let next = self.next.load(Ordering::Relaxed);
         now >= next
             && self
                 .next
@@ -98,26 +96,28 @@ impl Client {
 
     /// Asks the preferred node, and all nodes if that has news or does not respond.
     async fn check_members(&self, unless_within: Duration) {
-        let (topology, mut checked) = (
-            &self.ledger.topology,
-            self.ledger.member_checks.checked.lock().await,
-        );
+        let topology = &self.ledger.topology;
+        let mut checked = self.ledger.member_checks.checked.lock().await;
         if !topology.discovers || checked.is_some_and(|ended| ended.elapsed() < unless_within) {
             return;
         }
-        let (known, nodes) = (topology.known(), topology.nodes());
+
+        let known = topology.known();
+        let nodes = topology.nodes();
         let Some(preferred) = nodes
             .get(self.ledger.current.load(Ordering::Relaxed) % nodes.len().max(1))
             .cloned()
         else {
             return;
         };
+
         let has_news = match list_members(preferred.clone()).await {
             Ok(list) => list.is_none_or(|list| !known.agrees_with(&list)),
             // Such as a node of an earlier release.
             Err(Fault::Refused(refusal)) => refusal.is_retryable(),
             Err(Fault::Connection(_) | Fault::TimedOut(_)) => true,
         };
+
         if has_news {
             let lists = ask_all(nodes).await;
             if lists.is_empty() {
@@ -125,6 +125,9 @@ impl Client {
             } else {
                 topology.update(known.weigh(&lists))
             }
+
+            // The preferred node stays preferred if it responded, but its position may have
+            // changed.
             if let Some(index) = topology
                 .nodes()
                 .iter()
@@ -135,6 +138,7 @@ impl Client {
                 self.ledger.current.store(index, Ordering::Relaxed);
             }
         }
+
         *checked = Some(Instant::now());
     }
 }
@@ -150,11 +154,10 @@ async fn list_members(link: Link) -> Result<Option<MemberList>, Fault> {
 
 /// Returns once all nodes have responded, or the others are late.
 async fn ask_all(nodes: Vec<Link>) -> Vec<MemberList> {
-    let (majority, mut requests) = (
-        nodes.len() / 2 + 1,
-        nodes.into_iter().map(list_members).collect::<JoinSet<_>>(),
-    );
-    let (mut lists, mut until) = (Vec::new(), Instant::now() + REQUEST_TIMEOUT);
+    let majority = nodes.len() / 2 + 1;
+    let mut requests = nodes.into_iter().map(list_members).collect::<JoinSet<_>>();
+    let mut lists = Vec::new();
+    let mut until = Instant::now() + REQUEST_TIMEOUT;
     while let Ok(Some(answered)) = tokio::time::timeout_at(until, requests.join_next()).await {
         let Ok(Ok(Some(list))) = answered else {
             continue;

@@ -44,7 +44,8 @@ impl LinkList {
     }
 
     pub(super) fn newest(&self, topology: &Topology) -> &[Link] {
-        let (mut list, version) = (self, topology.version.load(Ordering::Acquire));
+        let mut list = self;
+        let version = topology.version.load(Ordering::Acquire);
         while list.version < version {
             list = list
                 .next
@@ -89,32 +90,29 @@ impl Topology {
         let ended = profile.ended_logs().unwrap_or_default();
         let configured_servers: Vec<_> = ended
             .into_iter()
-            .flat_map(|log| log.endpoints.into_iter().map(move |it| (log.number, it)))
+            .flat_map(|log| {
+                log.endpoints
+                    .into_iter()
+                    .map(move |endpoint| (log.number, endpoint))
+            })
             .collect();
-        let (file, known, discovers) = (
-            KnownMembers::beside(profile),
-            KnownMembers::of(profile),
-            profile.discovers(),
-        );
+
+        let file = KnownMembers::beside(profile);
+        let known = KnownMembers::of(profile);
+        let discovers = profile.discovers();
+
         let nodes = profile.endpoints.iter().map(|endpoint| (None, endpoint));
+        let servers = configured_servers
+            .iter()
+            .map(|(log, endpoint)| (Some(*log), endpoint));
         let configured = nodes
-            .chain(
-                configured_servers
-                    .iter()
-                    .map(|(log, endpoint)| (Some(*log), endpoint)),
-            )
+            .chain(servers)
             .map(|(log, endpoint)| {
-                Ok((
-                    log,
-                    Link::new(
-                        endpoint,
-                        channel(endpoint, profile.tls.as_ref(), share)?,
-                        0,
-                        Arc::clone(&logs),
-                    ),
-                ))
+                let channel = channel(endpoint, profile.tls.as_ref(), share)?;
+                Ok((log, Link::new(endpoint, channel, 0, Arc::clone(&logs))))
             })
             .collect::<Result<_, TlsError>>()?;
+
         let state = Mutex::new(TopologyState {
             known: known.clone(),
             file: file.clone(),
@@ -131,12 +129,12 @@ impl Topology {
             configured_servers,
             discovers,
         };
-        topology.connect(
-            &mut topology.state(),
-            KnownMembers::read(&file, profile)
-                .filter(|_| discovers)
-                .unwrap_or(known),
-        )?;
+
+        let known = match KnownMembers::read(&file, profile) {
+            Some(stored) if discovers => stored,
+            _ => known,
+        };
+        topology.connect(&mut topology.state(), known)?;
         Ok(topology)
     }
 
@@ -154,7 +152,8 @@ impl Topology {
 
     /// Returns the nodes, and then the servers of the selected log.
     pub(super) fn links(&self, selection: &Selection) -> LinkList {
-        let (state, log) = (self.state(), selection.log);
+        let state = self.state();
+        let log = selection.log;
         let servers = state
             .servers
             .iter()
@@ -221,10 +220,8 @@ impl Topology {
     /// Keeps the connections to endpoints that stay.
     fn connect(&self, state: &mut TopologyState, known: KnownMembers) -> Result<(), TlsError> {
         let link = |endpoint: &Endpoint| {
-            let (name, configured) = (
-                endpoint.to_string(),
-                state.configured.iter().map(|(_, link)| link),
-            );
+            let name = endpoint.to_string();
+            let configured = state.configured.iter().map(|(_, link)| link);
             let mut open = configured
                 .chain(&state.nodes)
                 .chain(state.servers.iter().map(|(_, link)| link));
@@ -238,11 +235,13 @@ impl Topology {
                 )),
             }
         };
+
         let nodes = known
             .nodes()
             .iter()
             .map(link)
             .collect::<Result<Vec<_>, TlsError>>()?;
+
         let mut seen = BTreeSet::new();
         let servers = self
             .configured_servers
@@ -253,7 +252,10 @@ impl Topology {
         let servers = servers
             .map(|(log, endpoint)| Ok((log, link(&endpoint)?)))
             .collect::<Result<_, TlsError>>()?;
-        (state.known, state.nodes, state.servers) = (known, nodes, servers);
+
+        state.known = known;
+        state.nodes = nodes;
+        state.servers = servers;
         self.version.fetch_add(1, Ordering::Release);
         Ok(())
     }

@@ -20,6 +20,7 @@ impl Collector {
         let Some(batch) = self.signed_batch(submission) else {
             return Err(self.taken_over());
         };
+
         let receipt = send(&self.client, &batch)
             .await
             .map_err(|error| self.handle_send_error(error))?;
@@ -43,6 +44,7 @@ impl Collector {
             self.chain = ChainState::Unopened;
             return error.into();
         }
+
         match error {
             CallError::Refused(refusal) if is_epoch_over(&Fault::Refused(refusal.clone())) => {
                 self.taken_over()
@@ -56,7 +58,7 @@ impl Collector {
             CallError::GaveUp { .. }
                 if error
                     .refusal()
-                    .is_some_and(|it| it.reason == Reason::LogNotHere) =>
+                    .is_some_and(|refusal| refusal.reason == Reason::LogNotHere) =>
             {
                 self.chain = ChainState::Unopened;
                 error.into()
@@ -114,22 +116,23 @@ impl Collector {
     ) -> Result<v1::AppendResponse, AppendError> {
         check_receipt(batch, &receipt)?;
         self.claim_content(&batch.events, &receipt);
+
         let purpose = self
             .journal
             .state()
             .waiting_at(submission)
             .map(|waiting| waiting.purpose.clone());
         self.journal.acknowledged(submission, receipt.clone())?;
+
         if purpose == Some(Purpose::Record) {
             self.unreported.push((submission, receipt.clone()));
         }
-        if let Some(moving) = self
-            .migration
-            .as_mut()
-            .filter(|_| !matches!(purpose, Some(Purpose::ReportLoss(_))))
+        if let Some(migration) = &mut self.migration
+            && !matches!(purpose, Some(Purpose::ReportLoss(_)))
         {
-            moving.receipts.push(receipt.clone());
+            migration.receipts.push(receipt.clone());
         }
+
         Ok(receipt)
     }
 
@@ -142,7 +145,8 @@ impl Collector {
 
     pub(super) fn taken_over(&mut self) -> AppendError {
         let ours = self.journal.state().epoch();
-        (self.pipeline, self.migration) = (None, None);
+        self.pipeline = None;
+        self.migration = None;
         self.chain = ChainState::TakenOver(ours);
         AppendError::TakenOver { ours }
     }
@@ -170,6 +174,7 @@ pub(super) fn check_receipt(
     {
         return Ok(());
     }
+
     Err(AppendError::WrongReceipt {
         expected_epoch: batch.epoch,
         expected_sequence: batch.sequence,

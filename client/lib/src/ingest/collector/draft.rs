@@ -77,11 +77,10 @@ impl DraftBatch {
             purpose: Purpose::of_calls(resolved, intents.len()),
             ..Self::default()
         };
-        for (event, caller) in outcomes
-            .iter()
-            .map(|event| (event, ""))
-            .chain(intents.iter().map(|(event, caller)| (event, *caller)))
-        {
+
+        let outcomes = outcomes.iter().map(|event| (event, ""));
+        let intents = intents.iter().map(|(event, caller)| (event, *caller));
+        for (event, caller) in outcomes.chain(intents) {
             draft.push(SourceEvent {
                 event: event.encode_to_vec().into(),
                 source: None,

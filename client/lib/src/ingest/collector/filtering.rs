@@ -78,15 +78,19 @@ impl Collector {
         let Ok(mut event) = v1::Event::decode(encoded.clone()) else {
             return Ok(());
         };
-        let fitted = encoded.len() <= crate::EVENT_BYTES_MAX;
+        let was_within_limit = encoded.len() <= crate::EVENT_BYTES_MAX;
+
+        let has_changed_text = privacy.filter(&mut event)?;
         // Boxed, so that this rare path does not enlarge the future of every append.
-        if privacy.filter(&mut event)?
-            | Box::pin(privacy.filter_names(&self.signer.name().collector_id, &mut event)).await?
-        {
+        let has_changed_names =
+            Box::pin(privacy.filter_names(&self.signer.name().collector_id, &mut event)).await?;
+
+        if has_changed_text || has_changed_names {
             // A pseudonym may be longer than its address.
-            *encoded = if fitted { truncate_event(event) } else { event }
-                .encode_to_vec()
-                .into();
+            if was_within_limit {
+                event = truncate_event(event);
+            }
+            *encoded = event.encode_to_vec().into();
         }
         Ok(())
     }
@@ -104,13 +108,16 @@ impl Collector {
     pub(super) fn note_payload_refusal(&self, error: &CallError) -> bool {
         let is_over_quota = |reason| matches!(reason, Reason::QuotaExceeded | Reason::BeyondQuota);
         // Released nodes name the quota only in the message.
-        let is_for_payloads = error
-            .refusal()
-            .is_some_and(|it| is_over_quota(it.reason) && it.message.contains("bytes of payloads"));
-        self.content
-            .as_ref()
-            .filter(|_| is_for_payloads)
-            .map(ContentQueue::note_quota_exceeded)
-            .is_some()
+        let is_for_payloads = error.refusal().is_some_and(|refusal| {
+            is_over_quota(refusal.reason) && refusal.message.contains("bytes of payloads")
+        });
+
+        match &self.content {
+            Some(content) if is_for_payloads => {
+                content.note_quota_exceeded();
+                true
+            }
+            _ => false,
+        }
     }
 }

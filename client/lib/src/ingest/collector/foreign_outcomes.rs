@@ -36,28 +36,26 @@ impl Collector {
     ) -> Result<(), AppendError> {
         let state = self.journal.state();
         let acknowledged = state.acknowledged().unwrap_or(LaneCursor::START.batch);
-        let owes = state.allowed().next().is_some() || state.waiting_count() > 0;
+        let has_pending = state.allowed().next().is_some() || state.waiting_count() > 0;
         if !matches!(self.ownership, Ownership::Granted(_))
-            || !owes
+            || !has_pending
             || opened.last() <= acknowledged
         {
             return Ok(());
         }
-        let logged = self
-            .logged_outcomes(
-                LaneCursor {
-                    log,
-                    batch: acknowledged,
-                },
-                opened,
-            )
-            .await?;
-        let (state, mut redundant) = (self.journal.state(), Vec::new());
+
+        let cursor = LaneCursor {
+            log,
+            batch: acknowledged,
+        };
+        let logged = self.logged_outcomes(cursor, opened).await?;
+
+        let state = self.journal.state();
+        let mut redundant = Vec::new();
         for (submission, allowed) in state.allowed() {
-            match v1::Event::decode(allowed.event.clone())
-                .ok()
-                .and_then(|intent| logged.get(&intent.event_id))
-            {
+            let intent = v1::Event::decode(allowed.event.clone()).ok();
+            match intent.and_then(|intent| logged.get(&intent.event_id)) {
+                // A caller here may still report what really happened.
                 Some(status) if is_placeholder(*status) && self.permitted.contains(&submission) => {
                     self.given_up_elsewhere.insert(submission);
                 }
@@ -65,6 +63,7 @@ impl Collector {
                 None => {}
             }
         }
+
         for (submission, waiting) in state
             .waiting()
             .filter(|(_, waiting)| matches!(waiting.purpose, Purpose::Resolve(_)))
@@ -82,9 +81,11 @@ impl Collector {
                 redundant.push(submission);
             }
         }
-        Ok(redundant
-            .into_iter()
-            .try_for_each(|submission| self.journal.superseded(submission))?)
+
+        for submission in redundant {
+            self.journal.superseded(submission)?;
+        }
+        Ok(())
     }
 
     /// Returns the status of the last outcome of each intent after `cursor`.
@@ -93,10 +94,8 @@ impl Collector {
         cursor: LaneCursor,
         opened: &ChainPosition,
     ) -> Result<HashMap<Vec<u8>, OutcomeStatus>, CallError> {
-        let (mut reader, mut logged) = (
-            LaneEventReader::new(&self.client, self.signer.name(), cursor),
-            HashMap::new(),
-        );
+        let mut reader = LaneEventReader::new(&self.client, self.signer.name(), cursor);
+        let mut logged = HashMap::new();
         let read = async {
             while let Some(page) = reader.next_page_until(opened.last()).await? {
                 logged.extend(
@@ -106,6 +105,7 @@ impl Collector {
             }
             Ok(())
         };
+
         match read.await {
             Err(error) if !LaneEventReader::is_unlistable(&error) => return Err(error),
             // A duplicate outcome is better than none.

@@ -23,8 +23,10 @@ impl Collector {
         if !self.may_have_unreported_loss() {
             return Ok(());
         }
+
         self.is_loss_report_deferred = false;
         self.flush_all().await?;
+
         // While the ledger cannot take the report, opening a lane again would only add entries.
         if self.is_outdated() || self.next_loss_report().await?.is_some() {
             self.ready().await?;
@@ -43,16 +45,13 @@ impl Collector {
 
     /// Returns `None` if there is nothing to report, or the ledger cannot take it yet.
     pub(super) async fn next_loss_report(&mut self) -> Result<Option<DraftBatch>, AppendError> {
-        let Some(report) = self
-            .journal
-            .state()
-            .unreported_losses()
-            .first()
-            .copied()
-            .filter(|_| !self.is_loss_report_deferred)
-        else {
+        if self.is_loss_report_deferred {
+            return Ok(None);
+        }
+        let Some(report) = self.journal.state().unreported_losses().first().copied() else {
             return Ok(None);
         };
+
         let lane = self.signer.name();
         let request = &v1::GetCollectorHeadRequest {
             collector_id: lane.collector_id.clone(),
@@ -64,13 +63,14 @@ impl Collector {
                 link.ingest_api().get_collector_head(request.clone()).await
             })
             .await?;
-        let Some(registration) = head
-            .registration
-            .filter(|_| Feature::LossReports.is_in(head.apply_version))
-        else {
-            self.is_loss_report_deferred = true;
-            return Ok(None);
+        let registration = match head.registration {
+            Some(registration) if Feature::LossReports.is_in(head.apply_version) => registration,
+            _ => {
+                self.is_loss_report_deferred = true;
+                return Ok(None);
+            }
         };
+
         let event = v1::Event {
             event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
             tenant_id: registration.tenant_id,

@@ -55,6 +55,7 @@ impl Collector {
         if self.epoch() == Epoch(0) {
             return Ok(AppendReport::default());
         }
+
         self.client.learn_logs().await?;
         let done = if self.is_outdated() {
             self.ready().await?
@@ -76,22 +77,24 @@ impl Collector {
         &mut self,
         events: &[SourceEvent],
     ) -> Result<AppendReport, AppendError> {
-        if !events
+        let has_duplicates = events
             .iter()
             .filter_map(|event| event.source.as_ref())
-            .any(|source| self.knows(source))
-        {
+            .any(|source| self.knows(source));
+        if !has_duplicates {
             return Ok(AppendReport::default());
         }
+
         if self
             .logs_checked_at
-            .is_none_or(|at| at.elapsed() > LOSS_CHECK_INTERVAL)
+            .is_none_or(|checked_at| checked_at.elapsed() > LOSS_CHECK_INTERVAL)
         {
             if let Err(error) = self.client.with_retry(self.short()).learn_logs().await {
                 tracing::debug!(%error, "cannot check whether the log has ended: deduplicating by the journal alone");
             }
             self.logs_checked_at = Some(Instant::now());
         }
+
         if self.is_outdated() {
             self.ready().await
         } else {
@@ -139,10 +142,12 @@ impl Collector {
                 _ => (),
             }
         }
+
         if !matches!(self.chain, ChainState::Open(_)) || self.is_outdated() {
             // Boxed, so that this rare path does not enlarge the future of every append.
             Box::pin(self.reopen()).await?;
         }
+
         Ok(self.migration.take().unwrap_or_default().receipts)
     }
 
@@ -156,6 +161,7 @@ impl Collector {
         if end.loss().is_none() && receipt.first_index < end.size {
             return Ok(());
         }
+
         self.chain = ChainState::Unopened;
         let message = format!(
             "{} has ended, and its receipt for entry {} does not count",
@@ -184,24 +190,28 @@ impl Collector {
         receipts: &mut Vec<v1::AppendResponse>,
     ) -> Result<(), AppendError> {
         self.settle_ended(opened, receipts).await?;
+
         let known = self.client.known_logs();
         let ends: Vec<_> = (self.log()..known.newest())
             .filter_map(|log| Some(known.end(log)?.loss()?.size))
             .collect();
-        let (is_after_loss, sources, lost) = (
-            !ends.is_empty(),
-            self.known_sources(),
-            self.lost_before(opened),
-        );
+        let is_after_loss = !ends.is_empty();
+        let sources_before = self.known_sources();
+        let lost = self.lost_before(opened);
+
+        // Written first, so that the journal never names a log that its directory does not know.
         let path = self.journal_directory().join(LOGS);
         known
             .write(&path)
             .map_err(|source| JournalError::File { path, source })?;
+
         self.journal
             .moved(opened.successor(), opened.last(), ends)?;
         self.journal.opened(opened.epoch)?;
-        let forgotten = sources - self.known_sources();
+
+        let forgotten = sources_before - self.known_sources();
         self.lost_sources += forgotten;
+
         match lost {
             Some(lost) if !is_after_loss => return Err(lost),
             Some(lost) => {
@@ -217,41 +227,48 @@ impl Collector {
         opened: &ChainPosition,
         receipts: &mut Vec<v1::AppendResponse>,
     ) -> Result<(), AppendError> {
-        let (signed, known) = (self.signed_batches(), self.client.known_logs());
+        let signed = self.signed_batches();
+        let known = self.client.known_logs();
         let successor = self.journal.state().successor();
-        let was_invented = successor.is_some_and(|origin| !known.has(origin));
+        let is_log_unknown = successor.is_some_and(|origin| !known.has(origin));
         let has_head = signed.iter().any(|(_, batch)| {
             opened.follows(batch, successor.unwrap_or(&self.signer.name().origin))
         });
+
         let mut is_served = true;
         for (submission, batch) in signed {
-            if was_invented || (Epoch(batch.epoch), Sequence(batch.sequence)) > opened.last() {
+            if is_log_unknown || (Epoch(batch.epoch), Sequence(batch.sequence)) > opened.last() {
                 self.journal.orphaned(submission).await?;
                 continue;
             }
+
             // The head is chained to the batches before it in its epoch.
-            let is_taken = has_head && Epoch(batch.epoch) == opened.last().0;
-            if is_taken && !is_served {
+            let is_in_log = has_head && Epoch(batch.epoch) == opened.last().0;
+            if is_in_log && !is_served {
                 self.journal.taken_without_receipt(submission)?;
                 continue;
             }
+
+            // The short timeout comes first: a batch that is known to be in the log needs no
+            // receipt, so it is not worth waiting for a node that serves the ended log.
             let mut sent = send(&self.client.with_retry(self.short()), &batch).await;
             is_served = !sent.as_ref().is_err_and(|error| {
                 error
                     .refusal()
-                    .is_some_and(|it| it.reason == Reason::LogNotHere)
+                    .is_some_and(|refusal| refusal.reason == Reason::LogNotHere)
             });
-            if sent.as_ref().is_err_and(CallError::is_retryable) && (is_served || !is_taken) {
+            if sent.as_ref().is_err_and(CallError::is_retryable) && (is_served || !is_in_log) {
                 sent = send(&self.client, &batch).await;
             }
+
             match sent {
                 Ok(receipt) if !known.is_beyond_end(receipt.first_index) => {
                     receipts.push(self.write_receipt(submission, &batch, receipt)?)
                 }
-                _ if is_taken => self.journal.taken_without_receipt(submission)?,
+                _ if is_in_log => self.journal.taken_without_receipt(submission)?,
                 Ok(_) => self.journal.orphaned(submission).await?,
-                Err(CallError::Refused(it))
-                    if it.reason == Reason::LogEnded || is_not_in_the_log(it.reason) =>
+                Err(CallError::Refused(refusal))
+                    if refusal.reason == Reason::LogEnded || is_not_in_the_log(refusal.reason) =>
                 {
                     self.journal.orphaned(submission).await?;
                 }

@@ -90,26 +90,27 @@ impl Collector {
     /// Returns the events that the journal has not yet delivered.
     #[must_use]
     pub fn backlog(&self) -> JournalBacklog {
-        let (state, log) = (self.journal.state(), self.log());
+        let state = self.journal.state();
+        let log = self.log();
         let waiting = state.waiting().flat_map(|(_, waiting)| waiting.split().0);
+
         let missing = state.allowed().filter_map(|(_, allowed)| {
             let status = if allowed.told_until_unix_s > 0 {
                 v1::OutcomeStatus::Unknown
             } else {
                 v1::OutcomeStatus::Cancelled
             };
+            let outcome = v1::ActionOutcome {
+                status: status.into(),
+                ..Default::default()
+            };
+
             // Always decodes: `Journal::open` checks the stored intents, and this process encoded
             // the others.
             let intent = v1::Event::decode(allowed.event.clone()).ok()?;
-            Some(outcome_event(
-                intent,
-                v1::ActionOutcome {
-                    status: status.into(),
-                    ..Default::default()
-                },
-                Vec::new(),
-            ))
+            Some(outcome_event(intent, outcome, Vec::new()))
         });
+
         JournalBacklog {
             acknowledged: LaneCursor {
                 log,
@@ -148,6 +149,7 @@ impl Collector {
                 .await
                 .map_err(|_| AppendError::NotOpen)?;
         }
+
         if self.is_guarded() && self.is_behind_its_lane().await? {
             Err(self.taken_over())
         } else {
@@ -161,6 +163,7 @@ impl Collector {
         if !self.is_guarded() {
             return Ok(());
         }
+
         let state = self.journal.state();
         // The clone of a running process may have signed other events at the same position.
         let is_forked = |batch: &v1::Batch| {
@@ -172,6 +175,7 @@ impl Collector {
             || state
                 .waiting()
                 .any(|(_, waiting)| is_forked(&waiting.batch));
+
         if is_foreign {
             Err(self.taken_over())
         } else {

@@ -44,6 +44,7 @@ impl Collector {
                 Err(error) if self.is_log_ended_error(&error) => break,
                 Err(error) => return Err(error),
             };
+
             let link = self
                 .pipeline
                 .take()
@@ -51,13 +52,16 @@ impl Collector {
             if is_epoch_over(&fault) {
                 return Err(self.taken_over());
             }
+
             let fault = self.client.follow(self.client.newest_log(), fault).await;
             if self.is_outdated() {
                 break;
             }
+
             self.client.fail_over(&link, &fault);
             attempts.back_off(&link.endpoint(), fault).await?;
         }
+
         receipts.extend(self.migrate().await?);
         Ok(receipts)
     }
@@ -76,6 +80,7 @@ impl Collector {
         if let Err(fault) = self.send_unsent().await {
             return Ok(Err(fault));
         }
+
         while self.waiting() > max_pending {
             match self.next_receipt().await {
                 Ok(receipt) => receipts.push(self.take_receipt(receipt)?),
@@ -90,18 +95,20 @@ impl Collector {
         if self.pipeline.is_some() {
             return Ok(());
         }
+
         let link = self.client.link().clone();
         let (requests, batches) = mpsc::channel(WINDOW);
         let mut ingest = link.ingest_api();
-        let answer = with_timeout(
+        let response = with_timeout(
             self.client.retry().attempt,
             ingest.append_stream(ReceiverStream::new(batches)),
         )
         .await;
+
         self.pipeline = Some(Pipeline {
             link,
             requests,
-            receipts: answer?.into_inner(),
+            receipts: response?.into_inner(),
             sent: None,
         });
         Ok(())
@@ -111,10 +118,12 @@ impl Collector {
         let Some(pipeline) = &mut self.pipeline else {
             return Err(broken());
         };
+
         for (submission, waiting) in self.journal.state().waiting() {
             if Some(submission) <= pipeline.sent {
                 continue;
             }
+
             let request = v1::AppendRequest {
                 batch: Some(waiting.batch.clone()),
             };
@@ -149,7 +158,7 @@ impl Collector {
             .journal
             .state()
             .first_waiting()
-            .map(|(at, waiting)| (at, waiting.batch.clone()))
+            .map(|(submission, waiting)| (submission, waiting.batch.clone()))
         else {
             return Ok(receipt);
         };

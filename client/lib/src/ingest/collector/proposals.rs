@@ -76,6 +76,7 @@ impl Collector {
         let filtered = proposal
             .filter(self.privacy.as_ref(), &self.signer.name().collector_id)
             .await?;
+
         let verdicts = self.propose_all(&[], &[&filtered], until, |_| true).await?;
         verdicts
             .and_then(|mut verdicts| verdicts.pop())
@@ -94,52 +95,60 @@ impl Collector {
     ) -> Result<Option<Vec<ProposalResult<AllowedAction>>>, AppendError> {
         let intents: Vec<_> = proposals
             .iter()
-            .map(|it| (it.attempt(self.content.as_ref()), it.caller.as_str()))
+            .map(|proposal| {
+                let event = proposal.attempt(self.content.as_ref());
+                (event, proposal.caller.as_str())
+            })
             .collect();
-        if let Some((place, bytes)) = intents
-            .iter()
-            .map(|(event, _)| event.encoded_len())
-            .enumerate()
-            .find(|it| it.1 > EVENT_BYTES_MAX)
-        {
-            return Err(AppendError::EventTooLarge { place, bytes });
+        for (place, (event, _)) in intents.iter().enumerate() {
+            let bytes = event.encoded_len();
+            if bytes > EVENT_BYTES_MAX {
+                return Err(AppendError::EventTooLarge { place, bytes });
+            }
         }
-        let Ok(answered) =
+
+        let Ok(response) =
             tokio::time::timeout_at(until, self.request_verdicts(outcomes, &intents, until)).await
         else {
             return Ok(None);
         };
-        let (batch, receipt) = answered?;
-        let (first, lane) = (
-            receipt.events.len().saturating_sub(intents.len()),
-            self.signer.name().lane,
-        );
-        let (mut verdicts, mut told_until, mut permitted) = (Vec::new(), Vec::new(), Vec::new());
-        for ((offset, verdict), ((event, _), proposal)) in receipt
-            .events
-            .iter()
-            .enumerate()
-            .skip(first)
-            .zip(intents.into_iter().zip(proposals))
-        {
-            let (submission, index) = (batch.of_event(offset), receipt.first_index + offset as u64);
-            if let (Some(queue), Some(arguments), v1::Verdict::RequireApproval) =
-                (&self.content, &proposal.arguments, verdict.verdict())
+        let (batch, receipt) = response?;
+
+        // In the batch, the intents come after the outcomes.
+        let first_intent = receipt.events.len().saturating_sub(intents.len());
+        let intent_receipts = receipt.events.iter().enumerate().skip(first_intent);
+        let proposed = intents.into_iter().zip(proposals);
+        let lane = self.signer.name().lane;
+
+        let mut verdicts = Vec::new();
+        let mut outcome_deadlines = Vec::new();
+        let mut permitted = Vec::new();
+        for ((offset, event_receipt), ((event, _), proposal)) in intent_receipts.zip(proposed) {
+            let submission = batch.of_event(offset);
+            let index = receipt.first_index + offset as u64;
+            let verdict = event_receipt.verdict();
+
+            if verdict == v1::Verdict::RequireApproval
+                && let Some(queue) = &self.content
+                && let Some(arguments) = &proposal.arguments
             {
                 queue.push_for_approval(&proposal.caller, arguments, index);
             }
-            let is_told = verdict.verdict() == v1::Verdict::Allow && is_awaited(offset - first);
-            told_until.push(if is_told {
-                unix_s().saturating_add(proposal.outcome_timeout.as_secs())
+
+            if verdict == v1::Verdict::Allow && is_awaited(offset - first_intent) {
+                let deadline = unix_s().saturating_add(proposal.outcome_timeout.as_secs());
+                outcome_deadlines.push(deadline);
+                permitted.push(submission);
             } else {
-                0
-            });
-            permitted.extend(is_told.then_some(submission));
+                // No caller will act on it. If it was allowed, 0 makes its outcome CANCELLED.
+                outcome_deadlines.push(0);
+            }
+
             let decided = ProposalDecision {
                 index,
                 lane,
                 event_id: event.event_id,
-                receipt: verdict.clone(),
+                receipt: event_receipt.clone(),
             };
             verdicts.push(ProposalResult::of(decided, |decided| AllowedAction {
                 submission,
@@ -147,9 +156,10 @@ impl Collector {
                 decided,
             }));
         }
+
         // The callers get their verdicts only after this is written.
         self.journal
-            .acknowledged_to_callers(batch, receipt, told_until)?;
+            .acknowledged_to_callers(batch, receipt, outcome_deadlines)?;
         self.permitted.extend(permitted);
         Ok(Some(verdicts))
     }
@@ -166,7 +176,9 @@ impl Collector {
         loop {
             self.flush_and_open().await?;
             self.journal.compact_if_worthwhile()?;
+
             match self.request_verdicts_once(outcomes, intents, until).await {
+                // The next attempt marks the payloads as dropped, and so is within the quota.
                 Err(AppendError::Call(error))
                     if may_drop_content && self.note_payload_refusal(&error) =>
                 {
@@ -174,7 +186,7 @@ impl Collector {
                 }
                 // The ended log did not accept it, so retry in the successor.
                 Err(error) if self.is_log_ended_error(&error) => (),
-                answered => return answered,
+                result => return result,
             }
         }
     }
@@ -186,40 +198,47 @@ impl Collector {
         until: Instant,
     ) -> Result<(Submission, v1::AppendResponse), AppendError> {
         let draft = DraftBatch::of_calls(self.outcome_events(outcomes)?, intents);
-        let (has_outcomes, is_shared) =
-            (draft.events.len() > intents.len(), draft.events.len() > 1);
+        let has_outcomes = draft.events.len() > intents.len();
+        let is_shared = draft.events.len() > 1;
+
         let submission = self.write_signed(draft)?;
-        outcomes
-            .iter()
-            .for_each(|it| _ = self.permitted.remove(&it.intent));
+        for outcome in outcomes {
+            self.permitted.remove(&outcome.intent);
+        }
+
         // An outcome that the log has and the disk lacks would be reported again. Intents alone are
         // synced while the ledger decides.
         if has_outcomes {
             self.journal.sync().await?;
         }
+
         let Some(batch) = self.signed_batch(submission) else {
             return Err(self.taken_over());
         };
         let call = |link: Link| {
             let batch = Some(batch.clone());
             async move {
-                match is_shared {
-                    true => link.ingest_api().append(v1::AppendRequest { batch }).await,
-                    false => Ok(link
+                // `Propose` takes a batch of one intent only.
+                if is_shared {
+                    link.ingest_api().append(v1::AppendRequest { batch }).await
+                } else {
+                    let response = link
                         .ingest_api()
                         .propose(v1::ProposeRequest { batch })
-                        .await?
-                        .map(receipt_of)),
+                        .await?;
+                    Ok(response.map(receipt_of))
                 }
             }
         };
+
         let within = until.saturating_duration_since(Instant::now());
-        let (answer, synced): (Result<_, CallError>, _) = tokio::join!(
+        let (response, synced): (Result<_, CallError>, _) = tokio::join!(
             self.client.call_hedged(within, HEDGE_DELAY, call),
             self.journal.sync()
         );
         synced?;
-        let receipt = answer.map_err(|error| self.handle_send_error(error))?;
+
+        let receipt = response.map_err(|error| self.handle_send_error(error))?;
         check_receipt(&batch, &receipt)?;
         self.check_log(&receipt)?;
         self.claim_content(&batch.events, &receipt);
@@ -237,12 +256,13 @@ impl Collector {
         allowed: AllowedAction,
         outcome: v1::ActionOutcome,
     ) -> Result<(), AppendError> {
-        self.record_outcomes(&[PendingOutcome {
+        let pending = PendingOutcome {
             intent: allowed.submission,
             outcome,
             payloads: allowed.payloads,
-        }])
-        .await?;
+        };
+
+        self.record_outcomes(&[pending]).await?;
         self.flush().await.map(drop)
     }
 
@@ -256,23 +276,24 @@ impl Collector {
         intent_event_id: &[u8],
         outcome: v1::ActionOutcome,
     ) -> Result<(), ProposeError> {
-        let is_it = |event: &[u8]| {
+        let has_id = |event: &[u8]| {
             v1::Event::decode(event).is_ok_and(|event| event.event_id == intent_event_id)
         };
         let known = self
             .journal
             .state()
             .allowed()
-            .find(|(_, allowed)| is_it(&allowed.event))
+            .find(|(_, allowed)| has_id(&allowed.event))
             .map(|(submission, _)| submission);
         let submission = known.ok_or(ProposeError::NotAllowed)?;
+
         self.permitted.insert(submission);
-        self.record_outcomes(&[PendingOutcome {
+        let pending = PendingOutcome {
             intent: submission,
             outcome,
             payloads: Vec::new(),
-        }])
-        .await?;
+        };
+        self.record_outcomes(&[pending]).await?;
         Ok(self.flush().await.map(drop)?)
     }
 
@@ -295,8 +316,12 @@ impl Collector {
             .allowed()
             .filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
         let open: Vec<_> = open
-            .filter_map(|(of, allowed)| Some((of, v1::Event::decode(allowed.event.clone()).ok()?)))
+            .filter_map(|(submission, allowed)| {
+                let event = v1::Event::decode(allowed.event.clone()).ok()?;
+                Some((submission, event))
+            })
             .collect();
+
         self.permitted
             .extend(open.iter().map(|(submission, _)| *submission));
         open
@@ -312,13 +337,15 @@ impl Collector {
         if self.pipeline.is_some() || !self.is_under_way() {
             self.flush_and_open().await?;
         }
+
         let events = self.outcome_events(outcomes)?;
         if !events.is_empty() {
             self.sign(DraftBatch::of_calls(events, &[])).await?;
         }
-        outcomes
-            .iter()
-            .for_each(|it| _ = self.permitted.remove(&it.intent));
+
+        for outcome in outcomes {
+            self.permitted.remove(&outcome.intent);
+        }
         Ok(())
     }
 
@@ -334,9 +361,11 @@ impl Collector {
             payloads,
         } in outcomes
         {
+            // A copy of the journal has logged a placeholder already, and a second adds nothing.
             if self.given_up_elsewhere.remove(intent) && is_placeholder(outcome.status()) {
                 self.journal.superseded(*intent)?;
             }
+
             if let Some(event) = self.allowed_intent(*intent) {
                 let outcome = self.filter_outcome(&event.tenant_id, outcome)?;
                 events.push((*intent, outcome_event(event, outcome, payloads.clone())));
@@ -384,13 +413,9 @@ impl Collector {
             status: status.into(),
             ..Default::default()
         };
-        Some(DraftBatch::of_calls(
-            vec![(
-                submission,
-                outcome_event(self.allowed_intent(submission)?, outcome, Vec::new()),
-            )],
-            &[],
-        ))
+
+        let event = outcome_event(self.allowed_intent(submission)?, outcome, Vec::new());
+        Some(DraftBatch::of_calls(vec![(submission, event)], &[]))
     }
 
     fn first_abandoned(&self) -> Option<(Submission, v1::OutcomeStatus)> {
@@ -399,18 +424,16 @@ impl Collector {
             .state()
             .allowed()
             .filter(|(submission, _)| !self.permitted.contains(submission));
-        let is_over = |told_until: u64| told_until <= unix_s();
         let (submission, allowed) =
-            abandoned.find(|(_, allowed)| is_over(allowed.told_until_unix_s))?;
-        let was_told = allowed.told_until_unix_s > 0;
-        Some((
-            submission,
-            if was_told {
-                v1::OutcomeStatus::Unknown
-            } else {
-                v1::OutcomeStatus::Cancelled
-            },
-        ))
+            abandoned.find(|(_, allowed)| allowed.told_until_unix_s <= unix_s())?;
+
+        // Only a caller that received the verdict can have run the action.
+        let status = if allowed.told_until_unix_s > 0 {
+            v1::OutcomeStatus::Unknown
+        } else {
+            v1::OutcomeStatus::Cancelled
+        };
+        Some((submission, status))
     }
 
     /// Filters an outcome. The rest of its event is that of the intent, which has passed the
@@ -427,12 +450,14 @@ impl Collector {
         else {
             return Ok(outcome.clone());
         };
+
         let mut event = v1::Event {
             tenant_id: tenant.to_owned(),
             body: Some(Body::ActionOutcome(outcome.clone())),
             ..Default::default()
         };
         privacy.filter(&mut event)?;
+
         Ok(if let Some(Body::ActionOutcome(filtered)) = event.body {
             filtered
         } else {
@@ -463,6 +488,7 @@ pub fn outcome_event(
         provenance: None,
         ..intent
     });
+
     name_owners(&mut event, owners);
     truncate_event(event)
 }
@@ -472,19 +498,19 @@ pub(crate) fn unix_s() -> u64 {
 }
 
 /// Converts the response into the receipt that an append of the same batch would get.
-fn receipt_of(answer: v1::ProposeResponse) -> v1::AppendResponse {
+fn receipt_of(response: v1::ProposeResponse) -> v1::AppendResponse {
     let event = v1::EventReceipt {
-        verdict: answer.verdict,
-        session_position: answer.session_position,
-        rejection: answer.rejection,
-        findings: answer.findings,
-        action_digest: answer.action_digest,
-        field: answer.field,
+        verdict: response.verdict,
+        session_position: response.session_position,
+        rejection: response.rejection,
+        findings: response.findings,
+        action_digest: response.action_digest,
+        field: response.field,
     };
     v1::AppendResponse {
-        epoch: answer.epoch,
-        sequence: answer.sequence,
-        first_index: answer.index,
+        epoch: response.epoch,
+        sequence: response.sequence,
+        first_index: response.index,
         events: vec![event],
     }
 }

@@ -42,20 +42,21 @@ impl Collector {
             ChainState::Unopened => return Err(AppendError::NotOpen),
             ChainState::TakenOver(ours) => return Err(AppendError::TakenOver { ours: *ours }),
         };
+
         if let Some(content) = &self.content {
             let callers = draft
                 .callers
                 .iter()
                 .map(String::as_str)
                 .chain(std::iter::repeat(""));
-            draft
-                .events
-                .iter_mut()
-                .zip(callers)
-                .for_each(|(event, caller)| content.admit(event, caller));
+            for (event, caller) in draft.events.iter_mut().zip(callers) {
+                content.admit(event, caller);
+            }
         }
+
         let is_closing = draft.events.is_empty();
         let (batch, next) = self.signer.sign(position, draft.events)?;
+
         // The position counts as used from here on, even if the write fails.
         self.chain = if is_closing {
             ChainState::Unopened
@@ -73,10 +74,11 @@ impl Collector {
         let nonce = self
             .migration
             .as_mut()
-            .map_or(nonce, |moving| *moving.nonce.get_or_insert(nonce));
+            .map_or(nonce, |migration| *migration.nonce.get_or_insert(nonce));
+
         let opened = self.signer.open_with(&self.client, nonce).await;
-        if let Some(moving) = &mut self.migration {
-            moving.nonce = None;
+        if let Some(migration) = &mut self.migration {
+            migration.nonce = None;
         }
         Ok(opened?)
     }
@@ -90,12 +92,14 @@ impl Collector {
                 known,
             });
         }
+
         self.journal.opened(position.epoch)?;
         let Some(lost) = self.lost_before(position) else {
             return Ok(());
         };
-        self.journal
-            .lost_after(position.last().0, position.last().1)?;
+
+        let (epoch, sequence) = position.last();
+        self.journal.lost_after(epoch, sequence)?;
         Err(lost)
     }
 

@@ -150,6 +150,7 @@ impl ContentPolicy {
             salt,
             redact_and_cut(self.0.redactor(), exact),
         );
+
         if let Some(Body::ActionIntent(action)) = &mut intent.body {
             action.action_digest.clone_from(&content.commitment.digest);
         }
@@ -173,10 +174,8 @@ impl ContentPolicy {
     /// # Errors
     /// [`ContentError::NoRandomness`].
     pub fn result(&self, result: &Value) -> Result<Content, ContentError> {
-        let (strict, mut budget) = (
-            self.0.redactor().strict(),
-            RESULT_BYTES_MAX + LOOKAHEAD_BYTES,
-        );
+        let strict = self.0.redactor().strict();
+        let mut budget = RESULT_BYTES_MAX + LOOKAHEAD_BYTES;
         let (media_type, text, original_bytes) = match beginning(result, &mut budget) {
             Value::String(text) => (
                 TEXT,
@@ -294,13 +293,14 @@ pub(crate) fn name_owners(event: &mut v1::Event, mut owners: BTreeSet<String>) {
     let initiator = event
         .attribution
         .as_ref()
-        .and_then(|by| by.initiator.as_ref());
+        .and_then(|attribution| attribution.initiator.as_ref());
     let has_initiator = initiator.is_some_and(|initiator| !initiator.subject.is_empty());
     let kinds: Vec<_> = event
         .payloads
         .iter()
         .map(|commitment| ContentKind::of(event, commitment))
         .collect();
+
     for (commitment, kind) in event.payloads.iter_mut().zip(kinds) {
         let mut named: BTreeSet<_> = content::owners(commitment).collect();
         // The collector has chosen the subject itself.
@@ -308,6 +308,7 @@ pub(crate) fn name_owners(event: &mut v1::Event, mut owners: BTreeSet<String>) {
         if kind.is_none() || has_other_reference {
             continue;
         }
+
         named.extend(owners.iter().cloned());
         if has_initiator && named.len() <= OWNERS_MAX {
             commitment.key_ref = content::owners_ref(named.iter().map(String::as_str));

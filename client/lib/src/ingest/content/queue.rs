@@ -147,22 +147,24 @@ impl ContentQueue {
         directory: &Path,
         limits: ContentLimits,
     ) -> io::Result<Self> {
-        let (mut state, mut unreadable) = (QueueState::new(limits), Vec::new());
+        let mut state = QueueState::new(limits);
+        let mut unreadable = Vec::new();
         let store =
             SealedStore::open(directory, |id, index, record| {
                 match ContentRecord::decode(record.as_slice()) {
-                    Ok(record) => state.restore(
-                        id,
-                        QueuedPayload::new(
+                    Ok(record) => {
+                        let payload = QueuedPayload::new(
                             record.caller,
                             record.digest,
                             record.content.len(),
                             index,
-                        ),
-                    ),
+                        );
+                        state.restore(id, payload)
+                    }
                     Err(_) => unreadable.push(id),
                 }
             })?;
+
         for _ in 0..store.damaged_records() {
             state.count_dropped(DropReason::DiskError);
         }
@@ -170,6 +172,7 @@ impl ContentQueue {
             state.count_dropped(DropReason::DiskError);
             store.remove(id);
         }
+
         let shared = Arc::new(SharedQueue {
             client: client.clone(),
             collector_id: collector_id.to_owned(),
@@ -179,6 +182,7 @@ impl ContentQueue {
             flush: Notify::new(),
             removals: watch::Sender::new(()),
         });
+
         let mut tasks = JoinSet::new();
         tasks.spawn(uploader::upload(Arc::clone(&shared), Priority::Approval));
         tasks.spawn(uploader::upload(Arc::clone(&shared), Priority::Normal));
@@ -186,6 +190,7 @@ impl ContentQueue {
         if let Some(timeout) = limits.unclaimed_timeout {
             tasks.spawn(uploader::expire_unclaimed(Arc::clone(&shared), timeout));
         }
+
         Ok(Self {
             shared,
             _tasks: Arc::new(tasks),
@@ -296,6 +301,7 @@ impl ContentQueue {
         if !self.shared.state().has_unclaimed() {
             return;
         }
+
         for ((event, result), index) in events
             .iter()
             .zip(&receipt.events)
@@ -310,6 +316,7 @@ impl ContentQueue {
             } else {
                 Priority::Normal
             };
+
             let mut state = self.shared.state();
             for commitment in payloads {
                 let Some(id) = state.take_unclaimed(&commitment.digest) else {
@@ -357,8 +364,10 @@ impl ContentQueue {
         let Ok(mut event) = v1::Event::decode(encoded.clone()) else {
             return;
         };
+
         let before = event.payloads.clone();
         name_owners(&mut event, BTreeSet::new());
+
         let mut state = self.shared.state();
         for (commitment, before) in event.payloads.iter_mut().zip(&before) {
             // The quota does not count content that is too large for the ledger to store.
@@ -374,6 +383,7 @@ impl ContentQueue {
             }
         }
         drop(state);
+
         if event.payloads != before {
             *encoded = truncate_event(event).encode_to_vec().into();
         }
@@ -398,7 +408,8 @@ impl ContentQueue {
             content.bytes.len(),
             approval_index,
         );
-        let (bytes, record) = (content.bytes.len() as u64, encode(caller, content));
+        let bytes = content.bytes.len() as u64;
+        let record = encode(caller, content);
         let mut state = self.shared.state();
         if approval_index.is_none() && store.free_bytes() < bytes {
             return Err(state.count_dropped(DropReason::DiskError));

@@ -181,7 +181,8 @@ impl SealedStore {
 
     /// Reads records, in the order of `ids`.
     pub async fn read(&self, ids: Vec<RecordId>) -> Vec<io::Result<Vec<u8>>> {
-        let (count, (reply, answer)) = (ids.len(), oneshot::channel());
+        let count = ids.len();
+        let (reply, answer) = oneshot::channel();
         self.send(Command::Read(ids, reply));
         answer
             .await
@@ -257,19 +258,19 @@ fn run(mut segments: Segments, commands: &mpsc::Receiver<Command>, status: &Disk
             tracing::error!(%error, "cannot write content to disk");
         }
     };
+
     let mut tick = Instant::now() + TICK;
     loop {
         match commands.recv_timeout(tick.saturating_duration_since(Instant::now())) {
             Ok(Command::Put(id, tag, record)) => {
                 let bytes = record.len() as u64;
                 note(segments.put(id, tag, record));
-                status.free_bytes.store(
-                    status
-                        .free_bytes
-                        .load(Ordering::Relaxed)
-                        .saturating_sub(bytes),
-                    Ordering::Relaxed,
-                );
+
+                let free_bytes = status
+                    .free_bytes
+                    .load(Ordering::Relaxed)
+                    .saturating_sub(bytes);
+                status.free_bytes.store(free_bytes, Ordering::Relaxed);
                 status.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
             Ok(Command::Tag(id, tag)) => note(segments.tag(id, tag)),
@@ -280,24 +281,20 @@ fn run(mut segments: Segments, commands: &mpsc::Receiver<Command>, status: &Disk
                 // The caller may have stopped waiting.
                 drop(reply.send(records));
             }
-            Ok(Command::Sync(expected, reply)) => drop(
-                reply.send(
-                    segments
-                        .check_written(&expected)
-                        .and_then(|()| segments.sync()),
-                ),
-            ),
+            Ok(Command::Sync(expected, reply)) => {
+                let synced = segments
+                    .check_written(&expected)
+                    .and_then(|()| segments.sync());
+                drop(reply.send(synced));
+            }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return note(segments.close()),
         }
+
         if Instant::now() >= tick {
             status.is_failing.store(false, Ordering::Relaxed);
-            note(
-                segments
-                    .tick()
-                    .and_then(|()| segments.free_bytes())
-                    .map(|free| status.free_bytes.store(free, Ordering::Relaxed)),
-            );
+            let free_bytes = segments.tick().and_then(|()| segments.free_bytes());
+            note(free_bytes.map(|free| status.free_bytes.store(free, Ordering::Relaxed)));
             tick = Instant::now() + TICK;
         }
     }

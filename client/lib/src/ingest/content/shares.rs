@@ -41,10 +41,8 @@ impl Shares {
     /// Takes `bytes` for a caller if its share allows that.
     pub(super) fn try_take(&mut self, caller: &str, bytes: u64) -> bool {
         let common = self.capacity - self.guaranteed() * self.callers;
-        let (before, after) = (
-            self.excess,
-            self.excess_with(caller, self.used(caller).saturating_add(bytes)),
-        );
+        let before = self.excess;
+        let after = self.excess_with(caller, self.used(caller).saturating_add(bytes));
         let fits = self.total.saturating_add(bytes) <= self.capacity
             && (after == before || after <= common);
         if fits {
@@ -63,10 +61,8 @@ impl Shares {
     }
 
     fn set(&mut self, caller: &str, used: u64) {
-        (self.excess, self.total) = (
-            self.excess_with(caller, used),
-            (self.total - self.used(caller)).saturating_add(used),
-        );
+        self.excess = self.excess_with(caller, used);
+        self.total = (self.total - self.used(caller)).saturating_add(used);
         if used == 0 {
             self.used.remove(caller);
         } else {

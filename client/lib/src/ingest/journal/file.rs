@@ -35,14 +35,15 @@ pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
         .map_err(at(path))?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(at(path))?;
+
     let mut records = Vec::new();
     let mut rest = bytes.as_slice();
     let offset = |rest: &[u8]| bytes.len().saturating_sub(rest.len()) as u64;
     loop {
         match read(rest) {
-            ReadResult::Record(record, behind) => {
+            ReadResult::Record(record, after) => {
                 records.push(*record);
-                rest = behind;
+                rest = after;
             }
             ReadResult::End => break,
             ReadResult::Torn => {
@@ -60,6 +61,7 @@ pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
             }
         }
     }
+
     Ok((file, records))
 }
 
@@ -69,14 +71,13 @@ pub(super) fn frame(record: &Record) -> io::Result<Vec<u8>> {
     let length = u32::try_from(body.len())
         .map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?
         .to_be_bytes();
+    let body_check = check::<BODY_CHECK_BYTES>(BODY_CONTEXT, &[&body]);
+    let head_check = check::<HEAD_CHECK_BYTES>(HEAD_CONTEXT, &[&length, &body_check]);
+
     let mut framed = Vec::with_capacity(HEAD_BYTES + body.len() + 1);
-    let check = check::<BODY_CHECK_BYTES>(BODY_CONTEXT, &[&body]);
     framed.extend_from_slice(&length);
-    framed.extend_from_slice(&self::check::<HEAD_CHECK_BYTES>(
-        HEAD_CONTEXT,
-        &[&length, &check],
-    ));
-    framed.extend_from_slice(&check);
+    framed.extend_from_slice(&head_check);
+    framed.extend_from_slice(&body_check);
     framed.extend_from_slice(&body);
     framed.push(END_MARK);
     Ok(framed)
@@ -93,8 +94,10 @@ fn read(bytes: &[u8]) -> ReadResult<'_> {
     if bytes.is_empty() {
         return ReadResult::End;
     }
+
     // Every complete record ends with its mark, so only zeros after a head mean a torn write.
     let is_hole = bytes.iter().skip(HEAD_BYTES).all(|byte| *byte == 0);
+
     let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else {
         return ReadResult::Torn;
     };
@@ -104,6 +107,9 @@ fn read(bytes: &[u8]) -> ReadResult<'_> {
     let Some((body_check, rest)) = rest.split_first_chunk::<BODY_CHECK_BYTES>() else {
         return ReadResult::Torn;
     };
+
+    // The head is checked before the length is used: a damaged length would otherwise look like a
+    // torn write, and the records after it would be truncated.
     if *head_check != check(HEAD_CONTEXT, &[length, body_check]) {
         return if is_hole {
             ReadResult::Torn
@@ -111,23 +117,26 @@ fn read(bytes: &[u8]) -> ReadResult<'_> {
             ReadResult::Damaged
         };
     }
+
     let Some((body, end)) = usize::try_from(u32::from_be_bytes(*length))
         .ok()
         .and_then(|length| rest.split_at_checked(length))
     else {
         return ReadResult::Torn;
     };
-    let Some((mark, behind)) = end.split_first() else {
+    let Some((mark, after)) = end.split_first() else {
         return ReadResult::Torn;
     };
-    if *mark == 0 && behind.iter().all(|byte| *byte == 0) {
+
+    if *mark == 0 && after.iter().all(|byte| *byte == 0) {
         return ReadResult::Torn;
     }
     if *mark != END_MARK || *body_check != check(BODY_CONTEXT, &[body]) {
         return ReadResult::Damaged;
     }
+
     Record::decode(body).map_or(ReadResult::Damaged, |record| {
-        ReadResult::Record(Box::new(record), behind)
+        ReadResult::Record(Box::new(record), after)
     })
 }
 

@@ -45,17 +45,19 @@ impl SourceIndex {
 
     pub(super) fn keep(&mut self, kept: &SnapshotRecord) -> Result<(), &'static str> {
         let sources = parse(&kept.sources)?;
-        let mut left = sources.as_slice();
+        let mut remaining = sources.as_slice();
+
         for run in &kept.runs {
             let of_run = usize::try_from(run.sources)
                 .ok()
-                .and_then(|count| left.split_off(..count));
+                .and_then(|count| remaining.split_off(..count));
             self.add(
                 of_run.ok_or("a batch has more sources than were kept")?,
                 run.taken,
             );
         }
-        self.add(left, None);
+
+        self.add(remaining, None);
         Ok(())
     }
 
@@ -66,14 +68,15 @@ impl SourceIndex {
             .map(|(source, taken)| (taken.as_deref(), source))
             .collect();
         all.sort();
-        let records = all.chunks(SOURCES_PER_RECORD).map(|some| {
-            let runs = some.chunk_by(|one, other| one.0 == other.0);
+
+        let records = all.chunks(SOURCES_PER_RECORD).map(|chunk| {
+            let runs = chunk.chunk_by(|one, other| one.0 == other.0);
             let runs = runs.map(|run| SourceRun {
                 sources: run.len() as u64,
                 taken: run.first().and_then(|(taken, _)| taken.copied()),
             });
             SnapshotRecord {
-                sources: some.iter().map(|(_, source)| source.to_vec()).collect(),
+                sources: chunk.iter().map(|(_, source)| source.to_vec()).collect(),
                 runs: runs.collect(),
                 ..SnapshotRecord::default()
             }

@@ -159,21 +159,24 @@ impl JournalState {
     /// Applies the next record.
     pub(crate) fn apply(&mut self, record: Record) -> Result<(), &'static str> {
         match (record.step.ok_or("a record is empty")?, &self.founded) {
-            (Step::Founded(it), None) => self.founded = Some(it.into()),
+            (Step::Founded(header), None) => self.founded = Some(header.into()),
             (Step::Founded(_), Some(_)) => return Err("it has two header records"),
             (_, None) => return Err("it does not begin with a header record"),
-            (Step::Opened(it), Some(_)) => self.open(it)?,
-            (Step::Signed(it), Some(_)) => self.sign(it.purpose(), it)?,
-            (Step::SignedShared(it), Some(_)) => self.sign(
-                Purpose::Shared(it.resolves.into_iter().map(Submission).collect()),
-                it.record,
-            )?,
-            (Step::Acknowledged(it), Some(_)) => self.acknowledge(it)?,
-            (Step::Orphaned(it), Some(_)) => self.orphan(Submission(it.submission))?,
-            (Step::Kept(it), Some(_)) => self.keep(it)?,
-            (Step::Moved(it), Some(_)) => self.move_on(it)?,
-            (Step::Superseded(it), Some(_)) => self.supersede(Submission(it.submission))?,
+            (Step::Opened(opened), Some(_)) => self.open(opened)?,
+            (Step::Signed(signed), Some(_)) => self.sign(signed.purpose(), signed)?,
+            (Step::SignedShared(shared), Some(_)) => {
+                let resolved = shared.resolves.into_iter().map(Submission).collect();
+                self.sign(Purpose::Shared(resolved), shared.record)?;
+            }
+            (Step::Acknowledged(receipt), Some(_)) => self.acknowledge(receipt)?,
+            (Step::Orphaned(orphaned), Some(_)) => self.orphan(Submission(orphaned.submission))?,
+            (Step::Kept(snapshot), Some(_)) => self.keep(snapshot)?,
+            (Step::Moved(migration), Some(_)) => self.move_on(migration)?,
+            (Step::Superseded(superseded), Some(_)) => {
+                self.supersede(Submission(superseded.submission))?
+            }
         }
+
         Ok(())
     }
 
@@ -182,54 +185,51 @@ impl JournalState {
             .waiting
             .remove(&Submission(record.submission))
             .ok_or("a receipt refers to a batch that is not pending")?;
-        self.acknowledged = self.acknowledged.max(Some((
-            Epoch(pending.batch.epoch),
-            Sequence(pending.batch.sequence),
-        )));
-        let last_index = record.receipt.as_ref().map(|it| {
-            it.first_index
-                .saturating_add((it.events.len() as u64).saturating_sub(1))
+        let position = (Epoch(pending.batch.epoch), Sequence(pending.batch.sequence));
+        self.acknowledged = self.acknowledged.max(Some(position));
+
+        // A batch of an ended log may have no receipt, and then has no known index or verdict.
+        let last_index = record.receipt.as_ref().map(|receipt| {
+            let last_offset = (receipt.events.len() as u64).saturating_sub(1);
+            receipt.first_index.saturating_add(last_offset)
         });
         let receipt = record.receipt.unwrap_or_default();
-        let ((recorded, intents), mut told) =
-            (pending.split(), record.told_until_unix_s.into_iter());
+
+        // An allowed intent is kept, because its outcome is built from it.
+        let (recorded, intents) = pending.split();
+        let mut deadlines = record.told_until_unix_s.into_iter();
         for (offset, event) in (recorded.len()..).zip(intents) {
-            let (submission, told_until_unix_s) = (
-                Submission(record.submission).of_event(offset),
-                told.next().unwrap_or(0),
-            );
-            if receipt
+            let submission = Submission(record.submission).of_event(offset);
+            let told_until_unix_s = deadlines.next().unwrap_or(0);
+            let is_allowed = receipt
                 .events
                 .get(offset)
-                .is_some_and(|event| event.verdict() == v1::Verdict::Allow)
-            {
-                self.allowed.insert(
-                    submission,
-                    OpenIntent {
-                        submission: submission.0,
-                        event: event.clone(),
-                        told_until_unix_s,
-                    },
-                );
+                .is_some_and(|event| event.verdict() == v1::Verdict::Allow);
+            if is_allowed {
+                let intent = OpenIntent {
+                    submission: submission.0,
+                    event: event.clone(),
+                    told_until_unix_s,
+                };
+                self.allowed.insert(submission, intent);
             }
         }
+
         if let Purpose::Read(position) = pending.purpose {
             self.read = SourceOffset {
                 position,
                 last_index,
             };
         }
-        let place = LanePosition {
-            epoch: pending.batch.epoch,
-            sequence: pending.batch.sequence,
+
+        let committed = CommitPosition {
+            place: LanePosition {
+                epoch: pending.batch.epoch,
+                sequence: pending.batch.sequence,
+            },
+            last_index: last_index.unwrap_or_default(),
         };
-        self.sources.add(
-            &pending.sources,
-            Some(CommitPosition {
-                place,
-                last_index: last_index.unwrap_or_default(),
-            }),
-        );
+        self.sources.add(&pending.sources, Some(committed));
         self.forget_rejected(&pending.sources, &receipt);
         Ok(())
     }
@@ -241,6 +241,7 @@ impl JournalState {
         if sources.len() != receipt.events.len() {
             return;
         }
+
         for (source, _) in sources
             .iter()
             .zip(&receipt.events)
@@ -258,13 +259,17 @@ impl JournalState {
         {
             return Err("a batch of an earlier log is not settled");
         }
+
         self.sources.forget_lost(&record);
         let head = Some((Epoch(record.head.epoch), Sequence(record.head.sequence)));
         if self.acknowledged > head {
-            (self.acknowledged, self.read.last_index) = (head, None);
+            self.acknowledged = head;
+            self.read.last_index = None;
         }
+
         self.unreported_losses.extend(record.losses);
-        (self.successor, self.epoch) = (record.successor, Epoch(0));
+        self.successor = record.successor;
+        self.epoch = Epoch(0);
         Ok(())
     }
 
@@ -277,10 +282,9 @@ impl JournalState {
     }
 
     fn sign(&mut self, purpose: Purpose, record: BatchRecord) -> Result<(), &'static str> {
-        let (submission, batch) = (
-            Submission(record.submission),
-            record.batch.ok_or("a signed batch is missing")?,
-        );
+        let submission = Submission(record.submission);
+        let batch = record.batch.ok_or("a signed batch is missing")?;
+
         let next = match &purpose {
             Purpose::Shared(resolved) if batch.events.len() < resolved.len().max(1) => {
                 return Err("a shared batch lacks events");
@@ -292,12 +296,15 @@ impl JournalState {
             Some(waiting) if waiting.status == BatchStatus::Signed => {
                 return Err("a batch is signed twice");
             }
+            // An orphan is signed again under the number that it already has.
             Some(_) => {}
             None if record.submission == self.next_submission => self.next_submission = next.0,
             None => return Err("a batch is numbered out of order"),
         }
+
         let sources = sources::parse(&record.sources)?;
         self.sources.add(&sources, None);
+
         match &purpose {
             Purpose::Resolve(intent) => drop(self.allowed.remove(intent)),
             Purpose::Shared(resolved) => resolved
@@ -312,6 +319,7 @@ impl JournalState {
             Purpose::ReportLoss(log) => self.unreported_losses.retain(|loss| loss.log != *log),
             Purpose::Record | Purpose::Propose => {}
         }
+
         self.waiting.insert(
             submission,
             PendingBatch {
@@ -334,6 +342,7 @@ impl JournalState {
             .remove(&submission)
             .ok_or("an orphaned batch is not pending")?;
         orphan.status = BatchStatus::Orphaned;
+
         if let Purpose::Shared(resolved) = &orphan.purpose {
             let events = std::mem::take(&mut orphan.batch.events);
             for (offset, (intent, event)) in resolved.iter().copied().zip(events).enumerate() {
@@ -364,6 +373,7 @@ impl JournalState {
         {
             return Err("a batch is dropped that the ledger may have");
         }
+
         self.waiting.remove(&submission);
         self.allowed.remove(&submission);
         Ok(())
@@ -378,6 +388,7 @@ impl JournalState {
                 .into_iter()
                 .map(|allowed| (Submission(allowed.submission), allowed)),
         );
+
         self.read = record.read.unwrap_or(self.read);
         if let Some(LanePosition { epoch, sequence }) = record.acknowledged {
             self.acknowledged = Some((Epoch(epoch), Sequence(sequence)));
@@ -392,11 +403,12 @@ impl JournalState {
             .iter()
             .map(|lane| Step::Founded(HeaderRecord::of(lane)))
             .collect();
+
+        // A migration resets the epoch, so it must come before the epoch's record.
         if self.successor.is_some() {
-            let (successor, losses) = (self.successor.clone(), self.unreported_losses.clone());
             steps.push(Step::Moved(MigrationRecord {
-                successor,
-                losses,
+                successor: self.successor.clone(),
+                losses: self.unreported_losses.clone(),
                 ..MigrationRecord::default()
             }));
         }
@@ -405,6 +417,7 @@ impl JournalState {
                 epoch: self.epoch.0,
             }));
         }
+
         steps.extend(self.sources.snapshot().into_iter().map(Step::Kept));
         for allowed in self.allowed.values() {
             steps.push(Step::Kept(SnapshotRecord {
@@ -412,6 +425,7 @@ impl JournalState {
                 ..SnapshotRecord::default()
             }));
         }
+
         for (submission, waiting) in &self.waiting {
             // Lets the numbering jump to this batch.
             steps.push(Step::Kept(SnapshotRecord {
@@ -431,17 +445,19 @@ impl JournalState {
                 }));
             }
         }
+
         let acknowledged = self.acknowledged.map(|(epoch, sequence)| LanePosition {
             epoch: epoch.0,
             sequence: sequence.0,
         });
-        let read = Some(self.read).filter(|read| read.position > 0);
+        let read = (self.read.position > 0).then_some(self.read);
         steps.push(Step::Kept(SnapshotRecord {
             next_submission: self.next_submission,
             acknowledged,
             read,
             ..SnapshotRecord::default()
         }));
+
         steps
             .into_iter()
             .map(|step| Record { step: Some(step) })

@@ -49,7 +49,7 @@ impl Purpose {
     pub(crate) fn first_intent(&self, events: usize) -> Option<usize> {
         match self {
             Self::Propose => Some(0),
-            Self::Shared(resolved) => Some(resolved.len()).filter(|first| *first < events),
+            Self::Shared(resolved) => (resolved.len() < events).then_some(resolved.len()),
             Self::Record | Self::Resolve(_) | Self::Read(_) | Self::ReportLoss(_) => None,
         }
     }
@@ -115,10 +115,11 @@ impl Step {
                 None
             },
         };
+
         match purpose {
             Purpose::Shared(resolved) => Self::SignedShared(SharedBatchRecord {
                 record,
-                resolves: resolved.iter().map(|it| it.0).collect(),
+                resolves: resolved.iter().map(|intent| intent.0).collect(),
             }),
             _ => Self::Signed(record),
         }

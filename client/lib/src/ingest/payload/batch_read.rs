@@ -100,6 +100,7 @@ impl Client {
                 }
             }
         }
+
         let mut items = Vec::new();
         for (tenant, wanted) in by_tenant {
             let commitments = wanted
@@ -107,19 +108,17 @@ impl Client {
                 .map(|((index, _), (_, commitment))| (*index, (*commitment).clone()));
             let mut reader = self.read_payloads(tenant, commitments.collect(), purpose);
             for (kind, _) in wanted.into_values() {
-                items.extend(
-                    reader
-                        .next()
-                        .await?
-                        .map(|(index, commitment, state)| ContentItem {
-                            index,
-                            kind,
-                            commitment,
-                            state,
-                        }),
-                );
+                if let Some((index, commitment, state)) = reader.next().await? {
+                    items.push(ContentItem {
+                        index,
+                        kind,
+                        commitment,
+                        state,
+                    });
+                }
             }
         }
+
         items.sort_by_key(|item| item.index);
         Ok(items)
     }
@@ -134,7 +133,8 @@ impl Client {
         purpose: &str,
     ) -> PayloadReader {
         wanted.sort_by_key(|(index, _)| *index);
-        let (tenant_id, purpose) = (tenant_id.to_owned(), purpose.to_owned());
+        let tenant_id = tenant_id.to_owned();
+        let purpose = purpose.to_owned();
         PayloadReader {
             client: self.clone(),
             tenant_id,
@@ -163,6 +163,7 @@ impl PayloadReader {
         else {
             return Ok(None);
         };
+
         let v1::PayloadResult {
             status,
             salt,
@@ -191,6 +192,7 @@ impl PayloadReader {
             Some(open) => open,
             None => self.open().await?,
         };
+
         let fault = match with_timeout(self.client.retry().attempt, stream.message()).await {
             Ok(Some(response)) if (1..=due).contains(&response.results.len()) => {
                 let due = due - response.results.len();
@@ -203,6 +205,7 @@ impl PayloadReader {
             }
             Err(fault) => fault,
         };
+
         self.client.fail_over(&link, &fault);
         attempts
             .get_or_insert_with(|| self.client.unmonitored_attempts())
@@ -228,6 +231,7 @@ impl PayloadReader {
             purpose: self.purpose.clone(),
             status_only: false,
         };
+
         let call = |link: Link| async move {
             Ok(link
                 .payloads_api()

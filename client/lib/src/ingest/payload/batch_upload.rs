@@ -68,25 +68,20 @@ impl Client {
                 uploads.remove(0);
                 continue;
             }
+
             let batch = uploads
                 .drain(..batch_len(uploads.iter().map(|upload| upload.content.len() as u64)));
-            let payloads = batch.map(
-                |PayloadUpload {
-                     index,
-                     digest,
-                     salt,
-                     content,
-                 }| v1::UploadedPayload {
-                    index,
-                    digest,
-                    salt,
-                    content,
-                },
-            );
+            let payloads = batch.map(|upload| v1::UploadedPayload {
+                index: upload.index,
+                digest: upload.digest,
+                salt: upload.salt,
+                content: upload.content,
+            });
             let request = v1::PutPayloadsRequest {
                 collector_id: collector_id.to_owned(),
                 payloads: payloads.collect(),
             };
+
             results.extend(match self.put_batch(&request).await {
                 Err(error) if is_unimplemented(&error) => self.put_singly(request).await,
                 other => other?,
@@ -102,7 +97,8 @@ impl Client {
         let attempts = self.unmonitored_attempts();
         let call = |link: Link| async move {
             let response = link.payloads_api().put_payloads(request.clone()).await?;
-            let (sent, answered) = (request.payloads.len(), response.get_ref().statuses.len());
+            let sent = request.payloads.len();
+            let answered = response.get_ref().statuses.len();
             if sent != answered {
                 return Err(Status::new(
                     Code::Unavailable,
@@ -112,6 +108,7 @@ impl Client {
             Ok(response.map(|response| (link, response.statuses)))
         };
         let (link, statuses) = self.call(call).await?;
+
         let result = |status| match refusal_of(status) {
             None => Ok(()),
             Some(refusal) if refusal.is_retryable() => {

@@ -70,11 +70,8 @@ fn lock(dispatcher: &Mutex<Dispatcher>) -> MutexGuard<'_, Dispatcher> {
 impl Dispatcher {
     /// Starts a lane for the queued proposals, if one is free.
     fn dispatch(&mut self) {
-        if let Some(lane) = self
-            .queue
-            .lane_to_start()
-            .and_then(|lane| self.lanes.get(lane)?.upgrade())
-        {
+        let position = self.queue.lane_to_start();
+        if let Some(lane) = position.and_then(|position| self.lanes.get(position)?.upgrade()) {
             tokio::spawn(lane.send_batches());
         }
     }
@@ -86,13 +83,13 @@ impl Lanes {
     }
 
     pub(super) fn add(&mut self, collector: Collector) -> Arc<Lane> {
-        let (collector, position) = (tokio::sync::Mutex::new(Some(collector)), self.all.len());
         let lane = Arc::new(Lane {
-            collector,
+            collector: tokio::sync::Mutex::new(Some(collector)),
             waiting_outcomes: AtomicU64::new(0),
-            position,
+            position: self.all.len(),
             dispatcher: Arc::clone(&self.dispatcher),
         });
+
         let mut dispatcher = lock(&self.dispatcher);
         dispatcher.queue.add_lane();
         dispatcher.lanes.push(Arc::downgrade(&lane));
@@ -103,11 +100,11 @@ impl Lanes {
     /// Starts to deliver what an earlier process left in the journals.
     pub(super) fn deliver_backlogs(&self) {
         for lane in &self.all {
-            let backlog = lane.collector.try_lock().ok().and_then(|it| {
-                it.as_ref()
-                    .filter(|it| it.has_backlog())
-                    .map(Collector::backlog)
+            let backlog = lane.collector.try_lock().ok().and_then(|guard| {
+                let collector = guard.as_ref()?;
+                collector.has_backlog().then(|| collector.backlog())
             });
+
             if let Some(backlog) = backlog {
                 let outcomes = backlog.unacknowledged.len() as u64;
                 lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
@@ -123,10 +120,13 @@ impl Lanes {
         proposal: Arc<Proposal>,
         until: Instant,
     ) -> Result<Verdict, ProposeError> {
-        let ((sender, mut verdict), within) = (oneshot::channel(), proposal.within);
+        let within = proposal.within;
+        let (sender, mut verdict) = oneshot::channel();
         let request = VerdictRequest::new(proposal, until, sender);
         let is_taken = Arc::clone(&request.is_taken);
         lock(&self.dispatcher).queue.push_request(request);
+
+        // Dispatch again at intervals, so that another lane takes over if the active ones stall.
         while Instant::now() < until {
             lock(&self.dispatcher).dispatch();
             match timeout_at(until.min(Instant::now() + STALLED_AFTER), &mut verdict).await {
@@ -135,6 +135,7 @@ impl Lanes {
                 Err(_) => (),
             }
         }
+
         Err(if is_taken.load(Ordering::SeqCst) {
             ProposeError::Late(within)
         } else {
@@ -160,6 +161,7 @@ impl Lane {
         first_attempt: Option<FirstAttemptSender>,
     ) {
         self.waiting_outcomes.fetch_add(1, Ordering::SeqCst);
+
         let queued = lock(&self.dispatcher)
             .queue
             .push_report(self.position, (outcome, first_attempt));
@@ -185,53 +187,61 @@ impl Lane {
             else {
                 return;
             };
-            // Some proposals may not have fitted.
+
+            // Some proposals may not have fitted, and another lane can take those.
             lock(&self.dispatcher).dispatch();
+
             let (outcomes, mut first_attempts) = split(reports);
-            let (count, is_shared) = (outcomes.len() as u64, outcomes.len() + requests.len() > 1);
+            let outcome_count = outcomes.len() as u64;
+            let is_shared = outcomes.len() + requests.len() > 1;
             let sent = match collector {
                 Ok(mut collector) => self
                     .send(&mut collector, &outcomes, &requests)
                     .await
-                    .map(|it| (it, collector.has_backlog())),
+                    .map(|verdicts| (verdicts, collector.has_backlog())),
                 Err(error) => Err(error),
             };
+
             match sent {
                 Ok((Some(verdicts), has_backlog)) => {
-                    self.waiting_outcomes.fetch_sub(count, Ordering::SeqCst);
+                    self.waiting_outcomes
+                        .fetch_sub(outcome_count, Ordering::SeqCst);
                     if has_backlog {
                         self.retry(&Handle::current(), Vec::new(), Vec::new(), 0);
                     }
+
                     answer(first_attempts, Ok(()));
-                    requests
-                        .into_iter()
-                        .zip(verdicts)
-                        .for_each(|(request, verdict)| drop(request.verdict.send(Ok(verdict))));
+                    for (request, verdict) in requests.into_iter().zip(verdicts) {
+                        drop(request.verdict.send(Ok(verdict)));
+                    }
                     continue;
                 }
                 // The callers time out by themselves.
                 Ok((None, _)) => (),
-                Err(error) if is_shared && is_for_its_size(&error) => {
+                // Each proposal may still be accepted in a batch of its own.
+                Err(error) if is_shared && is_size_refusal(&error) => {
                     let mut dispatcher = lock(&self.dispatcher);
-                    requests.into_iter().for_each(|request| {
+                    for request in requests {
                         dispatcher.queue.push_request(VerdictRequest {
                             is_alone: true,
                             ..request
-                        })
-                    });
+                        });
+                    }
                 }
                 Err(error) if requests.is_empty() => {
                     answer(std::mem::take(&mut first_attempts), Err(error))
                 }
-                Err(error) => answer_error(
-                    requests
+                Err(error) => {
+                    let callers = requests
                         .into_iter()
                         .map(|request| request.verdict)
-                        .collect(),
-                    error,
-                ),
+                        .collect();
+                    answer_error(callers, error);
+                }
             }
-            self.retry(&Handle::current(), outcomes, first_attempts, count);
+
+            // Unlike a proposal, an outcome must reach the log even if its batch failed.
+            self.retry(&Handle::current(), outcomes, first_attempts, outcome_count);
         }
     }
 
@@ -247,6 +257,7 @@ impl Lane {
             collector.record_outcomes(outcomes).await?;
             return collector.settle().await.map(|()| Some(Vec::new()));
         };
+
         let proposals: Vec<_> = requests.iter().map(|request| &*request.proposal).collect();
         let is_awaited = |offset: usize| {
             requests
@@ -256,6 +267,7 @@ impl Lane {
         let verdicts = collector
             .propose_all(outcomes, &proposals, until, is_awaited)
             .await?;
+
         let with_permit = |verdict: ProposalResult<_>| {
             verdict.map(|allowed| Permit::new(Arc::clone(self), allowed))
         };
@@ -272,11 +284,13 @@ impl Lane {
         waiting: u64,
     ) {
         lock(&self.dispatcher).queue.begin_retry(self.position);
+
         let lane = Arc::clone(self);
         runtime.spawn(async move {
             if lane.flush_with_retry(outcomes, first_attempts).await {
                 lane.waiting_outcomes.fetch_sub(waiting, Ordering::SeqCst);
             }
+
             let mut dispatcher = lock(&lane.dispatcher);
             dispatcher.queue.end_retry(lane.position);
             dispatcher.dispatch();
@@ -292,9 +306,9 @@ impl Lane {
     ) -> bool {
         let mut backoff = BACKOFF;
         loop {
-            let tried = self.try_flush(&mut outcomes).await;
-            let is_paid = tried.is_ok();
-            let is_over = match &tried {
+            let result = self.try_flush(&mut outcomes).await;
+            let is_delivered = result.is_ok();
+            let is_final = match &result {
                 Ok(()) => true,
                 Err(AppendError::Journal(
                     error @ (JournalError::File { .. } | JournalError::Failed),
@@ -311,9 +325,10 @@ impl Lane {
                     matches!(error, AppendError::Journal(_) | AppendError::NotOpen)
                 }
             };
-            answer(std::mem::take(&mut first_attempts), tried);
-            if is_over {
-                return is_paid;
+
+            answer(std::mem::take(&mut first_attempts), result);
+            if is_final {
+                return is_delivered;
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
@@ -333,6 +348,7 @@ impl Lane {
         let Some(mut collector) = self.collector.lock().await.take() else {
             return Ok(());
         };
+
         let (outcomes, first_attempts) =
             split(lock(&self.dispatcher).queue.take_reports(self.position));
         let closed = async {
@@ -342,6 +358,7 @@ impl Lane {
             collector.close().await.map(drop)
         };
         let closed = closed.await;
+
         answer(
             first_attempts,
             closed.as_ref().copied().map_err(AppendError::duplicate),
@@ -381,15 +398,18 @@ fn answer_error<T, E: From<AppendError>>(
     mut callers: Vec<oneshot::Sender<Result<T, E>>>,
     error: AppendError,
 ) {
+    // The error cannot be cloned, so the last caller gets the original and the others a duplicate.
     let last = callers.pop();
-    callers
-        .into_iter()
-        .for_each(|caller| drop(caller.send(Err(error.duplicate().into()))));
-    drop(last.map(|caller| caller.send(Err(error.into()))));
+    for caller in callers {
+        drop(caller.send(Err(error.duplicate().into())));
+    }
+    if let Some(caller) = last {
+        drop(caller.send(Err(error.into())));
+    }
 }
 
-/// Returns whether a batch was refused for a limit that each of its events may keep.
-fn is_for_its_size(error: &AppendError) -> bool {
+/// Returns whether a batch was refused for a limit that each of its events alone may be within.
+fn is_size_refusal(error: &AppendError) -> bool {
     let is_limit = |reason| {
         matches!(
             reason,

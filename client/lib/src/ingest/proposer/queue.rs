@@ -121,6 +121,7 @@ impl<V> WorkQueue<V> {
             return Err(Box::new(report));
         };
         state.reports.push_back(report);
+
         let is_idle = state.busy_since.is_none();
         state.busy_since.get_or_insert_with(Instant::now);
         Ok(is_idle)
@@ -135,6 +136,7 @@ impl<V> WorkQueue<V> {
             .is_some()
         {}
         self.requests.front()?;
+
         let (lane, _) = self
             .active(now)
             .find(|(_, state)| state.busy_since.is_none())?;
@@ -160,12 +162,14 @@ impl<V> WorkQueue<V> {
     pub(super) fn next_batch(&mut self, lane: usize) -> Option<BatchWork<V>> {
         let now = Instant::now();
         self.lanes.get_mut(lane)?.busy_since = Some(now);
+
         let is_active = self.active(now).any(|(active, _)| active == lane);
         let requests = if is_active {
             self.take_requests(now)
         } else {
             Vec::new()
         };
+
         let state = self.lanes.get_mut(lane)?;
         let count = if requests.iter().any(|request| request.is_alone) {
             0
@@ -173,6 +177,7 @@ impl<V> WorkQueue<V> {
             state.reports.len().min(OUTCOMES_MAX)
         };
         let reports: Vec<_> = state.reports.drain(..count).collect();
+
         if reports.is_empty() && requests.is_empty() {
             state.busy_since = None;
             return None;
@@ -182,29 +187,38 @@ impl<V> WorkQueue<V> {
 
     /// Takes the oldest proposal, and those that can share its batch.
     fn take_requests(&mut self, now: Instant) -> Vec<VerdictRequest<V>> {
-        let (mut taken, mut bytes, mut deadlines) = (Vec::<VerdictRequest<V>>::new(), 0, None);
-        for request in std::mem::take(&mut self.requests)
-            .into_iter()
-            .filter(|request| !request.is_abandoned(now))
-        {
-            let (first, last) = deadlines
-                .map_or((request.until, request.until), |(first, last)| {
-                    (request.until.min(first), request.until.max(last))
-                });
+        let mut taken = Vec::<VerdictRequest<V>>::new();
+        let mut bytes = 0;
+        let mut deadlines: Option<(Instant, Instant)> = None;
+
+        for request in std::mem::take(&mut self.requests) {
+            if request.is_abandoned(now) {
+                continue;
+            }
+
+            let (earliest, latest) = match deadlines {
+                Some((earliest, latest)) => {
+                    (request.until.min(earliest), request.until.max(latest))
+                }
+                None => (request.until, request.until),
+            };
             let has_room = taken.len() < INTENTS_MAX
                 && bytes < INTENT_BYTES_MAX
-                && last - first <= DEADLINE_SPREAD_MAX;
-            if taken
+                && latest - earliest <= DEADLINE_SPREAD_MAX;
+            let can_join = taken
                 .first()
-                .is_none_or(|oldest| has_room && !oldest.is_alone && !request.is_alone)
-            {
+                .is_none_or(|oldest| has_room && !oldest.is_alone && !request.is_alone);
+
+            if can_join {
                 request.is_taken.store(true, Ordering::SeqCst);
-                (bytes, deadlines) = (bytes + request.proposal.event_bytes(), Some((first, last)));
+                bytes += request.proposal.event_bytes();
+                deadlines = Some((earliest, latest));
                 taken.push(request);
             } else {
                 self.requests.push_back(request);
             }
         }
+
         taken
     }
 
@@ -216,17 +230,15 @@ impl<V> WorkQueue<V> {
 
     /// Passes a lane over until [`Self::end_retry`].
     pub(super) fn begin_retry(&mut self, lane: usize) {
-        self.lanes
-            .get_mut(lane)
-            .into_iter()
-            .for_each(|state| state.retries += 1);
+        if let Some(state) = self.lanes.get_mut(lane) {
+            state.retries += 1;
+        }
     }
 
     pub(super) fn end_retry(&mut self, lane: usize) {
-        self.lanes
-            .get_mut(lane)
-            .into_iter()
-            .for_each(|state| state.retries -= 1);
+        if let Some(state) = self.lanes.get_mut(lane) {
+            state.retries -= 1;
+        }
     }
 }
 

@@ -195,7 +195,7 @@ fn padded(descriptor: &MessageDescriptor) -> DynamicMessage {
 
 #[test]
 fn every_body_fits_however_it_is_padded() {
-    let descriptor = EVENT.clone().unwrap();
+    let descriptor = EVENT.clone();
     let bodies: Vec<_> = descriptor
         .oneofs()
         .flat_map(|body| body.fields().collect::<Vec<_>>())

@@ -80,6 +80,7 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
     };
     let mut blocks = sst::block_options(cache, filter);
     blocks.set_block_size(BLOCK_BYTES);
+
     let mut options = Options::default();
     if TIERED.contains(&table) {
         in_tiers(&mut options);
@@ -87,6 +88,7 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
         // Every lookup checks the few small files of level 0.
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     }
+
     if RANDOM_ACCESS.contains(&table) {
         blocks.set_block_size(RANDOM_ACCESS_BLOCK_BYTES);
         options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
@@ -97,6 +99,7 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
         options.set_memtable_whole_key_filtering(true);
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
     }
+
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(if OF_HASHES.contains(&table) {
         DBCompressionType::None

@@ -22,7 +22,7 @@ pub(super) fn swept(
             let goes = sweep
                 .load()
                 .as_ref()
-                .is_some_and(|it| it.drops(table, key, value));
+                .is_some_and(|sweep| sweep.drops(table, key, value));
             if goes {
                 CompactionDecision::Remove
             } else {
@@ -37,9 +37,9 @@ impl StateDb {
     /// Drops unneeded rows of earlier logs, in one full pass while applies continue. Returns
     /// whether this call did so.
     pub(crate) fn sweep(&self) -> Result<bool, StoreError> {
-        let (position, log, failed) = (self.family(POSITION)?, self.log().to_be_bytes(), |error| {
-            StoreError::database("sweeping", error)
-        });
+        let position = self.family(POSITION)?;
+        let log = self.log().to_be_bytes();
+        let failed = |error| StoreError::database("sweeping", error);
         if self.log() == 0
             || self
                 .db
@@ -49,11 +49,13 @@ impl StateDb {
         {
             return Ok(false);
         }
+
         let sweep = Arc::new(Sweep::of(&self.frozen())?);
         // After a crash the Raft log is applied again, and must not find an intent open whose entry
         // is gone.
         self.flush_durably()?;
         self.sweep.store(Some(Arc::clone(&sweep)));
+
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         for table in Sweep::TABLES {
@@ -65,6 +67,7 @@ impl StateDb {
                 &options,
             );
         }
+
         if self.sweep.swap(None).is_none() {
             return Ok(false);
         }

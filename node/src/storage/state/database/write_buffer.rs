@@ -103,17 +103,20 @@ impl Layers {
         let above: Vec<_> = rows
             .filter(|(key, _)| (range.from..range.to).contains(key))
             .collect();
+
         // Each removal may hide one of the database's rows.
-        let below =
-            below(limit.saturating_add(above.iter().filter(|(_, value)| value.is_none()).count()))?;
+        let removals = above.iter().filter(|(_, value)| value.is_none()).count();
+        let below = below(limit.saturating_add(removals))?;
         if above.is_empty() {
             return Ok(below);
         }
+
         let mut merged: BTreeMap<&[u8], Option<&[u8]>> = below
             .iter()
             .map(|row| (&row.key[..], Some(&row.value[..])))
             .collect();
         merged.extend(above);
+
         let row = |(key, value): (&[u8], Option<&[u8]>)| {
             Some(Row {
                 value: value?.to_vec(),

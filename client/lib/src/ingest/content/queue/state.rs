@@ -185,7 +185,7 @@ impl QueueState {
         self.by_digest.get(digest).into_iter().flatten().any(|id| {
             self.payloads
                 .get(id)
-                .is_some_and(|it| it.index == Some(index))
+                .is_some_and(|payload| payload.index == Some(index))
         })
     }
 
@@ -200,7 +200,8 @@ impl QueueState {
         priority: Priority,
         bytes_max: u64,
     ) -> (Vec<(RecordId, u64)>, bool) {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for (_, id) in self
             .scheduled
             .range((priority, RecordId(0))..=(priority, RecordId(u64::MAX)))
@@ -231,7 +232,7 @@ impl QueueState {
         self.quota.renew();
         commitment.size_bytes == 0
             || self.quota.shares.try_take(
-                queued.map_or(caller, |it| &it.caller),
+                queued.map_or(caller, |payload| &payload.caller),
                 commitment.size_bytes,
             )
     }
@@ -283,13 +284,15 @@ impl QueueState {
 impl HourlyQuota {
     fn renew(&mut self) {
         if self.hour != current_hour() {
-            (self.hour, self.used_elsewhere, self.shares) =
-                (current_hour(), 0, Shares::new(self.limit, self.callers));
+            self.hour = current_hour();
+            self.used_elsewhere = 0;
+            self.shares = Shares::new(self.limit, self.callers);
         }
     }
 
     fn set(&mut self, limit: u64, used_elsewhere: u64) {
-        (self.limit, self.used_elsewhere) = (limit, used_elsewhere);
+        self.limit = limit;
+        self.used_elsewhere = used_elsewhere;
         self.shares
             .set_capacity(limit.saturating_sub(used_elsewhere));
     }

@@ -25,13 +25,15 @@ const QUOTA_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Uploads the payloads of one priority, and never returns.
 pub(super) async fn upload(queue: Arc<SharedQueue>, priority: Priority) {
-    let (mut backoff, mut size) = (BACKOFF, BatchSize::default());
+    let mut backoff = BACKOFF;
+    let mut size = BatchSize::default();
     loop {
         let (batch, has_more) = queue.state().next_batch(priority, size.bytes());
         if batch.is_empty() {
             queue.ready(priority).notified().await;
             continue;
         }
+
         let batch = if priority == Priority::Normal && !has_more {
             // A timeout is the usual case.
             drop(tokio::time::timeout(LINGER, queue.flush.notified()).await);
@@ -39,6 +41,7 @@ pub(super) async fn upload(queue: Arc<SharedQueue>, priority: Priority) {
         } else {
             batch
         };
+
         let error = upload_batch(&queue, batch, &mut size).await.err();
         let previous = std::mem::replace(&mut queue.state().counters().error, error.clone());
         match error {
@@ -63,7 +66,8 @@ async fn upload_batch(
         .store
         .read(batch.iter().map(|(id, _)| *id).collect())
         .await;
-    let (mut sent, mut uploads) = (Vec::new(), Vec::new());
+    let mut sent = Vec::new();
+    let mut uploads = Vec::new();
     for ((id, index), record) in batch.into_iter().zip(records) {
         match record.and_then(|record| Ok(ContentRecord::decode(record.as_slice())?)) {
             Ok(ContentRecord {
@@ -92,13 +96,11 @@ async fn upload_batch(
         return Ok(());
     }
 
-    let (bytes, began) = (
-        uploads
-            .iter()
-            .map(|upload| upload.content.len() as u64)
-            .sum(),
-        Instant::now(),
-    );
+    let bytes = uploads
+        .iter()
+        .map(|upload| upload.content.len() as u64)
+        .sum();
+    let began = Instant::now();
     let results = queue
         .client
         .with_retry(retry_policy(queue.client.retry(), bytes))
@@ -107,7 +109,8 @@ async fn upload_batch(
     size.observe(bytes, began.elapsed());
 
     let results = results.map_err(|error| error.to_string())?;
-    let (mut state, mut outcome) = (queue.state(), Ok(()));
+    let mut state = queue.state();
+    let mut outcome = Ok(());
     for ((id, index), result) in sent.into_iter().zip(results) {
         match result {
             Ok(()) => state.counters().delivered += 1,

@@ -35,10 +35,8 @@ fn split_record(bytes: &[u8]) -> Option<(Record, &[u8])> {
         return Some((Record::Removed, rest));
     }
 
-    let (id, tag) = (
-        RecordId(u64::from_be_bytes(*id)),
-        Some(u64::from_be_bytes(*tag)).filter(|tag| *tag != NO_TAG),
-    );
+    let id = RecordId(u64::from_be_bytes(*id));
+    let tag = Some(u64::from_be_bytes(*tag)).filter(|tag| *tag != NO_TAG);
     let plaintext = SealingKey::from_bytes(key)?.open(ciphertext.to_vec());
     Some((
         plaintext.map_or(Record::Damaged, |plaintext| Record::Intact {

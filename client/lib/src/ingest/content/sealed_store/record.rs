@@ -111,10 +111,8 @@ fn frame(offset: u64, length: usize, id: RecordId) -> io::Result<Vec<u8>> {
 
 fn parse_frame(offset: u64, bytes: &[u8]) -> Option<(usize, RecordId)> {
     let (fields, rest) = bytes.split_first_chunk::<12>()?;
-    let (length, id) = (
-        u32::from_be_bytes(*fields.first_chunk()?),
-        u64::from_be_bytes(*fields.last_chunk()?),
-    );
+    let length = u32::from_be_bytes(*fields.first_chunk()?);
+    let id = u64::from_be_bytes(*fields.last_chunk()?);
     (checksum(offset, fields) == *rest.first_chunk()?).then_some((length as usize, RecordId(id)))
 }
 

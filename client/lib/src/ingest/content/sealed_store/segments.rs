@@ -106,10 +106,8 @@ impl Segments {
         found: &mut impl FnMut(RecordId, Option<u64>, Vec<u8>),
     ) -> io::Result<()> {
         let path = self.path(number);
-        let (file, content) = (
-            File::options().read(true).write(true).open(&path)?,
-            Zeroizing::new(fs::read(&path)?),
-        );
+        let file = File::options().read(true).write(true).open(&path)?;
+        let content = Zeroizing::new(fs::read(&path)?);
         let mut segment = Segment {
             length: content.len() as u64,
             file,
@@ -197,6 +195,7 @@ impl Segments {
             self.current += 1;
             self.delete_if_unused(self.current - 1)?;
         }
+
         if !self.segments.contains_key(&self.current) {
             let file = File::options()
                 .read(true)
@@ -215,6 +214,7 @@ impl Segments {
             );
             self.has_new_files = true;
         }
+
         let segment = self.segments.get_mut(&self.current).ok_or_else(missing)?;
         let offset = segment.length;
         let bytes = record::encode(offset, id, tag, plaintext)?;
@@ -222,7 +222,9 @@ impl Segments {
             // The part that was written holds the key.
             return segment.file.set_len(offset).and(Err(error));
         }
-        (segment.length, segment.is_dirty) = (offset + bytes.len() as u64, true);
+
+        segment.length = offset + bytes.len() as u64;
+        segment.is_dirty = true;
         segment.records += 1;
         self.records.insert(
             id,
@@ -315,7 +317,8 @@ impl Segments {
         if self.has_new_files {
             File::open(&self.directory)?.sync_all()?;
         }
-        (self.has_new_files, self.synced) = (false, Instant::now());
+        self.has_new_files = false;
+        self.synced = Instant::now();
         self.fresh.clear();
         self.unsynced.clear();
         Ok(())

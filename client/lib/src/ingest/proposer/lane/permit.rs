@@ -58,9 +58,10 @@ impl Permit {
         outcome: v1::ActionOutcome,
     ) -> impl Future<Output = Result<(), AppendError>> + use<> {
         self.status_on_drop = None;
-        let (tell, first_attempt) = oneshot::channel();
+
+        let (sender, first_attempt) = oneshot::channel();
         self.lane
-            .deliver(&Handle::current(), self.pending(outcome), Some(tell));
+            .deliver(&Handle::current(), self.pending(outcome), Some(sender));
         async { first_attempt.await.unwrap_or(Err(AppendError::NotOpen)) }
     }
 
@@ -111,6 +112,7 @@ impl Permit {
             event_id: event.event_id.clone(),
             receipt,
         };
+
         Self {
             lane,
             submission,
@@ -143,16 +145,14 @@ impl Drop for Permit {
         let Some(status) = self.status_on_drop else {
             return;
         };
+
         // Without a runtime the process is about to end: then the next one reports it.
         if let Ok(runtime) = Handle::try_current() {
-            self.lane.deliver(
-                &runtime,
-                self.pending(v1::ActionOutcome {
-                    status: status.into(),
-                    ..Default::default()
-                }),
-                None,
-            );
+            let outcome = v1::ActionOutcome {
+                status: status.into(),
+                ..Default::default()
+            };
+            self.lane.deliver(&runtime, self.pending(outcome), None);
         }
     }
 }
