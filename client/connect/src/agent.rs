@@ -150,6 +150,7 @@ impl Locations {
         };
         let home =
             variable("HOME").context("HOME is not set, so the agent's settings cannot be found")?;
+
         let settings = match agent {
             Agent::ClaudeCode => variable("CLAUDE_CONFIG_DIR")
                 .unwrap_or_else(|| home.join(".claude"))
@@ -165,6 +166,7 @@ impl Locations {
                 .unwrap_or_else(|| home.clone())
                 .join(".gemini/settings.json"),
         };
+
         Ok(Self {
             agent,
             settings: path::absolute(settings)?,

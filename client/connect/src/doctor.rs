@@ -66,8 +66,10 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
         Ok(layers) => layers,
         Err(error) => return vec![Check::failed("Settings", format!("{error:#}"))],
     };
+
     let (hook, mut checks) = layers.check();
     let Some(hook) = hook else { return checks };
+
     if matches!(hook, Hook::Command(_))
         && env::var("PROOFLINE_TOKEN").is_ok_and(|token| !token.is_empty())
     {
@@ -77,8 +79,9 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
              it. Unset it",
         ));
     }
-    let (status, of_relay) = check_relay(locations.agent, &hook).await;
-    checks.extend(of_relay);
+
+    let (status, relay_checks) = check_relay(locations.agent, &hook).await;
+    checks.extend(relay_checks);
     checks.extend(status.and_then(|status| activity::check(locations, &status)));
     checks
 }
@@ -99,6 +102,7 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
             return (None, vec![Check::failed("Relay", format!("{error:#}"))]);
         }
     };
+
     let HookStatus { caller, tenant, .. } = &status;
     let mut checks = vec![match &status.agent {
         Some(acting) => Check::passed(
@@ -113,6 +117,7 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
             ),
         ),
     }];
+
     if let Some(error) = &status.config_error {
         checks.push(Check::warning(
             "Relay",
@@ -133,6 +138,7 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
             "Prompts and commands are not stored: set `content = \"all\"` for the tenant",
         ));
     }
+
     checks.push(match status.has_rules {
         Some(true) => Check::passed("Rules", "In force"),
         Some(false) => Check::failed(
@@ -146,12 +152,11 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
              cluster status`",
         ),
     });
+
     if checks.iter().all(|check| check.state != CheckState::Failed) {
-        checks.push(
-            self_test::run(agent, hook)
-                .await
-                .unwrap_or_else(|error| Check::failed("Self-test", format!("{error:#}"))),
-        );
+        let result = self_test::run(agent, hook).await;
+        checks
+            .push(result.unwrap_or_else(|error| Check::failed("Self-test", format!("{error:#}"))));
     }
     (Some(status), checks)
 }

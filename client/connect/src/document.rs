@@ -95,7 +95,8 @@ impl Document {
                 }
             }
             Tree::Toml(document) => {
-                let (table, mut value) = (toml_table(document, &parents)?, toml_value(value)?);
+                let table = toml_table(document, &parents)?;
+                let mut value = toml_value(value)?;
                 match table.get_mut(name).and_then(Item::as_value_mut) {
                     Some(old) => {
                         *value.decor_mut() = old.decor().clone();

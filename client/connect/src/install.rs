@@ -64,21 +64,24 @@ impl Installation {
         settings: &Settings,
         caller: Option<RegisteredCaller>,
     ) -> Result<Self> {
-        let (agent, file) = (locations.agent, &locations.settings);
-        let (earlier, current) = (Record::read(locations)?, read(file)?);
+        let file = &locations.settings;
+        let earlier = Record::read(locations)?;
+        let current = read(file)?;
+
+        // An earlier installation is reverted first, so that `--undo` restores the user's own file.
         let original = match &earlier {
             Some(record) => record.revert(locations, current.as_deref())?,
             None => current.clone(),
         };
-        let mut document = Document::of_file(agent.format(), file, original.as_deref())?;
+        let mut document = Document::of_file(locations.agent.format(), file, original.as_deref())?;
+
+        // Telemetry that already goes elsewhere is left alone.
         let other_telemetry = settings.other_destination(&document.value()?);
-        let settings = Settings {
-            telemetry: settings
-                .telemetry
-                .clone()
-                .filter(|_| other_telemetry.is_none()),
-            ..settings.clone()
-        };
+        let mut settings = settings.clone();
+        if other_telemetry.is_some() {
+            settings.telemetry = None;
+        }
+
         let replaced = install(&mut document, file, &settings)
             .with_context(|| format!("cannot change {}", file.display()))?;
         let written = document.to_string();
@@ -88,6 +91,7 @@ impl Installation {
             replaced,
             caller,
         };
+
         Ok(Self {
             settings: FileChange {
                 path: file.clone(),
@@ -108,11 +112,10 @@ impl Installation {
     /// # Errors
     /// As for [`Self::connect`].
     pub fn undo(locations: &Locations) -> Result<Self> {
-        let (record, current) = (
-            Record::read(locations)?.unwrap_or_default(),
-            read(&locations.settings)?,
-        );
+        let record = Record::read(locations)?.unwrap_or_default();
+        let current = read(&locations.settings)?;
         let after = record.revert(locations, current.as_deref())?;
+
         Ok(Self {
             settings: FileChange {
                 path: locations.settings.clone(),
@@ -153,21 +156,24 @@ impl Record {
         if sha256(current) == self.written_sha256 {
             return Ok(self.original.clone());
         }
+
         let mut document =
             Document::of_file(locations.agent.format(), &locations.settings, Some(current))?;
         let unchanged = document.value()?;
         remove_hooks(&mut document, locations.agent, &locations.settings)?;
+
         // A value that the user has changed since is theirs.
         for ReplacedValue { path, before, .. } in self
             .replaced
             .iter()
-            .filter(|it| lookup(&unchanged, &it.path) == Some(&it.after))
+            .filter(|value| lookup(&unchanged, &value.path) == Some(&value.after))
         {
             match before {
                 Some(before) => document.set(path, before)?,
                 None => document.remove(path)?,
             }
         }
+
         Ok(Some(if document.value()? == unchanged {
             current.to_owned()
         } else {
@@ -184,6 +190,7 @@ fn install(
     let agent = settings.agent;
     remove_hooks(document, agent, file)?;
     let before = document.value()?;
+
     for event in agent.events() {
         document.push(&["hooks", event], &settings.group(event))?;
     }
@@ -197,6 +204,7 @@ fn install(
             document.set(&[&*hooks, &state, &key, "trusted_hash"], &digest.into())?;
         }
     }
+
     let mut replaced = Vec::new();
     for (path, after) in settings.values() {
         document.set(path, &after)?;
@@ -228,8 +236,9 @@ fn remove_hooks(document: &mut Document, agent: Agent, file: &Path) -> Result<()
         !handlers(group).is_empty()
             && handlers(group)
                 .iter()
-                .all(|it| Hook::of_handler(agent, it).is_some())
+                .all(|handler| Hook::of_handler(agent, handler).is_some())
     };
+
     for event in agent.events() {
         loop {
             let settings = document.value()?;
@@ -238,17 +247,18 @@ fn remove_hooks(document: &mut Document, agent: Agent, file: &Path) -> Result<()
                 break;
             };
             document.remove_element(&["hooks", event], position)?;
+            if agent != Agent::Codex {
+                continue;
+            }
+
             // Codex trusts a hook by its position, and the later ones have moved up.
-            for (old, group) in groups
-                .iter()
-                .enumerate()
-                .skip(position)
-                .filter(|_| agent == Agent::Codex)
-            {
+            for (old, group) in groups.iter().enumerate().skip(position) {
                 for handler in 0..handlers(group).len() {
                     let path = codex_trust::state_path(file, event, old, handler);
                     document.remove(&path)?;
-                    if let Some(state) = lookup(&settings, &path).filter(|_| old > position) {
+                    if old > position
+                        && let Some(state) = lookup(&settings, &path)
+                    {
                         document.set(
                             &codex_trust::state_path(file, event, old - 1, handler),
                             state,

@@ -150,6 +150,7 @@ impl RelayConfig {
             self.path.display(),
             caller.name
         );
+
         let mut document = self.parse()?;
         let tenants = self.tables_mut(&mut document, "tenant")?;
         let tenant = tenants
@@ -162,10 +163,12 @@ impl RelayConfig {
         let tools = tools
             .as_array_mut()
             .with_context(|| format!("{}: `tools` must be a list", self.path.display()))?;
-        if !tools.iter().any(|name| {
+
+        let has_map = tools.iter().any(|name| {
             name.as_str()
                 .is_some_and(|name| name.trim_start_matches("log:") == agent.name())
-        }) {
+        });
+        if !has_map {
             // Later maps override earlier ones, and the user's own must stay in force.
             let is_one_line = !tools.to_string().contains('\n');
             tools.insert(0, agent.name());
@@ -173,6 +176,7 @@ impl RelayConfig {
                 tools.fmt();
             }
         }
+
         let Some(position) = self.tables("caller").iter().position(is_ours) else {
             return Ok(self.change(&format!(
                 "{}\n\n{}",
@@ -180,6 +184,7 @@ impl RelayConfig {
                 caller.to_toml()?
             )));
         };
+
         // Keys that somebody has added stay.
         let table = self
             .tables_mut(&mut document, "caller")?

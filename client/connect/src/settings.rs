@@ -70,10 +70,9 @@ impl Settings {
         let Some(Telemetry { relay, token }) = &self.telemetry else {
             return values;
         };
-        let (logs, headers) = (
-            format!("{relay}/v1/logs"),
-            json!({ "Authorization": token.header() }),
-        );
+
+        let logs = format!("{relay}/v1/logs");
+        let headers = json!({ "Authorization": token.header() });
         let telemetry: Vec<(&[&str], Value)> = match self.agent {
             Agent::ClaudeCode => vec![
                 (&["env", "CLAUDE_CODE_ENABLE_TELEMETRY"], "1".into()),

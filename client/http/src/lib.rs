@@ -87,11 +87,9 @@ impl<'a> Roots<'a> {
         match self {
             Self::None => (),
             Self::System => {
-                if store
-                    .add_parsable_certificates(rustls_native_certs::load_native_certs().certs)
-                    .0
-                    == 0
-                {
+                let certificates = rustls_native_certs::load_native_certs().certs;
+                let (added, _) = store.add_parsable_certificates(certificates);
+                if added == 0 {
                     return Err(PolicyError::NoSystemRoots);
                 }
             }
@@ -101,12 +99,11 @@ impl<'a> Roots<'a> {
                     reason: reason.to_string(),
                 };
                 let bytes = std::fs::read(path).map_err(|error| unusable(&error))?;
-                for certificate in CertificateDer::pem_slice_iter(
-                    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes),
-                ) {
-                    store
-                        .add(certificate.map_err(|error| unusable(&error))?)
-                        .map_err(|error| unusable(&error))?;
+                let pem = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+
+                for certificate in CertificateDer::pem_slice_iter(pem) {
+                    let certificate = certificate.map_err(|error| unusable(&error))?;
+                    store.add(certificate).map_err(|error| unusable(&error))?;
                 }
                 if store.is_empty() {
                     return Err(unusable(&"the file holds no certificate"));
@@ -175,10 +172,8 @@ fn web_proxy(variable: impl Fn(&str) -> Option<String>) -> Result<Proxy, PolicyE
             .or_else(|| lookup("ALL_PROXY"))
             .map(|(name, value)| parse_proxy(name, value.trim()))
     };
-    let (https, http) = (
-        proxy_for("HTTPS_PROXY").transpose()?,
-        proxy_for("HTTP_PROXY").transpose()?,
-    );
+    let https = proxy_for("HTTPS_PROXY").transpose()?;
+    let http = proxy_for("HTTP_PROXY").transpose()?;
 
     // reqwest applies no exceptions to a custom proxy. Only whether the matcher intercepts counts,
     // not its address.

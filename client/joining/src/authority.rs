@@ -99,9 +99,11 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+
         let now = OffsetDateTime::now_utc();
-        (params.not_before, params.not_after) =
-            (now - Duration::days(1), now + Duration::days(ROOT_DAYS));
+        params.not_before = now - Duration::days(1);
+        params.not_after = now + Duration::days(ROOT_DAYS);
+
         let pem = params.self_signed(&key)?.pem();
         Ok(Self {
             key: key.serialize_pem(),
@@ -280,6 +282,7 @@ impl Authority {
         params
             .subject_alt_names
             .push(SanType::URI(spiffe_id.try_into()?));
+
         params.extended_key_usages = match uses {
             CertificateUsage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
             CertificateUsage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
@@ -289,12 +292,15 @@ impl Authority {
             ],
         };
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+
         // A random serial number distinguishes a renewed certificate for the same key.
         let mut serial = [0; SERIAL_BYTES];
         getrandom::fill(&mut serial)
             .map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
         params.serial_number = Some(SerialNumber::from_slice(&serial));
-        (params.not_before, params.not_after) = (validity.from, validity.to);
+
+        params.not_before = validity.from;
+        params.not_after = validity.to;
         Ok(params.signed_by(key, &self.issuer)?.pem())
     }
 }

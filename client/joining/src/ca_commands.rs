@@ -227,6 +227,7 @@ impl CaCommand {
                     .then(|| new_passphrase("the roots"))
                     .transpose()?;
                 RootStore::create(&roots, &domain, chosen.as_deref().map(String::as_str))?;
+
                 report(CaStep::RootsCreated {
                     domain,
                     directory: roots.display().to_string(),
@@ -241,15 +242,16 @@ impl CaCommand {
                 days,
                 roots,
             } => {
-                let keeper = open(&roots)?;
+                let store = open(&roots)?;
                 for path in requests {
                     let mut request = JoinRequest::read(&path)?;
-                    keeper
+                    store
                         .sign(&mut request, days)
                         .with_context(|| path.display().to_string())?;
                     request.write(&path, IfExists::Replaced)?;
-                    let (summary, fingerprint) =
-                        (request.summary(), request.fingerprint().to_string());
+
+                    let summary = request.summary();
+                    let fingerprint = request.fingerprint().to_string();
                     report(CaStep::Signed {
                         request: path.display().to_string(),
                         name: request.name,
@@ -265,26 +267,28 @@ impl CaCommand {
                 days,
                 roots,
             } => {
-                let (client, keeper) = (connect()?, open(&roots)?);
+                let client = connect()?;
+                let store = open(&roots)?;
+
                 for (node, host) in aliases {
+                    let renewal = store.add_alias(&node, &host, days)?;
                     report(CaStep::Renewed {
-                        spiffe_id: keeper.add_alias(&node, &host, days)?.spiffe_id,
+                        spiffe_id: renewal.spiffe_id,
                     });
                 }
-                keeper
-                    .renew(ending_within, days)?
-                    .into_iter()
-                    .for_each(|it| {
-                        report(CaStep::Renewed {
-                            spiffe_id: it.spiffe_id,
-                        })
+                for renewal in store.renew(ending_within, days)? {
+                    report(CaStep::Renewed {
+                        spiffe_id: renewal.spiffe_id,
                     });
-                distribute(&client, &keeper, out.as_deref(), report).await?;
+                }
+
+                distribute(&client, &store, out.as_deref(), report).await?;
             }
             Self::Remove { name, roots } => {
-                report(describe(open(&roots)?.remove(&name)?.with_context(
-                    || format!("these roots signed for nobody named {name:?}"),
-                )?));
+                let record = open(&roots)?
+                    .remove(&name)?
+                    .with_context(|| format!("these roots signed for nobody named {name:?}"))?;
+                report(describe(record));
             }
             Self::NewPeerRoot {
                 survivor,
@@ -310,10 +314,10 @@ fn node_and_host(text: &str) -> Result<(String, String)> {
 }
 
 fn describe(issue: IssuanceRecord) -> CaStep {
-    let (days_left, spiffe_id) = (
-        (issue.not_after_unix_s - time::OffsetDateTime::now_utc().unix_timestamp()) / DAY_S,
-        issue.spiffe_id,
-    );
+    let now_s = time::OffsetDateTime::now_utc().unix_timestamp();
+    let days_left = (issue.not_after_unix_s - now_s) / DAY_S;
+    let spiffe_id = issue.spiffe_id;
+
     if issue.removed {
         CaStep::Removed {
             spiffe_id,
@@ -330,16 +334,20 @@ fn describe(issue: IssuanceRecord) -> CaStep {
 /// Passes on all renewed certificates, earlier ones too: a node may have been unreachable then.
 async fn distribute(
     client: &Client,
-    keeper: &RootStore,
+    store: &RootStore,
     out: Option<&Path>,
     mut report: impl FnMut(CaStep),
 ) -> Result<()> {
-    let renewed = keeper.renewed()?;
+    let renewed = store.renewed()?;
+
+    // The caller's own certificate may be among them, and it is installed before any node is
+    // called.
     for (_, pem) in &renewed {
         if client.install_certificate(pem.as_bytes())? {
             report(CaStep::Installed);
         }
     }
+
     if let Some(out) = out {
         std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
         for (at, (name, pem)) in renewed.iter().enumerate() {
@@ -361,6 +369,7 @@ async fn distribute(
             });
         }
     }
+
     client.learn_members().await;
     let certificates = renewed
         .into_iter()
@@ -380,6 +389,7 @@ async fn distribute(
             },
         });
     }
+
     if out.is_some() {
         let instruction = "copy each file over the one of the same name on its holder's machine; \
                            nothing needs a restart"
@@ -402,11 +412,12 @@ fn new_peer_root(
     mut report: impl FnMut(CaStep),
 ) -> Result<()> {
     let mut typed = None;
-    let mut keeper = RootStore::open(roots, || {
+    let mut store = RootStore::open(roots, || {
         Ok(typed.insert(passphrase("the roots")?).to_string())
     })?;
+
     std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
-    let made = keeper.replace_peer_root(survivor, days, typed.as_deref().map(String::as_str))?;
+    let made = store.replace_peer_root(survivor, days, typed.as_deref().map(String::as_str))?;
     for (name, pem) in [
         ("peers-root.pem".to_owned(), made.peers_root),
         (format!("{survivor}.peer-tls.pem"), made.peer),
@@ -422,6 +433,7 @@ fn new_peer_root(
             file: path.display().to_string(),
         });
     }
+
     let instruction = format!(
         "on {survivor}, copy them over `roots` and `certificate` of [peer_tls], then run \
          `proofline-node recover begin`"

@@ -59,8 +59,8 @@ impl FromStr for Fingerprint {
     fn from_str(text: &str) -> Result<Self> {
         let letters: String = text
             .chars()
-            .filter(|it| it.is_ascii_alphanumeric())
-            .map(|it| it.to_ascii_lowercase())
+            .filter(|character| character.is_ascii_alphanumeric())
+            .map(|character| character.to_ascii_lowercase())
             .collect();
         ensure!(
             letters.len() == LETTERS,

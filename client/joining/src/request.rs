@@ -192,15 +192,17 @@ impl JoinRequest {
             && name.len() <= NAME_BYTES_MAX
             && name
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         ensure!(
             is_name,
             "{name:?} is not a valid name: use letters, digits, dots, - and _, at most \
              {NAME_BYTES_MAX}"
         );
+
         let is_node = matches!(wants, RequestedIdentity::Node { .. });
         let is_person = matches!(wants, RequestedIdentity::Person { .. });
         let signs = !matches!(&wants, RequestedIdentity::Person { signs, .. } if signs.is_empty());
+
         let tls = |path: &Path| -> Result<String> {
             let key = if is_person && path.exists() {
                 KeyPair::from_pem(&proofline_client::read_text(path)?)
@@ -214,18 +216,18 @@ impl JoinRequest {
             params.distinguished_name.push(DnType::CommonName, name);
             Ok(params.serialize_request(&key)?.pem()?)
         };
+
         let signing = |path: &Path| -> Result<String> {
             if is_person && path.exists() {
-                return Ok(hex::encode(
-                    crate::passphrase::read_key(path)?
-                        .verifying_key()
-                        .as_bytes(),
-                ));
+                let key = crate::passphrase::read_key(path)?;
+                return Ok(hex::encode(key.verifying_key().as_bytes()));
             }
+
             let key = generate_key()?;
             write_key(path, &key)?;
             Ok(hex::encode(key.verifying_key().as_bytes()))
         };
+
         let keys = PublicKeys {
             client: tls(&files.tls())?,
             peer: is_node.then(|| tls(&files.peer_tls())).transpose()?,
@@ -253,6 +255,7 @@ impl JoinRequest {
             "{} is too long to be a request",
             shown_path()
         );
+
         let request: Self = serde_json::from_str(&proofline_client::read_text(path)?)
             .with_context(|| format!("{} is not a request", shown_path()))?;
         ensure!(
@@ -277,7 +280,9 @@ impl JoinRequest {
     /// identity and the keys, but nothing added later.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
-        Fingerprint::of(&serde_json::to_vec(&self.original()).unwrap_or_default())
+        let json = serde_json::to_vec(&self.original())
+            .expect("a request has only strings, numbers, flags and lists");
+        Fingerprint::of(&json)
     }
 
     /// Returns the public keys that its certificates are for.
@@ -323,6 +328,7 @@ impl JoinRequest {
                     .iter()
                     .map(|role| format!("{role:?}").to_lowercase())
                     .collect();
+
                 let signs = if signs.is_empty() {
                     String::new()
                 } else {
@@ -337,6 +343,7 @@ impl JoinRequest {
                     || "person".to_owned(),
                     |host| format!("log server at {host}"),
                 );
+
                 format!(
                     "{who}, calls as {} of {}{signs}{known}",
                     roles.join(" and "),
@@ -349,14 +356,14 @@ impl JoinRequest {
                 agents,
                 relay,
             } => {
-                let of = if agents == &["*"] {
+                let kind = if *relay { "relay" } else { "collector" };
+                let agents = if agents == &["*"] {
                     "all agents".to_owned()
                 } else {
                     agents.join(", ")
                 };
                 format!(
-                    "{} of {}, {}, {of}",
-                    if *relay { "relay" } else { "collector" },
+                    "{kind} of {}, {}, {agents}",
                     shown(tenant),
                     vantages.join(" and ")
                 )

@@ -63,14 +63,15 @@ impl RootStore {
     /// When the directory already has roots, or cannot be written.
     pub fn create(directory: &Path, domain: &str, passphrase: Option<&str>) -> Result<Self> {
         let is_domain = !domain.is_empty()
-            && domain
-                .bytes()
-                .all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-_.".contains(&it));
+            && domain.bytes().all(|byte| {
+                byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte)
+            });
         ensure!(
             is_domain,
             "{domain:?} is not a trust domain: use lower case letters, digits, dots, - and _, \
              such as ledger.example"
         );
+
         fs::create_dir_all(directory.join(ISSUED))
             .with_context(|| directory.display().to_string())?;
         ensure!(
@@ -78,10 +79,9 @@ impl RootStore {
             "{} has root keys already",
             directory.display()
         );
-        let (clients, peers) = (
-            Authority::new(&format!("{domain} clients"))?,
-            Authority::new(&format!("{domain} peers"))?,
-        );
+
+        let clients = Authority::new(&format!("{domain} clients"))?;
+        let peers = Authority::new(&format!("{domain} peers"))?;
         for (root, name) in [(&clients, CLIENTS), (&peers, PEERS)] {
             write_file(
                 &directory.join(format!("{name}.pem")),
@@ -96,6 +96,8 @@ impl RootStore {
                 key.as_deref().map_or(root.key_pem(), |key| key),
             )?;
         }
+
+        // This file is written last, because `open` takes it as the sign that the store exists.
         write_file(&directory.join(DOMAIN), domain.as_bytes(), IfExists::Kept)?;
         Ok(Self {
             directory: directory.to_owned(),
@@ -115,6 +117,8 @@ impl RootStore {
                 .with_context(|| format!("{} has no {name}", directory.display()))
         };
         let domain = read(DOMAIN).context("`proofline ca init` makes the root keys")?;
+
+        // Both keys have the same passphrase, so it is asked for only once.
         let mut known = None;
         let mut root = |name: &str| -> Result<Authority> {
             let mut key = read(&format!("{name}.key.pem"))?;
@@ -127,7 +131,9 @@ impl RootStore {
             }
             Authority::from_pem(read(&format!("{name}.pem"))?, key)
         };
-        let (clients, peers) = (root(CLIENTS)?, root(PEERS)?);
+        let clients = root(CLIENTS)?;
+        let peers = root(PEERS)?;
+
         Ok(Self {
             directory: directory.to_owned(),
             domain: domain.trim().to_owned(),
@@ -202,6 +208,7 @@ impl RootStore {
                 other.spiffe_id
             );
         }
+
         let issue = IssuanceRecord {
             removed: true,
             ..issue
@@ -226,7 +233,8 @@ impl RootStore {
     }
 
     fn certify(&self, request: &JoinRequest, days: u32) -> Result<Certificates> {
-        let (spiffe_id, validity) = (self.spiffe_id(request), Validity::days(days));
+        let spiffe_id = self.spiffe_id(request);
+        let validity = Validity::days(days);
         let (hosts, uses) = match &request.wants {
             RequestedIdentity::Node { host, aliases, .. } => (
                 [std::slice::from_ref(host), aliases].concat(),
@@ -240,6 +248,7 @@ impl RootStore {
                 (Vec::new(), CertificateUsage::Client)
             }
         };
+
         let peer = match (&request.wants, &request.keys.peer) {
             (RequestedIdentity::Node { .. }, Some(peer)) => {
                 Some(
@@ -253,6 +262,7 @@ impl RootStore {
             ),
             _ => None,
         };
+
         Ok(Certificates {
             domain: self.domain.clone(),
             client: self
@@ -313,7 +323,10 @@ impl RootStore {
         };
         let mut issued: Vec<IssuanceRecord> = files
             .iter()
-            .filter(|path| path.extension().is_some_and(|it| it == "json"))
+            .filter(|path| {
+                path.extension()
+                    .is_some_and(|extension| extension == "json")
+            })
             .map(read)
             .collect::<Result<_>>()?;
         issued.sort_by_key(|issue| (issue.not_after_unix_s, issue.spiffe_id.clone()));
@@ -404,11 +417,15 @@ impl RootStore {
                 names()
             )
         })?;
+
         let former = (1..u32::MAX)
             .map(|number| self.directory.join(format!("former-{number}")))
             .find(|path| !path.exists());
         let former = former.context("too many former roots")?;
         fs::create_dir(&former).with_context(|| former.display().to_string())?;
+
+        // The survivor keeps its record, but not its renewed certificates, which the old root
+        // signed.
         let records = nodes
             .iter()
             .filter(|node| node.name != survivor)
@@ -420,6 +437,7 @@ impl RootStore {
             fs::rename(&path, former.join(path.file_name().unwrap_or_default()))
                 .with_context(|| path.display().to_string())?;
         }
+
         self.peers = Authority::new(&format!("{} peers", self.domain))?;
         let locked = passphrase
             .map(|passphrase| lock_key(self.peers.key_pem(), passphrase))
@@ -429,11 +447,15 @@ impl RootStore {
             (format!("{PEERS}.key.pem"), key),
             (format!("{PEERS}.pem"), self.peers.pem()),
         ] {
-            let (path, fresh) = (self.directory.join(&name), former.join("fresh"));
+            // The old file is copied and then replaced by a rename, so the path is never missing or
+            // half written.
+            let path = self.directory.join(&name);
+            let fresh = former.join("fresh");
             fs::copy(&path, former.join(&name)).with_context(|| path.display().to_string())?;
             write_pem(&fresh, pem)?;
             fs::rename(&fresh, &path).with_context(|| path.display().to_string())?;
         }
+
         // Not recorded: the node keeps its client certificate, so its renewal date does not change.
         self.certify(&kept.request, days)
     }

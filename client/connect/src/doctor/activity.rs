@@ -20,6 +20,9 @@ const HOOK_KEPT: Duration = Duration::from_hours(24);
 
 pub(super) fn check(locations: &Locations, status: &HookStatus) -> Option<Check> {
     let time = |unix_s: u64| UNIX_EPOCH + Duration::from_secs(unix_s);
+
+    // Calls without a hook fail the check only if they are newer than both the settings and the
+    // last hook.
     let changed = fs::metadata(&locations.settings)
         .and_then(|file| file.modified())
         .ok();
@@ -32,6 +35,7 @@ pub(super) fn check(locations: &Locations, status: &HookStatus) -> Option<Check>
         .into_iter()
         .flatten()
         .max()?;
+
     let unguarded = |session: &str, advice: &str| {
         Check::failed(
             NAME,
@@ -48,6 +52,7 @@ pub(super) fn check(locations: &Locations, status: &HookStatus) -> Option<Check>
             "Restart the agent, without options that switch hooks off",
         ));
     }
+
     if locations.agent == Agent::ClaudeCode {
         let transcripts = locations.settings.with_file_name("projects");
         match transcript_with_calls(&transcripts, since) {
@@ -71,6 +76,7 @@ pub(super) fn check(locations: &Locations, status: &HookStatus) -> Option<Check>
             }
         }
     }
+
     match (&status.last_unguarded_call, &status.last_hook) {
         (Some(call), _) => Some(Check::warning(
             NAME,
@@ -92,26 +98,26 @@ fn transcript_with_calls(directory: &Path, since: SystemTime) -> io::Result<Opti
     if !directory.exists() {
         return Ok(None);
     }
+
     for project in fs::read_dir(directory)? {
         let project = project?.path();
-        for entry in project
-            .is_dir()
-            .then(|| fs::read_dir(&project))
-            .transpose()?
-            .into_iter()
-            .flatten()
-        {
+        if !project.is_dir() {
+            continue;
+        }
+
+        for entry in fs::read_dir(&project)? {
             let file = entry?.path();
-            let is_new = file.extension().is_some_and(|it| it == "jsonl")
+            let is_new = file
+                .extension()
+                .is_some_and(|extension| extension == "jsonl")
                 && fs::metadata(&file)?
                     .created()
                     .is_ok_and(|time| time > since);
-            for line in is_new
-                .then(|| File::open(&file))
-                .transpose()?
-                .into_iter()
-                .flat_map(|file| BufReader::new(file).lines())
-            {
+            if !is_new {
+                continue;
+            }
+
+            for line in BufReader::new(File::open(&file)?).lines() {
                 if line?.contains(r#""type":"tool_use""#) {
                     return Ok(Some(file));
                 }

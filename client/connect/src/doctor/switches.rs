@@ -82,10 +82,8 @@ impl Layers {
 
     /// Returns the hook before a call, and what is wrong with the settings.
     pub(super) fn check(&self) -> (Option<Hook>, Vec<Check>) {
-        let (agent, reconnect) = (
-            self.agent,
-            format!("Run `proofline connect {}`", self.agent.name()),
-        );
+        let agent = self.agent;
+        let reconnect = format!("Run `proofline connect {}`", agent.name());
         let Some(installed) = self.find(agent.before_call()) else {
             let detail = format!(
                 "Neither the user's nor the managed settings have a `{}` hook of Proofline. \
@@ -94,6 +92,7 @@ impl Layers {
             );
             return (None, vec![Check::failed(HOOKS, detail)]);
         };
+
         let file = installed.layer.file.display();
         let in_file = installed
             .faults(agent)
@@ -109,6 +108,7 @@ impl Layers {
                 format!("Installed in {file}; no known setting or variable switches it off"),
             ));
         }
+
         for event in agent
             .events()
             .iter()
@@ -124,6 +124,7 @@ impl Layers {
                 format!("There is no `{event}` hook, so {gap}. {reconnect}"),
             ));
         }
+
         if matches!(&installed.hook, Hook::Http { url, .. } if !url.contains("/v1/hooks/")) {
             checks.push(Check::warning(
                 "Token",
@@ -133,6 +134,7 @@ impl Layers {
                 ),
             ));
         }
+
         if destinations(agent)
             .iter()
             .all(|path| self.setting(path).is_none_or(|(value, _)| value == "none"))
@@ -143,6 +145,7 @@ impl Layers {
                  unnoticed",
             ));
         }
+
         (Some(installed.hook), checks)
     }
 
@@ -162,16 +165,16 @@ impl Layers {
                 .iter()
                 .enumerate()
                 .rev()
-                .find_map(|(of_group, group)| {
+                .find_map(|(group_index, group)| {
                     handlers(group)
                         .iter()
                         .enumerate()
-                        .find_map(|(of_handler, handler)| {
+                        .find_map(|(handler_index, handler)| {
                             Some(InstalledHook {
                                 layer,
                                 group,
                                 handler,
-                                position: (of_group, of_handler),
+                                position: (group_index, handler_index),
                                 hook: Hook::of_handler(self.agent, handler)?,
                             })
                         })
@@ -393,11 +396,11 @@ impl Layers {
     }
 
     fn distrust(&self, installed: &InstalledHook<'_>) -> Option<String> {
-        let (event, (group, handler)) = (self.agent.before_call(), installed.position);
-        let state = lookup(
-            &installed.layer.value,
-            &codex_trust::state_path(&installed.layer.file, event, group, handler),
-        );
+        let event = self.agent.before_call();
+        let (group, handler) = installed.position;
+        let state_path = codex_trust::state_path(&installed.layer.file, event, group, handler);
+        let state = lookup(&installed.layer.value, &state_path);
+
         let member = |name: &str| state.and_then(|state| state.get(name));
         let fault = if member("enabled").is_some_and(|enabled| *enabled == false) {
             "has disabled"
@@ -434,6 +437,7 @@ impl InstalledHook<'_> {
         {
             faults.push("is `async`, so it cannot block a call".to_owned());
         }
+
         let blocks = match agent {
             Agent::ClaudeCode | Agent::Codex => self
                 .handler
@@ -463,6 +467,7 @@ fn distrusted_in(locations: &Locations, environment: &Environment) -> Result<Opt
         .unwrap_or_else(|| locations.settings.with_file_name("trustedFolders.json"));
     let folders =
         Document::of_file(locations.agent.format(), &file, read(&file)?.as_deref())?.value()?;
+
     let applies = |(folder, level): &(&String, &Value)| {
         let folder = Path::new(folder);
         locations.project.starts_with(

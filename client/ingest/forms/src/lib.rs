@@ -41,8 +41,10 @@ const EMBEDDED: [(&str, &str); 3] = [
     ("proofline.v1.Entry.core", "EntryCore"),
 ];
 
-static CONTRACT: LazyLock<Option<DescriptorPool>> =
-    LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).ok());
+static CONTRACT: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    DescriptorPool::decode(proofline_proto::DESCRIPTORS)
+        .expect("the descriptors of this build are valid")
+});
 
 /// An error converting a message to or from JSON.
 #[derive(Debug, Error)]
@@ -94,10 +96,8 @@ pub fn to_json(name: &str, message: &impl Message) -> Result<Json, FormError> {
 }
 
 fn bytes_to_json(name: &str, bytes: &[u8]) -> Result<Json, FormError> {
-    Ok(message_to_json(&DynamicMessage::decode(
-        descriptor(name)?,
-        bytes,
-    )?))
+    let message = DynamicMessage::decode(descriptor(name)?, bytes)?;
+    Ok(message_to_json(&message))
 }
 
 /// Parses a protobuf message from JSON.
@@ -110,10 +110,9 @@ pub fn from_json<M: Message + Default>(name: &str, json: &Json) -> Result<M, For
 }
 
 fn descriptor(name: &str) -> Result<MessageDescriptor, FormError> {
-    let found = CONTRACT
-        .as_ref()
-        .and_then(|contract| contract.get_message_by_name(&format!("{PACKAGE}.{name}")));
-    found.ok_or_else(|| FormError::NoMessage(name.to_owned()))
+    CONTRACT
+        .get_message_by_name(&format!("{PACKAGE}.{name}"))
+        .ok_or_else(|| FormError::NoMessage(name.to_owned()))
 }
 
 fn message_to_json(message: &DynamicMessage) -> Json {
@@ -124,10 +123,8 @@ fn message_to_json(message: &DynamicMessage) -> Json {
 }
 
 fn field_to_json(field: &FieldDescriptor, value: &Value) -> Json {
-    match (
-        value,
-        EMBEDDED.iter().find(|(name, _)| *name == field.full_name()),
-    ) {
+    let embedded = EMBEDDED.iter().find(|(name, _)| *name == field.full_name());
+    match (value, embedded) {
         (Value::List(values), _) => Json::Array(
             values
                 .iter()
@@ -143,16 +140,16 @@ fn field_to_json(field: &FieldDescriptor, value: &Value) -> Json {
 
 fn value_to_json(kind: &Kind, value: &Value) -> Json {
     match (value, kind) {
-        (Value::Bool(it), _) => Json::Bool(*it),
-        (Value::I32(it), _) => Json::from(*it),
-        (Value::U32(it), _) => Json::from(*it),
-        (Value::I64(it), _) => Json::String(it.to_string()),
-        (Value::U64(it), _) => Json::String(it.to_string()),
-        (Value::String(it), _) => Json::String(it.clone()),
-        (Value::Bytes(it), _) => Json::String(hex::encode(it)),
-        (Value::EnumNumber(it), Kind::Enum(schema)) => Json::String(enum_name(schema, *it)),
-        (Value::EnumNumber(it), _) => Json::from(*it),
-        (Value::Message(it), _) => message_to_json(it),
+        (Value::Bool(flag), _) => Json::Bool(*flag),
+        (Value::I32(number), _) => Json::from(*number),
+        (Value::U32(number), _) => Json::from(*number),
+        (Value::I64(number), _) => Json::String(number.to_string()),
+        (Value::U64(number), _) => Json::String(number.to_string()),
+        (Value::String(text), _) => Json::String(text.clone()),
+        (Value::Bytes(bytes), _) => Json::String(hex::encode(bytes)),
+        (Value::EnumNumber(number), Kind::Enum(schema)) => Json::String(enum_name(schema, *number)),
+        (Value::EnumNumber(number), _) => Json::from(*number),
+        (Value::Message(message), _) => message_to_json(message),
         // The protobuf schema has neither floats nor maps.
         (Value::F32(_) | Value::F64(_) | Value::List(_) | Value::Map(_), _) => Json::Null,
     }
@@ -187,6 +184,7 @@ fn message_from_json(
     let members = json
         .as_object()
         .ok_or_else(|| expected(at, "an object", json))?;
+
     let mut message = DynamicMessage::new(schema.clone());
     for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
         let field = schema
@@ -209,7 +207,7 @@ fn check_alone(
     };
     let mut others = choice
         .fields()
-        .filter(|it| it.number() != field.number() && members.contains_key(it.name()));
+        .filter(|other| other.number() != field.number() && members.contains_key(other.name()));
     match others.next() {
         Some(other) => Err(FormError::Twice {
             at: at.to_owned(),
@@ -224,6 +222,7 @@ fn field_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
     if field.cardinality() != Cardinality::Repeated {
         return value_from_json(field, json, at);
     }
+
     let members = json
         .as_array()
         .ok_or_else(|| expected(at, "a list", json))?;
@@ -236,6 +235,7 @@ fn field_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
 
 fn value_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Value, FormError> {
     let is_time = field.name().ends_with("_unix_ns");
+
     match field.kind() {
         Kind::Bool => json
             .as_bool()
@@ -243,10 +243,10 @@ fn value_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
             .ok_or_else(|| expected(at, "true or false", json)),
         Kind::String => json
             .as_str()
-            .map(|it| Value::String(it.to_owned()))
+            .map(|text| Value::String(text.to_owned()))
             .ok_or_else(|| expected(at, "a text", json)),
         Kind::Bytes => hex_bytes(json)
-            .map(|it| Value::Bytes(it.into()))
+            .map(|bytes| Value::Bytes(bytes.into()))
             .ok_or_else(|| expected(at, "hex digits", json)),
         Kind::Message(schema) => message_from_json(&schema, json, at).map(Value::Message),
         Kind::Enum(schema) => enum_number(&schema, json)
@@ -259,12 +259,12 @@ fn value_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
             .map(Value::U64)
             .ok_or_else(|| expected(at, "a number", json)),
         Kind::Uint32 | Kind::Fixed32 => number(json)
-            .and_then(|it| u32::try_from(it).ok())
+            .and_then(|wide| u32::try_from(wide).ok())
             .map(Value::U32)
             .ok_or_else(|| expected(at, "a number below 2^32", json)),
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => json
             .as_i64()
-            .and_then(|it| i32::try_from(it).ok())
+            .and_then(|wide| i32::try_from(wide).ok())
             .map(Value::I32)
             .ok_or_else(|| expected(at, "a number", json)),
         Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => json

@@ -31,15 +31,14 @@ fn message_schema(
     let mut properties = Map::new();
     for field in message.fields() {
         let value = value_schema(&field, definitions)?;
-        properties.insert(
-            field.name().to_owned(),
-            if field.is_list() {
-                json!({ "type": "array", "items": value })
-            } else {
-                value
-            },
-        );
+        let schema = if field.is_list() {
+            json!({ "type": "array", "items": value })
+        } else {
+            value
+        };
+        properties.insert(field.name().to_owned(), schema);
     }
+
     Ok(Map::from_iter([
         ("type".to_owned(), "object".into()),
         ("properties".to_owned(), properties.into()),
@@ -52,6 +51,7 @@ fn value_schema(
 ) -> Result<Json, FormError> {
     let text = |pattern: &str| json!({ "type": "string", "pattern": pattern });
     let hex = || text("^([0-9a-f]{2})*$");
+
     Ok(match field.kind() {
         Kind::Bool => json!({ "type": "boolean" }),
         Kind::String => json!({ "type": "string" }),

@@ -91,25 +91,27 @@ impl OcsfRecord {
         if let Some(objects) = self.get(list) {
             return one_or_many(objects)
                 .iter()
-                .filter_map(|it| members.iter().find_map(|member| text(it.get(member)?)))
+                .filter_map(|object| members.iter().find_map(|member| text(object.get(member)?)))
                 .collect();
         }
+
+        let is_position = |text: &&str| {
+            text.chars()
+                .all(|character| character.is_ascii_digit() || ".[]{}".contains(character))
+        };
         let mut found = BTreeMap::new();
         for member in members {
             for (name, values) in self.0.as_object().into_iter().flatten() {
-                let place = name
+                let position = name
                     .strip_prefix(list)
-                    .and_then(|it| it.strip_suffix(member)?.strip_suffix('.'));
-                if let Some(place) = place.filter(|it| {
-                    it.chars()
-                        .all(|sign| sign.is_ascii_digit() || ".[]{}".contains(sign))
-                }) {
-                    for (row, value) in one_or_many(values)
-                        .iter()
-                        .enumerate()
-                        .filter_map(|(row, it)| Some((row, text(it)?)))
-                    {
-                        found.entry((place, row)).or_insert(value);
+                    .and_then(|rest| rest.strip_suffix(member)?.strip_suffix('.'));
+                let Some(position) = position.filter(is_position) else {
+                    continue;
+                };
+
+                for (row, value) in one_or_many(values).iter().enumerate() {
+                    if let Some(value) = text(value) {
+                        found.entry((position, row)).or_insert(value);
                     }
                 }
             }
@@ -120,36 +122,30 @@ impl OcsfRecord {
     fn is_own(&self) -> bool {
         let names_us = |name| {
             self.text(&[name])
-                .is_some_and(|it| it.eq_ignore_ascii_case(PRODUCT))
+                .is_some_and(|product| product.eq_ignore_ascii_case(PRODUCT))
         };
         names_us("metadata.product.name")
             || self
                 .text(&["schema"])
-                .is_some_and(|it| it.starts_with("proofline."))
+                .is_some_and(|schema| schema.starts_with("proofline."))
     }
 
     fn unix_ms(&self) -> Option<u64> {
         let written = |name| {
-            u64::try_from(
-                self.text(&[name])?
-                    .parse::<jiff::Timestamp>()
-                    .ok()?
-                    .as_millisecond(),
-            )
-            .ok()
+            let time = self.text(&[name])?.parse::<jiff::Timestamp>().ok()?;
+            u64::try_from(time.as_millisecond()).ok()
         };
         [self.number("time"), written("time"), written("time_dt")]
             .into_iter()
             .flatten()
-            .find(|it| TIMES_MS.contains(it))
+            .find(|unix_ms| TIMES_MS.contains(unix_ms))
     }
 
     fn credential(&self) -> Option<String> {
         // A longer list says what the user has, not what was used.
         let only = || {
-            Some(self.each("actor.user.programmatic_credentials", &["uid"]))
-                .filter(|it| it.len() == 1)?
-                .pop()
+            let mut ids = self.each("actor.user.programmatic_credentials", &["uid"]);
+            if ids.len() == 1 { ids.pop() } else { None }
         };
         self.text(&CREDENTIAL).or_else(only)
     }
@@ -170,14 +166,20 @@ impl OcsfRecord {
             };
             return url.or_else(call).into_iter().collect();
         }
-        // Stores list the bucket with the object.
+
+        // Object stores list the bucket with the object, and only the object was accessed. `0` is
+        // the character after `/`, so the range holds the names below `outer`.
         let is_around = |outer: &String| {
             let stem = outer.strip_suffix('/').unwrap_or(outer);
             named
                 .range(format!("{stem}/")..format!("{stem}0"))
-                .any(|it| it != outer)
+                .any(|inner| inner != outer)
         };
-        named.iter().filter(|it| !is_around(it)).cloned().collect()
+        named
+            .iter()
+            .filter(|name| !is_around(name))
+            .cloned()
+            .collect()
     }
 
     fn access(&self, uri: String) -> v1::DataAccess {
@@ -193,13 +195,14 @@ impl OcsfRecord {
             (_, Some(2)) => OutcomeStatus::Failed,
             _ => OutcomeStatus::Unknown,
         };
+
         let resource = v1::Resource {
             uri,
             system: self.text(&SYSTEM).unwrap_or_default(),
             region: self.text(&["cloud.region"]).unwrap_or_default(),
             tags: self
                 .text(&["api.operation"])
-                .map(|it| format!("operation:{it}"))
+                .map(|operation| format!("operation:{operation}"))
                 .into_iter()
                 .collect(),
             ..Default::default()
@@ -212,19 +215,19 @@ impl OcsfRecord {
         }
     }
 
-    /// Names one access, whatever a pipeline added to the record. No option may count, or a second
-    /// import would repeat it.
+    /// Derives the id of one access. It depends neither on what a pipeline added to the record nor
+    /// on the options of the import, so that a second import is recognized as a duplicate.
     fn event_id(&self, unix_ms: u64, resource: &str) -> Vec<u8> {
-        let [own, request] = [
-            &["metadata.original_event_uid", "metadata.uid"][..],
-            &["api.request.uid"],
-        ]
-        .map(|names| self.text(names));
+        let own = self.text(&["metadata.original_event_uid", "metadata.uid"]);
+        let request = self.text(&["api.request.uid"]);
+
         // The log shows this hash, so it covers a user's name only where no id tells two records
         // apart.
-        let user = self
-            .text(&USER)
-            .filter(|_| own.is_none() && request.is_none());
+        let user = if own.is_none() && request.is_none() {
+            self.text(&USER)
+        } else {
+            None
+        };
         let who = [
             self.text(&AGENT),
             self.credential(),
@@ -240,6 +243,7 @@ impl OcsfRecord {
             "status_id",
         ]
         .map(|name| self.text(&[name]));
+
         let mut bits = [0; 10];
         blake3::Hasher::new()
             .update(
@@ -265,7 +269,7 @@ fn one_or_many(value: &Value) -> &[Value] {
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => {
-            Some(text.trim().to_owned()).filter(|it| !it.is_empty() && it != "-")
+            Some(text.trim().to_owned()).filter(|text| !text.is_empty() && text != "-")
         }
         Value::Number(number) => Some(number.to_string()),
         _ => None,
@@ -295,10 +299,13 @@ impl OcsfMapping {
         if record.number("class_uid").ok_or(RecordError::NoClass)? != API_ACTIVITY {
             return Ok(Vec::new());
         }
+
         let unix_ms = record.unix_ms().ok_or(RecordError::NoTime)?;
-        let resources = Some(record.resources())
-            .filter(|it| !it.is_empty())
-            .ok_or(RecordError::NoResource)?;
+        let resources = record.resources();
+        if resources.is_empty() {
+            return Err(RecordError::NoResource);
+        }
+
         let attribution = self.attribution(&record);
         let common = v1::Event {
             tenant_id: self.tenant_id.clone(),
@@ -316,20 +323,20 @@ impl OcsfMapping {
             }),
             ..Default::default()
         };
+
         let event = |resource: String| {
             let event_id = record.event_id(unix_ms, &resource);
             let renamed = self
                 .renamed
                 .iter()
                 .find_map(|(old, new)| Some(format!("{new}{}", resource.strip_prefix(old)?)));
-            let body = Some(v1::event::Body::DataAccess(
-                record.access(renamed.unwrap_or(resource)),
-            ));
+            let access = record.access(renamed.unwrap_or(resource));
             let event = v1::Event {
                 event_id,
-                body,
+                body: Some(v1::event::Body::DataAccess(access)),
                 ..common.clone()
             };
+
             match misformed(&event) {
                 Some(part) => Err(RecordError::Misformed(part)),
                 None if event.encoded_len() > EVENT_BYTES_MAX => Err(RecordError::TooLong),
@@ -345,6 +352,7 @@ impl OcsfMapping {
         } else {
             record.text(&self.agent_from)
         };
+
         let kind = match record.number("actor.user.type_id") {
             Some(3) => PrincipalKind::System,
             Some(4) => PrincipalKind::Service,
@@ -360,7 +368,12 @@ impl OcsfMapping {
             },
             ..Default::default()
         });
-        let is_whole = agent.is_some() && initiator.is_some();
+
+        let unattributed = if agent.is_some() && initiator.is_some() {
+            v1::UnattributedReason::Unspecified
+        } else {
+            v1::UnattributedReason::NoIdentityInSource
+        };
         v1::Attribution {
             initiator,
             agent: agent.map(|agent_id| v1::Agent {
@@ -371,12 +384,7 @@ impl OcsfMapping {
                 credential_id,
                 ..Default::default()
             }),
-            unattributed: if is_whole {
-                v1::UnattributedReason::Unspecified
-            } else {
-                v1::UnattributedReason::NoIdentityInSource
-            }
-            .into(),
+            unattributed: unattributed.into(),
             ..Default::default()
         }
     }
@@ -385,11 +393,11 @@ impl OcsfMapping {
 /// Makes a session for one actor on one day. The target's own session is only an alias: several
 /// agents may share it, and the ledger would reject all but the first, or credit the first with
 /// what has no agent.
-fn session(record: &OcsfRecord, by: &v1::Attribution, unix_ms: u64) -> v1::SessionRef {
+fn session(record: &OcsfRecord, attribution: &v1::Attribution, unix_ms: u64) -> v1::SessionRef {
     let named = record.text(&["actor.session.uid"]);
     let hash = blake3::Hasher::new()
         .update(json!([named, unix_ms / DAY_MS]).to_string().as_bytes())
-        .update(&by.encode_to_vec())
+        .update(&attribution.encode_to_vec())
         .finalize();
     v1::SessionRef {
         session_id: format!("ocsf-{:.24}", hash.to_hex().as_str()),

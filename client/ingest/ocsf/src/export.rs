@@ -48,10 +48,11 @@ impl OcsfEntry<'_> {
         } = self.entry;
         let happened = event
             .as_ref()
-            .map(|it| it.observed_unix_ns)
-            .filter(|it| *it > 0)
+            .map(|event| event.observed_unix_ns)
+            .filter(|unix_ns| *unix_ns > 0)
             .unwrap_or(*committed_unix_ns);
         let sequence = logs::within(index.0);
+
         json!({
             "time": happened / MILLISECOND_NS,
             "metadata": {
@@ -82,15 +83,13 @@ impl OcsfEntry<'_> {
 
     fn of_event(&self, event: &v1::Event, described: &DecodedEntry) -> Vec<Value> {
         let decision = self.entry.decision.clone().unwrap_or_default();
-        let collector = if let Body::Event(it) = &self.entry.body {
-            collector(it.at.as_ref())
-        } else {
-            ""
+        let collector = match &self.entry.body {
+            Body::Event(recorded) => collector(recorded.at.as_ref()),
+            _ => "",
         };
-        let (common, source) = (
-            common(event, &decision),
-            json!({ "name": agent(event).agent_id, "svc_name": collector }),
-        );
+        let common = common(event, &decision);
+        let source = json!({ "name": agent(event).agent_id, "svc_name": collector });
+
         let activity = with([
             class(API, activity(event, described)),
             common.clone(),
@@ -101,16 +100,17 @@ impl OcsfEntry<'_> {
                 "src_endpoint": source,
             }),
         ]);
-        let finding = |it: &v1::Finding| {
+
+        let finding_event = |finding: &v1::Finding| {
             let own = json!({
-                "severity_id": it.severity() as i32,
+                "severity_id": finding.severity() as i32,
                 "status_id": 1,
-                "is_alert": !matches!(it.kind(), v1::FindingKind::ObserveOnly | v1::FindingKind::Approved),
+                "is_alert": !matches!(finding.kind(), v1::FindingKind::ObserveOnly | v1::FindingKind::Approved),
                 "finding_info": {
-                    "uid": format!("{}:{}", self.entry.index, it.rule_id),
-                    "title": it.rule_id,
-                    "types": [it.kind().label()],
-                    "analytic": { "uid": it.rule_id, "type_id": 1, "type": "Rule" },
+                    "uid": format!("{}:{}", self.entry.index, finding.rule_id),
+                    "title": finding.rule_id,
+                    "types": [finding.kind().label()],
+                    "analytic": { "uid": finding.rule_id, "type_id": 1, "type": "Rule" },
                     "created_time": self.entry.committed_unix_ns / MILLISECOND_NS,
                 },
                 "evidences": [{
@@ -121,8 +121,9 @@ impl OcsfEntry<'_> {
             });
             with([class(FINDING, (1, "Create")), common.clone(), own])
         };
+
         std::iter::once(activity)
-            .chain(decision.findings.iter().map(finding))
+            .chain(decision.findings.iter().map(finding_event))
             .collect()
     }
 }
@@ -138,7 +139,7 @@ fn add(whole: &mut Value, part: Value) {
     match (whole, part) {
         (Value::Object(whole), Value::Object(part)) => part
             .into_iter()
-            .for_each(|(name, it)| add(whole.entry(name).or_insert(Value::Null), it)),
+            .for_each(|(name, value)| add(whole.entry(name).or_insert(Value::Null), value)),
         (whole, part) => *whole = part,
     }
 }
@@ -159,14 +160,14 @@ fn message(entry: &DecodedEntry) -> String {
 }
 
 fn collector(at: Option<&v1::BatchPosition>) -> &str {
-    at.map_or("", |it| &it.collector_id)
+    at.map_or("", |position| &position.collector_id)
 }
 
 fn agent(event: &v1::Event) -> v1::Agent {
     event
         .attribution
         .as_ref()
-        .and_then(|by| by.agent.clone())
+        .and_then(|attribution| attribution.agent.clone())
         .unwrap_or_default()
 }
 
@@ -182,25 +183,32 @@ fn action(decided: Verdict) -> Value {
 
 /// The attributes that an event shares with its findings.
 fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
-    let (by, session, agent) = (
-        event.attribution.clone().unwrap_or_default(),
-        event.session.clone().unwrap_or_default(),
-        agent(event),
-    );
-    let initiator = by.initiator.unwrap_or_default();
+    let attribution = event.attribution.clone().unwrap_or_default();
+    let session = event.session.clone().unwrap_or_default();
+    let agent = agent(event);
+    let initiator = attribution.initiator.unwrap_or_default();
+    let credential_id = attribution
+        .credential
+        .map(|credential| credential.credential_id);
+
     let mut actor = json!({
         "app_uid": agent.agent_id,
         "app_name": agent.name,
         "user": { "uid": initiator.subject, "domain": initiator.issuer },
-        "session": { "uid": session.session_id, "credential_uid": by.credential.map(|it| it.credential_id) },
+        "session": { "uid": session.session_id, "credential_uid": credential_id },
     });
     // The class requires an actor.
     if !prune(&mut actor) {
         actor = json!({ "user": { "name": "unknown", "type_id": 0 } });
     }
+
+    let resources: Vec<_> = resources(event)
+        .iter()
+        .map(|resource| json!({ "uid": resource.uri, "name": resource.system }))
+        .collect();
     let own = json!({
         "actor": actor,
-        "resources": resources(event).iter().map(|it| json!({ "uid": it.uri, "name": it.system })).collect::<Vec<_>>(),
+        "resources": resources,
         "metadata": { "original_event_uid": hex::encode(&event.event_id), "tenant_uid": event.tenant_id },
         "unmapped": {
             "ai_agent": { "uid": agent.agent_id, "name": agent.name, "version": agent.version, "instance_uid": agent.instance_id },
@@ -215,15 +223,18 @@ fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
 /// How it ended, as the event itself says. An intent has not ended, unless it was denied.
 fn status(event: &v1::Event, verdict: Verdict) -> Value {
     let (status, detail) = match &event.body {
-        Some(event::Body::ActionOutcome(it)) => (it.status(), it.error_type.as_str()),
-        Some(event::Body::RunEnded(it)) => (it.status(), it.error_type.as_str()),
-        Some(event::Body::ModelCall(it)) => (it.status(), it.error_type.as_str()),
-        Some(event::Body::DataAccess(it)) => (it.status(), ""),
+        Some(event::Body::ActionOutcome(outcome)) => {
+            (outcome.status(), outcome.error_type.as_str())
+        }
+        Some(event::Body::RunEnded(run)) => (run.status(), run.error_type.as_str()),
+        Some(event::Body::ModelCall(call)) => (call.status(), call.error_type.as_str()),
+        Some(event::Body::DataAccess(access)) => (access.status(), ""),
         Some(event::Body::ActionIntent(_)) if verdict == Verdict::Deny => {
             (OutcomeStatus::Denied, "")
         }
         _ => (OutcomeStatus::Unspecified, ""),
     };
+
     let id = match status {
         OutcomeStatus::Unspecified | OutcomeStatus::Unknown => return json!({ "status_id": 0 }),
         OutcomeStatus::Succeeded => SUCCESS,
@@ -237,22 +248,22 @@ fn status(event: &v1::Event, verdict: Verdict) -> Value {
 
 fn resources(event: &v1::Event) -> Vec<&v1::Resource> {
     match &event.body {
-        Some(event::Body::ActionIntent(it)) => it.resources.iter().collect(),
-        Some(event::Body::ActionOutcome(it)) => it
+        Some(event::Body::ActionIntent(intent)) => intent.resources.iter().collect(),
+        Some(event::Body::ActionOutcome(outcome)) => outcome
             .accesses
             .iter()
             .filter_map(|access| access.resource.as_ref())
             .collect(),
-        Some(event::Body::DataAccess(it)) => it.resource.iter().collect(),
-        Some(event::Body::CredentialUsed(it)) => it.target.iter().collect(),
+        Some(event::Body::DataAccess(access)) => access.resource.iter().collect(),
+        Some(event::Body::CredentialUsed(used)) => used.target.iter().collect(),
         _ => Vec::new(),
     }
 }
 
 fn activity(event: &v1::Event, described: &DecodedEntry) -> (u64, &'static str) {
     let verb = match &event.body {
-        Some(event::Body::ActionIntent(it)) => it.verb(),
-        Some(event::Body::DataAccess(it)) => it.verb(),
+        Some(event::Body::ActionIntent(intent)) => intent.verb(),
+        Some(event::Body::DataAccess(access)) => access.verb(),
         _ => ActionVerb::Unspecified,
     };
     match verb {
@@ -266,13 +277,13 @@ fn activity(event: &v1::Event, described: &DecodedEntry) -> (u64, &'static str) 
 
 fn containment(change: &v1::Containment) -> Value {
     let is_release = change.change() == v1::ContainmentChange::Released;
-    let target = |it: &v1::Target| json!({ "kind": it.kind().label(), "uid": it.id });
+    let target = |target: &v1::Target| json!({ "kind": target.kind().label(), "uid": target.id });
     let own = json!({
         "severity_id": if is_release { 1 } else { 4 },
         "status_id": SUCCESS,
         "command_uid": change.containment_id.to_string(),
         "message": describe::containment(change),
-        "metadata": { "tenant_uid": change.targets.first().map(|it| &it.tenant_id) },
+        "metadata": { "tenant_uid": change.targets.first().map(|target| &target.tenant_id) },
         "unmapped": {
             "containment_action": describe::containment_action(change.action()),
             "targets": change.targets.iter().map(target).collect::<Vec<_>>(),
@@ -280,47 +291,51 @@ fn containment(change: &v1::Containment) -> Value {
             "incident_id": change.incident_id,
         },
     });
-    with([
-        class(
-            REMEDIATION,
-            if is_release {
-                (3, "Restore")
-            } else {
-                (1, "Isolate")
-            },
-        ),
-        own,
-    ])
+
+    let activity = if is_release {
+        (3, "Restore")
+    } else {
+        (1, "Isolate")
+    };
+    with([class(REMEDIATION, activity), own])
 }
 
 /// Everything else is an activity at the ledger's own API.
 fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
     let failed = |severity: v1::Severity, code: &str| json!({ "severity_id": severity as i32, "status_id": FAILURE, "status_code": code });
     let from = |collector: &str| json!({ "src_endpoint": { "svc_name": collector } });
+
     let own = match body {
         Body::Command(signed) => command(signed),
-        Body::ErasureDeferred(it) => with([
-            command(&it.command.clone().unwrap_or_default()),
+        Body::ErasureDeferred(deferred) => with([
+            command(&deferred.command.clone().unwrap_or_default()),
             failed(v1::Severity::Low, "ERASURE_DEFERRED"),
         ]),
-        Body::Rejection(it) => with([
-            failed(v1::Severity::Low, it.reason().label()),
-            from(collector(it.at.as_ref())),
-            json!({ "status_detail": it.field, "actor": { "session": { "uid": it.session_id } }, "metadata": { "tenant_uid": it.tenant_id } }),
+        Body::Rejection(rejection) => with([
+            failed(v1::Severity::Low, rejection.reason().label()),
+            from(collector(rejection.at.as_ref())),
+            json!({ "status_detail": rejection.field, "actor": { "session": { "uid": rejection.session_id } }, "metadata": { "tenant_uid": rejection.tenant_id } }),
         ]),
-        Body::Equivocation(it) => with([
+        Body::Equivocation(equivocation) => with([
             failed(v1::Severity::High, "EQUIVOCATION"),
-            from(it.second.as_ref().map_or(PRODUCT, |it| &it.collector_id)),
+            from(
+                equivocation
+                    .second
+                    .as_ref()
+                    .map_or(PRODUCT, |second| &second.collector_id),
+            ),
         ]),
-        Body::OutletDelivery(it) if it.result() != v1::DeliveryResult::Delivered => failed(
-            v1::Severity::Medium,
-            &describe::delivery_result(it.result()),
-        ),
-        Body::AccessRecorded(it) => {
-            json!({ "actor": { "user": { "uid": it.reader } }, "unmapped": { "purpose": it.purpose } })
+        Body::OutletDelivery(delivery) if delivery.result() != v1::DeliveryResult::Delivered => {
+            failed(
+                v1::Severity::Medium,
+                &describe::delivery_result(delivery.result()),
+            )
         }
-        Body::Genesis(it)
-            if it
+        Body::AccessRecorded(access) => {
+            json!({ "actor": { "user": { "uid": access.reader } }, "unmapped": { "purpose": access.purpose } })
+        }
+        Body::Genesis(genesis)
+            if genesis
                 .predecessor
                 .as_ref()
                 .is_some_and(|before| before.loss().is_some()) =>
@@ -329,6 +344,8 @@ fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
         }
         _ => json!({}),
     };
+
+    // `own` is merged last, so that it overrides these defaults.
     let common = json!({
         "status_id": SUCCESS,
         "message": message(described),
@@ -348,28 +365,35 @@ fn command(signed: &v1::SignedCommand) -> Value {
     let Ok(command) = v1::Command::decode(signed.command.as_slice()) else {
         return json!({ "unmapped": { "command": "unreadable" } });
     };
-    let Some(given) = &command.action else {
+    let Some(command_action) = &command.action else {
         return json!({});
     };
+
     let name = form::to_json("Command", &command)
         .ok()
-        .and_then(|it| it.as_object()?.keys().next().cloned());
-    let signers: Vec<_> = signed.signatures.iter().map(|it| &it.operator_id).collect();
-    let own = match given {
-        Action::ResolveApproval(it) => with([
-            action(it.verdict()),
-            json!({ "unmapped": { "intent_index": it.intent_index.to_string() } }),
+        .and_then(|json| json.as_object()?.keys().next().cloned());
+    let signers: Vec<_> = signed
+        .signatures
+        .iter()
+        .map(|signature| &signature.operator_id)
+        .collect();
+
+    let own = match command_action {
+        Action::ResolveApproval(resolution) => with([
+            action(resolution.verdict()),
+            json!({ "unmapped": { "intent_index": resolution.intent_index.to_string() } }),
         ]),
-        Action::WithdrawApproval(it) => {
-            json!({ "unmapped": { "intent_index": it.intent_index.to_string() } })
+        Action::WithdrawApproval(withdrawal) => {
+            json!({ "unmapped": { "intent_index": withdrawal.intent_index.to_string() } })
         }
         _ => json!({}),
     };
+
     let common = json!({
         "api": { "operation": name.as_deref().unwrap_or("command").replace('_', " ") },
         "actor": { "user": { "uid": signers.first() } },
-        "metadata": { "tenant_uid": given.tenant_id().or(given.target().map(|it| it.tenant_id.as_str())) },
-        "unmapped": { "signers": signers, "session_id": given.session_id() },
+        "metadata": { "tenant_uid": command_action.tenant_id().or(command_action.target().map(|target| target.tenant_id.as_str())) },
+        "unmapped": { "signers": signers, "session_id": command_action.session_id() },
     });
     with([common, own])
 }

@@ -1,5 +1,5 @@
 //! The Open Cybersecurity Schema Framework, written ([`OcsfEntry`]) and read ([`OcsfMapping`]),
-//! without I/O. docs/guides/feed-a-siem.md has both tables.
+//! without I/O. docs/reference/ocsf.md has both tables.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

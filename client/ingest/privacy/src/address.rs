@@ -70,7 +70,9 @@ fn around(text: &str, consumed: usize, at: usize, host_start: usize) -> Option<R
 }
 
 fn local_part(head: &str) -> Option<&str> {
-    let mut local = trailing(head, |it| it.is_alphanumeric() || "._%+-".contains(it));
+    let mut local = trailing(head, |character| {
+        character.is_alphanumeric() || "._%+-".contains(character)
+    });
     // An encoded separator, as in `to%3Ddana`, ends the address. An encoded plus or letter belongs
     // to it.
     let is_separator = |(at, _): &(usize, &str)| {
@@ -90,7 +92,9 @@ fn local_part(head: &str) -> Option<&str> {
 }
 
 fn host(tail: &str) -> Option<&str> {
-    let mut host = leading(tail, |it| it.is_alphanumeric() || ".-".contains(it));
+    let mut host = leading(tail, |character| {
+        character.is_alphanumeric() || ".-".contains(character)
+    });
     // Drop what follows the domain: a full stop, an extension, or a suffix such as `-2` or `.17`.
     loop {
         let (name, last) = host.rsplit_once('.')?;
@@ -121,17 +125,17 @@ fn is_login(head: &str, local: &str, tail: &str) -> bool {
     }
     if let Some(scheme) = head.strip_suffix("://") {
         // In `https://dana@acme.example:password@host`, the user name is an address.
-        let has_other_host = leading(before(tail, tail.floor_char_boundary(256)), |it| {
-            it != '/' && !it.is_whitespace()
+        let has_other_host = leading(before(tail, tail.floor_char_boundary(256)), |character| {
+            character != '/' && !character.is_whitespace()
         })
         .contains('@');
         return is_listed(
             LOGIN_SCHEMES,
-            trailing(scheme, |it| it.is_ascii_alphabetic()),
+            trailing(scheme, |character| character.is_ascii_alphabetic()),
         ) && !has_other_host;
     }
     // The destination of `ssh` is its first word with an `@`.
-    let command = trailing(head, |it| !";|&\n@'\"".contains(it));
+    let command = trailing(head, |character| !";|&\n@'\"".contains(character));
     let is_first = !before(head, head.len() - command.len()).ends_with('@');
     is_first
         && head.ends_with(' ')

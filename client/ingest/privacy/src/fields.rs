@@ -20,182 +20,210 @@ type Visitor<'v> = &'v mut dyn FnMut(Field, &mut String);
 /// subject.
 pub(crate) fn visit(event: &mut v1::Event, visit: Visitor<'_>) {
     if let Some(session) = &mut event.session {
-        texts(
-            [&mut session.task_id]
-                .into_iter()
-                .chain(session.aliases.iter_mut().map(|alias| &mut alias.value)),
-            visit,
-        );
+        let aliases = session.aliases.iter_mut().map(|alias| &mut alias.value);
+        texts([&mut session.task_id].into_iter().chain(aliases), visit);
     }
+
     if let Some(attribution) = &mut event.attribution {
         texts(
-            attribution.initiator.as_mut().map(|it| &mut it.display_ref),
+            attribution
+                .initiator
+                .as_mut()
+                .map(|initiator| &mut initiator.display_ref),
             visit,
         );
-        if let Some(it) = &mut attribution.agent {
-            visit(Field::Id, &mut it.instance_id);
-            texts((it.name != it.agent_id).then_some(&mut it.name), visit);
+
+        if let Some(agent) = &mut attribution.agent {
+            visit(Field::Id, &mut agent.instance_id);
+            texts(
+                (agent.name != agent.agent_id).then_some(&mut agent.name),
+                visit,
+            );
             texts(
                 [
-                    &mut it.version,
-                    &mut it.framework,
-                    &mut it.spiffe_id,
-                    &mut it.model_provider,
-                    &mut it.model_name,
+                    &mut agent.version,
+                    &mut agent.framework,
+                    &mut agent.spiffe_id,
+                    &mut agent.model_provider,
+                    &mut agent.model_name,
                 ],
                 visit,
             );
-            if let Some(it) = &mut it.deployment {
+            if let Some(deployment) = &mut agent.deployment {
                 texts(
                     [
-                        &mut it.repository,
-                        &mut it.revision,
-                        &mut it.image_digest,
-                        &mut it.pipeline_run,
+                        &mut deployment.repository,
+                        &mut deployment.revision,
+                        &mut deployment.image_digest,
+                        &mut deployment.pipeline_run,
                     ],
                     visit,
                 );
             }
         }
+
         for hop in &mut attribution.delegation {
             principal(&mut hop.from, visit);
             principal(&mut hop.to, visit);
             texts(&mut hop.scopes, visit);
         }
+
         credential(&mut attribution.credential, visit);
         visit(Field::Id, &mut attribution.purpose_id);
     }
-    if let Some(it) = &mut event.correlation {
+
+    if let Some(correlation) = &mut event.correlation {
         texts(
             [
-                &mut it.semconv_version,
-                &mut it.protocol,
-                &mut it.protocol_version,
+                &mut correlation.semconv_version,
+                &mut correlation.protocol,
+                &mut correlation.protocol_version,
             ]
             .into_iter()
-            .chain(&mut it.tool_maps),
+            .chain(&mut correlation.tool_maps),
             visit,
         );
-        visit(Field::Id, &mut it.logical_call_id);
-        visit(Field::Id, &mut it.request_id);
+        visit(Field::Id, &mut correlation.logical_call_id);
+        visit(Field::Id, &mut correlation.request_id);
     }
-    texts(
-        event
-            .provenance
-            .iter_mut()
-            .flat_map(|it| &mut it.targets)
-            .map(|target| &mut target.argument),
-        visit,
-    );
-    for it in &mut event.payloads {
-        texts([&mut it.name, &mut it.media_type, &mut it.location], visit);
-        visit(Field::KeyRef, &mut it.key_ref);
+
+    let targets = event
+        .provenance
+        .iter_mut()
+        .flat_map(|provenance| &mut provenance.targets);
+    texts(targets.map(|target| &mut target.argument), visit);
+
+    for payload in &mut event.payloads {
+        texts(
+            [
+                &mut payload.name,
+                &mut payload.media_type,
+                &mut payload.location,
+            ],
+            visit,
+        );
+        visit(Field::KeyRef, &mut payload.key_ref);
     }
-    if let Some(it) = &mut event.body {
-        body(it, visit);
+
+    if let Some(event_body) = &mut event.body {
+        body(event_body, visit);
     }
 }
 
 fn body(body: &mut Body, visit: Visitor<'_>) {
     match body {
-        Body::RunStarted(it) => texts([&mut it.workflow, &mut it.operation], visit),
-        Body::RunEnded(it) => texts([&mut it.error_type], visit),
-        Body::IntentDeclared(it) => texts(
+        Body::RunStarted(run) => texts([&mut run.workflow, &mut run.operation], visit),
+        Body::RunEnded(run) => texts([&mut run.error_type], visit),
+        Body::IntentDeclared(intent) => texts(
             [
-                &mut it.summary_ref,
-                &mut it.template,
-                &mut it.declared_purpose,
+                &mut intent.summary_ref,
+                &mut intent.template,
+                &mut intent.declared_purpose,
             ],
             visit,
         ),
-        Body::ModelCall(it) => {
+        Body::ModelCall(call) => {
             texts(
                 [
-                    &mut it.provider,
-                    &mut it.request_model,
-                    &mut it.response_model,
-                    &mut it.response_id,
+                    &mut call.provider,
+                    &mut call.request_model,
+                    &mut call.response_model,
+                    &mut call.response_id,
                 ],
                 visit,
             );
             texts(
-                [&mut it.error_type, &mut it.operation]
+                [&mut call.error_type, &mut call.operation]
                     .into_iter()
-                    .chain(&mut it.finish_reasons),
+                    .chain(&mut call.finish_reasons),
                 visit,
             );
         }
-        Body::ActionIntent(it) => {
-            if let Some(tool) = &mut it.tool {
+        Body::ActionIntent(intent) => {
+            if let Some(tool) = &mut intent.tool {
                 visit(Field::Id, &mut tool.server_id);
                 visit(Field::Id, &mut tool.call_id);
                 texts([&mut tool.name, &mut tool.r#type], visit);
             }
-            resources(&mut it.resources, visit);
-            texts([&mut it.declared_purpose], visit);
+            resources(&mut intent.resources, visit);
+            texts([&mut intent.declared_purpose], visit);
         }
-        Body::ActionOutcome(it) => {
-            texts([&mut it.error_type], visit);
-            it.accesses.iter_mut().for_each(|it| access(it, visit));
+        Body::ActionOutcome(outcome) => {
+            texts([&mut outcome.error_type], visit);
+            for data_access in &mut outcome.accesses {
+                access(data_access, visit);
+            }
         }
-        Body::DataAccess(it) => access(it, visit),
-        Body::McpConnected(it) => {
-            visit(Field::Id, &mut it.server_id);
+        Body::DataAccess(data_access) => access(data_access, visit),
+        Body::McpConnected(server) => {
+            visit(Field::Id, &mut server.server_id);
             texts(
                 [
-                    &mut it.name,
-                    &mut it.version,
-                    &mut it.protocol_version,
-                    &mut it.transport,
+                    &mut server.name,
+                    &mut server.version,
+                    &mut server.protocol_version,
+                    &mut server.transport,
                 ],
                 visit,
             );
-            texts(&mut it.capabilities, visit);
+            texts(&mut server.capabilities, visit);
         }
-        Body::SubAgentSpawned(it) => {
-            texts(&mut it.inherited_scopes, visit);
-            credential(&mut it.child_credential, visit);
+        Body::SubAgentSpawned(spawn) => {
+            texts(&mut spawn.inherited_scopes, visit);
+            credential(&mut spawn.child_credential, visit);
         }
-        Body::HandedOff(it) => {
-            principal(&mut it.to, visit);
+        Body::HandedOff(handoff) => {
+            principal(&mut handoff.to, visit);
             texts(
-                [&mut it.channel, &mut it.task_id, &mut it.task_state],
+                [
+                    &mut handoff.channel,
+                    &mut handoff.task_id,
+                    &mut handoff.task_state,
+                ],
                 visit,
             );
         }
-        Body::CredentialIssued(it) => {
-            credential(&mut it.credential, visit);
-            texts([&mut it.task_id], visit);
+        Body::CredentialIssued(issued) => {
+            credential(&mut issued.credential, visit);
+            texts([&mut issued.task_id], visit);
         }
-        Body::CredentialUsed(it) => {
-            credential(&mut it.credential, visit);
-            resources(&mut it.target, visit);
+        Body::CredentialUsed(used) => {
+            credential(&mut used.credential, visit);
+            resources(&mut used.target, visit);
         }
-        Body::CredentialRevoked(it) => {
-            visit(Field::Id, &mut it.credential_id);
-            texts([&mut it.reason], visit);
+        Body::CredentialRevoked(revoked) => {
+            visit(Field::Id, &mut revoked.credential_id);
+            texts([&mut revoked.reason], visit);
         }
-        Body::PolicyDecision(it) => {
-            texts([&mut it.engine, &mut it.policy_id, &mut it.reason], visit)
+        Body::PolicyDecision(decision) => texts(
+            [
+                &mut decision.engine,
+                &mut decision.policy_id,
+                &mut decision.reason,
+            ],
+            visit,
+        ),
+        Body::ApprovalRequested(request) => principal(&mut request.requester, visit),
+        Body::ApprovalResolved(resolution) => {
+            principal(&mut resolution.approver, visit);
+            texts([&mut resolution.reason], visit);
         }
-        Body::ApprovalRequested(it) => principal(&mut it.requester, visit),
-        Body::ApprovalResolved(it) => {
-            principal(&mut it.approver, visit);
-            texts([&mut it.reason], visit);
+        Body::StepUpCleared(step_up) => texts(
+            [&mut step_up.acr].into_iter().chain(&mut step_up.amr),
+            visit,
+        ),
+        Body::MemoryAccess(memory) => texts([&mut memory.store_id, &mut memory.record_id], visit),
+        Body::ToolDefined(tool) => {
+            visit(Field::Id, &mut tool.server_id);
+            texts([&mut tool.name], visit);
         }
-        Body::StepUpCleared(it) => texts([&mut it.acr].into_iter().chain(&mut it.amr), visit),
-        Body::MemoryAccess(it) => texts([&mut it.store_id, &mut it.record_id], visit),
-        Body::ToolDefined(it) => {
-            visit(Field::Id, &mut it.server_id);
-            texts([&mut it.name], visit);
-        }
-        Body::AgentSeen(it) => texts([&mut it.description], visit),
-        Body::IdentityLinked(it) => {
-            principal(&mut it.principal, visit);
-            principal(&mut it.linked, visit);
+        Body::AgentSeen(agent) => texts([&mut agent.description], visit),
+        Body::IdentityLinked(link) => {
+            principal(&mut link.principal, visit);
+            principal(&mut link.linked, visit);
         }
         Body::Heartbeat(_) | Body::LossReport(_) => (),
-        Body::Annotation(it) => texts([&mut it.key, &mut it.value], visit),
+        Body::Annotation(annotation) => texts([&mut annotation.key, &mut annotation.value], visit),
     }
 }
 
@@ -204,21 +232,25 @@ fn texts<'e>(texts: impl IntoIterator<Item = &'e mut String>, visit: Visitor<'_>
 }
 
 fn principal(principal: &mut Option<v1::Principal>, visit: Visitor<'_>) {
-    let Some(it) = principal else { return };
-    visit(Field::Id, &mut it.issuer);
-    if it.kind() != v1::PrincipalKind::Agent {
-        visit(Field::Id, &mut it.subject);
+    let Some(principal) = principal else { return };
+    visit(Field::Id, &mut principal.issuer);
+    if principal.kind() != v1::PrincipalKind::Agent {
+        visit(Field::Id, &mut principal.subject);
     }
-    visit(Field::Text, &mut it.display_ref);
+    visit(Field::Text, &mut principal.display_ref);
 }
 
 fn credential(credential: &mut Option<v1::Credential>, visit: Visitor<'_>) {
-    let Some(it) = credential else { return };
-    visit(Field::Id, &mut it.credential_id);
+    let Some(credential) = credential else { return };
+    visit(Field::Id, &mut credential.credential_id);
     texts(
-        [&mut it.issuer, &mut it.audience, &mut it.transaction]
-            .into_iter()
-            .chain(&mut it.scopes),
+        [
+            &mut credential.issuer,
+            &mut credential.audience,
+            &mut credential.transaction,
+        ]
+        .into_iter()
+        .chain(&mut credential.scopes),
         visit,
     );
 }
@@ -229,8 +261,18 @@ fn access(access: &mut v1::DataAccess, visit: Visitor<'_>) {
 }
 
 fn resources<'e>(resources: impl IntoIterator<Item = &'e mut v1::Resource>, visit: Visitor<'_>) {
-    for it in resources {
-        texts([&mut it.uri, &mut it.system, &mut it.region], visit);
-        it.tags.iter_mut().for_each(|tag| visit(Field::Tag, tag));
+    for resource in resources {
+        texts(
+            [
+                &mut resource.uri,
+                &mut resource.system,
+                &mut resource.region,
+            ],
+            visit,
+        );
+        resource
+            .tags
+            .iter_mut()
+            .for_each(|tag| visit(Field::Tag, tag));
     }
 }

@@ -67,7 +67,7 @@ impl EventFilter {
         if let Some(initiator) = event
             .attribution
             .as_mut()
-            .and_then(|it| it.initiator.as_mut())
+            .and_then(|attribution| attribution.initiator.as_mut())
         {
             initiator.issuer = self.id(&initiator.issuer).into_owned();
             if initiator.kind() != v1::PrincipalKind::Agent {
@@ -99,7 +99,7 @@ impl EventFilter {
         if filtered.len() <= ID_BYTES_MAX || id.len() > ID_BYTES_MAX {
             return filtered;
         }
-        let start: String = leading(&filtered, |it| it.is_ascii_alphabetic())
+        let start: String = leading(&filtered, |character| character.is_ascii_alphabetic())
             .chars()
             .take(16)
             .collect();
@@ -168,14 +168,14 @@ impl EventFilter {
 /// Returns every session id in an event: its own first, if it has one.
 pub fn session_ids(event: &mut v1::Event) -> impl Iterator<Item = &mut String> {
     let other = match &mut event.body {
-        Some(Body::SubAgentSpawned(it)) => Some(&mut it.child_session_id),
-        Some(Body::HandedOff(it)) => Some(&mut it.to_session_id),
+        Some(Body::SubAgentSpawned(spawn)) => Some(&mut spawn.child_session_id),
+        Some(Body::HandedOff(handoff)) => Some(&mut handoff.to_session_id),
         _ => None,
     };
     event
         .session
         .iter_mut()
-        .flat_map(|it| [&mut it.session_id, &mut it.parent_session_id])
+        .flat_map(|session| [&mut session.session_id, &mut session.parent_session_id])
         .chain(other)
 }
 
@@ -185,7 +185,7 @@ pub fn rename_initiator(event: &mut v1::Event, filtered: &str, subject: &str) {
     if let Some(initiator) = event
         .attribution
         .as_mut()
-        .and_then(|it| it.initiator.as_mut())
+        .and_then(|attribution| attribution.initiator.as_mut())
     {
         subject.clone_into(&mut initiator.subject);
     }

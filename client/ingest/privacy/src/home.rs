@@ -13,7 +13,7 @@ const SHARED: &str = "Default Public Shared linuxbrew";
 
 /// Matches up to the name. A path must start at the home's root: `src/home/index.ts` and
 /// `https://idp.example/Users/7` have no user name.
-static HOME: LazyLock<Option<Regex>> = LazyLock::new(|| {
+static HOME: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r#"(?x-u)
         (?: (?: ^ | [\s"'=(,;:<>\[] | file://[\w.$-]* ) (?: SEP (?: var | usr | export | nfs | host | System SEP Volumes SEP Data ) )?
           | (?: SEP (?: mnt | cygdrive | host_mnt ) | ^ | [\s"'=:] | :// ) SEP [A-Za-z]
@@ -23,7 +23,8 @@ static HOME: LazyLock<Option<Regex>> = LazyLock::new(|| {
         | SEP mnt SEP [a-z] SEP users SEP
         | (?: ^ | [/\\:\s] ) (?: [A-Za-z]- | -mnt-[a-z] | -var )? - (?: home | Users ) -
         | (?: ^ | [\s"'=:] ) ~"#;
-    Regex::new(&pattern.replace("SEP", r"(?:/|\\{1,2}|%2[Ff]|%5[Cc])")).ok()
+    Regex::new(&pattern.replace("SEP", r"(?:/|\\{1,2}|%2[Ff]|%5[Cc])"))
+        .expect("the constant pattern is valid")
 });
 
 /// Returns whether bytes have a word that every home path with a name has.
@@ -41,23 +42,23 @@ pub(crate) fn may_occur_in(bytes: &[u8]) -> bool {
 
 /// Returns the positions of the user names, in ascending order.
 pub(crate) fn ranges(text: &str) -> Vec<Range<usize>> {
-    let Some(home) = may_occur_in(text.as_bytes())
-        .then(|| HOME.as_ref())
-        .flatten()
-    else {
+    if !may_occur_in(text.as_bytes()) {
         return Vec::new();
-    };
-    let (mut names, mut from) = (Vec::new(), 0);
-    while let Some(found) = home.find_at(text, from) {
+    }
+
+    let mut names = Vec::new();
+    let mut from = 0;
+    while let Some(found) = HOME.find_at(text, from) {
         let rest = after(text, found.end());
         let name = name(rest);
         let is_name = match found.as_str().chars().last() {
             Some('~') => {
-                name.starts_with(|it: char| it.is_ascii_lowercase())
+                name.starts_with(|first: char| first.is_ascii_lowercase())
                     && after(rest, name.len()).starts_with('/')
             }
             _ => !is_api_path(window(text, found.start(), 8), name),
         };
+
         if is_name
             && name.contains(char::is_alphabetic)
             && !is_listed(SHARED, name)
@@ -73,8 +74,9 @@ pub(crate) fn ranges(text: &str) -> Vec<Range<usize>> {
 /// In a path that was flattened with dashes, the name cannot be told from the folders after it, so
 /// it includes them.
 fn name(rest: &str) -> &str {
-    let is_part = |it: char| it.is_alphanumeric() || "._-@+".contains(it);
+    let is_part = |character: char| character.is_alphanumeric() || "._-@+".contains(character);
     let mut end = leading(rest, is_part).len();
+
     // "Dana Smith", "Dana%20Smith", "O'Brien"
     while let Some(next) = [" ", "%20", "\\ ", "'", "%40"].iter().find_map(|joint| {
         after(rest, end)
@@ -95,7 +97,7 @@ fn is_api_path(head: &str, name: &str) -> bool {
     is_uuid
         || is_listed(
             "api scim GET POST PUT PATCH DELETE",
-            trailing(head, |it| it.is_ascii_alphabetic()),
+            trailing(head, |character| character.is_ascii_alphabetic()),
         )
 }
 
@@ -103,4 +105,14 @@ fn is_pseudonym(name: &str) -> bool {
     name.strip_prefix(PSEUDONYM_PREFIX).is_some_and(|digits| {
         digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constant_pattern_compiles() {
+        LazyLock::force(&HOME);
+    }
 }

@@ -39,12 +39,14 @@ pub(crate) fn replace(
     text: &str,
     replacements: impl IntoIterator<Item = (Range<usize>, String)>,
 ) -> Cow<'_, str> {
-    let (mut replaced, mut copied) = (String::new(), 0);
+    let mut replaced = String::new();
+    let mut copied = 0;
     for (range, replacement) in replacements {
         replaced.push_str(text.get(copied..range.start).unwrap_or_default());
         replaced.push_str(&replacement);
         copied = range.end;
     }
+
     if copied == 0 {
         Cow::Borrowed(text)
     } else {

@@ -14,16 +14,20 @@ pub(crate) fn minor(value: &Value, minor_units: u64) -> Option<i128> {
         Value::String(text) => text.trim().to_owned(),
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => return None,
     };
-    let (sign, unsigned) = text.strip_prefix('-').map_or_else(
-        || (1, text.strip_prefix('+').unwrap_or(&text)),
-        |rest| (-1, rest),
-    );
+
+    let (sign, unsigned) = match text.strip_prefix('-') {
+        Some(rest) => (-1, rest),
+        None => (1, text.strip_prefix('+').unwrap_or(&text)),
+    };
     let (decimal, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
     let (whole, fraction) = decimal.split_once('.').unwrap_or((decimal, ""));
     let digits = format!("{whole}{fraction}");
     if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
         return None;
     }
+
+    // The amount is `units` times ten to `power`. It is computed in integers, because a float would
+    // lose digits.
     let significant = digits.trim_start_matches('0');
     let (kept, dropped) = significant.split_at(significant.len().min(DIGITS_MAX));
     let power = i64::from(exponent.parse::<i32>().ok()?) + i64::try_from(dropped.len()).ok()?
@@ -33,6 +37,7 @@ pub(crate) fn minor(value: &Value, minor_units: u64) -> Option<i128> {
     } else {
         kept.parse::<i128>().ok()? * i128::from(minor_units)
     };
+
     let scale = u32::try_from(power.unsigned_abs())
         .ok()
         .and_then(|power| 10_i128.checked_pow(power))

@@ -96,14 +96,14 @@ fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<MatchTarget>, D
         Names::One(name) => vec![name],
         Names::More(names) => names,
     };
-    let told = |error: JsonPathError| {
+    let explain = |error: JsonPathError| {
         de::Error::custom(format!(
             "{error}; expected a JSON path, `commands`, `reads`, `writes` or `resources`"
         ))
     };
     names
         .into_iter()
-        .map(|name| MatchTarget::try_from(name).map_err(told))
+        .map(|name| MatchTarget::try_from(name).map_err(explain))
         .collect()
 }
 
@@ -162,13 +162,13 @@ impl Condition {
 
     pub(crate) fn apply(
         &self,
-        seen: &CallValues<'_>,
+        call: &CallValues<'_>,
         line: ShellTexts<'_>,
         subjects: SubjectMapper<'_>,
         meaning: &mut CallClassification,
     ) {
-        let look = |of: &MatchTarget| -> Vec<PatternMatch> {
-            match of {
+        let search = |target: &MatchTarget| -> Vec<PatternMatch> {
+            match target {
                 MatchTarget::Commands => line
                     .commands
                     .iter()
@@ -190,14 +190,13 @@ impl Condition {
                     .enumerate()
                     .flat_map(|(at, resource)| self.find(&resource.uri, Some(at)))
                     .collect(),
-                MatchTarget::Texts(place) => {
-                    let flags = place
-                        .values(seen)
+                MatchTarget::Texts(path) => {
+                    let flags = path
+                        .values(call)
                         .into_iter()
                         .filter_map(Value::as_bool)
                         .map(|flag| if flag { "true" } else { "false" });
-                    place
-                        .texts(seen)
+                    path.texts(call)
                         .into_iter()
                         .chain(flags)
                         .flat_map(|text| self.find(text, None))
@@ -205,29 +204,33 @@ impl Condition {
                 }
             }
         };
-        let found: Vec<PatternMatch> = self.of.iter().flat_map(look).collect();
+        let found: Vec<PatternMatch> = self.of.iter().flat_map(search).collect();
         if found.is_empty() {
             return;
         }
+
+        // A condition can replace the verb, but it can only raise the tier and the egress.
         if self.verb != v1::ActionVerb::Unspecified {
             meaning.verb = self.verb;
         }
         meaning.tier = meaning.tier.max(self.tier);
         meaning.egress = meaning.egress.max(self.egress);
+
         for PatternMatch { resource, groups } in found {
-            let seen = CallValues {
+            let call = CallValues {
                 matched: Some(&groups),
-                ..*seen
+                ..*call
             };
             let tags: Vec<String> = self
                 .tags
                 .iter()
-                .filter_map(|tag| tag.fill(&seen, subjects))
+                .filter_map(|tag| tag.fill(&call, subjects))
                 .collect();
             let uri = self
                 .uri
                 .as_ref()
-                .and_then(|uri| uri.fill_all(&seen, subjects).texts.pop());
+                .and_then(|uri| uri.fill_all(&call, subjects).texts.pop());
+
             let at = meaning.resource_index(uri, resource);
             if let Some(resource) = meaning.resources.get_mut(at) {
                 self.mark(resource, tags);
@@ -239,9 +242,10 @@ impl Condition {
         if self.unless.iter().any(|pattern| pattern.0.is_match(text)) {
             return Vec::new();
         }
+
         let groups = |Pattern(pattern): &Pattern| -> Vec<Value> {
             let names = || pattern.capture_names().flatten();
-            let of = |found: regex::Captures<'_>| {
+            let named_groups = |found: regex::Captures<'_>| {
                 names()
                     .filter_map(|name| {
                         Some((name.to_owned(), found.name(name)?.as_str().to_owned()))
@@ -251,7 +255,7 @@ impl Condition {
             pattern
                 .captures_iter(text)
                 .take(MATCHES_MAX)
-                .map(of)
+                .map(named_groups)
                 .collect()
         };
         self.matches
@@ -311,6 +315,7 @@ impl CallClassification {
             self.by_uri.entry(resource.uri.clone()).or_insert(index);
         }
         self.indexed = self.resources.len();
+
         let known = match &uri {
             Some(uri) => self.by_uri.get(uri).copied(),
             None => at.or((!self.resources.is_empty()).then_some(0)),

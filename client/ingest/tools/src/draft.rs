@@ -33,8 +33,8 @@ pub fn draft_map(server: Option<&str>, definitions: &[(&str, &Value)]) -> String
 }
 
 fn lines(name: &str, definition: &Value) -> Vec<String> {
-    let line = |setting: String, why: &str| format!("{setting} # {why}\n");
-    let (hints, named) = (ToolHints::of_definition(definition), verb_by_name(name));
+    let hints = ToolHints::of_definition(definition);
+    let named = verb_by_name(name);
     let tier = hints.tier(name);
     let has_amount = definition
         .pointer("/inputSchema/properties/amount")
@@ -47,6 +47,7 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
         _ => named,
     };
     let is_annotated = hints.annotated_tier() == Some(tier);
+
     let mut lines = Vec::new();
     if let Some(verb) = verb {
         let why = if is_annotated && tier == RiskTier::Read {
@@ -59,6 +60,7 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
             why,
         ));
     }
+
     let why = match named {
         _ if is_annotated => "annotation",
         Some(_) => "guess: from the name",
@@ -68,22 +70,15 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
         format!("tier = \"{}\"", tier.label().to_ascii_lowercase()),
         why,
     ));
+
     if verb == Some(ActionVerb::Payment) && has_amount {
         lines.push(line(
             "# amount = { paid = \"arguments.amount\", minor_units = 100 }".to_owned(),
             "guess: set the unit, then enable it",
         ));
     }
-    let arguments = |is_wanted: &dyn Fn(ArgumentRole) -> bool| {
-        hints
-            .arguments
-            .iter()
-            .flatten()
-            .filter(|(_, role)| is_wanted(*role))
-            .map(|(path, _)| path.clone())
-            .collect::<Vec<_>>()
-    };
-    let targets = arguments(&|role| {
+
+    let targets = arguments_with(&hints, |role| {
         role == ArgumentRole::Link || (tier != RiskTier::Read && role != ArgumentRole::File)
     });
     if hints.arguments.is_some() && (tier != RiskTier::Read || !targets.is_empty()) {
@@ -92,9 +87,19 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
             "guess: from the names and formats of the arguments",
         ));
     }
+
+    let resources = resource_lines(name, &hints, tier);
+    if !resources.is_empty() {
+        lines.push(format!("resource = [\n{}]\n", resources.concat()));
+    }
+    lines
+}
+
+fn resource_lines(name: &str, hints: &ToolHints, tier: RiskTier) -> Vec<String> {
     let resource =
         |uri: String, rest: &str| format!("{{ uri = {}, {rest} }}", toml::Value::from(uri));
     let mut resources = Vec::new();
+
     // What a write returns is free text anyway.
     if hints.open_world.unwrap_or(tier == RiskTier::Read) {
         let why = if hints.open_world.is_some() {
@@ -108,7 +113,8 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
             why,
         ));
     }
-    for path in arguments(&|role| role == ArgumentRole::File) {
+
+    for path in arguments_with(hints, |role| role == ArgumentRole::File) {
         let file = resource(
             format!("file:{{path({path})}}"),
             "kind = \"file\", optional = true",
@@ -118,10 +124,22 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
             "guess: from the name of the argument",
         ));
     }
-    if !resources.is_empty() {
-        lines.push(format!("resource = [\n{}]\n", resources.concat()));
-    }
-    lines
+    resources
+}
+
+/// Returns the JSON paths of the arguments that have a wanted role.
+fn arguments_with(hints: &ToolHints, is_wanted: impl Fn(ArgumentRole) -> bool) -> Vec<String> {
+    hints
+        .arguments
+        .iter()
+        .flatten()
+        .filter(|(_, role)| is_wanted(*role))
+        .map(|(path, _)| path.clone())
+        .collect()
+}
+
+fn line(setting: String, why: &str) -> String {
+    format!("{setting} # {why}\n")
 }
 
 fn key(name: &str) -> String {

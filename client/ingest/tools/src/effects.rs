@@ -39,8 +39,10 @@ const KEYWORDS: [&str; 10] = [
     "!", "do", "elif", "else", "if", "then", "until", "while", "{", "call",
 ];
 
-static PRODUCTION: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new("(?i-u)(^|[^a-z])(prd|prod|production)([^a-z]|$)").ok());
+static PRODUCTION: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("(?i-u)(^|[^a-z])(prd|prod|production)([^a-z]|$)")
+        .expect("the constant pattern is valid")
+});
 static UNKNOWN_PROGRAM: LazyLock<ProgramSpec> = LazyLock::new(ProgramSpec::default);
 
 /// Returns the effects of what a tool hands to a shell: a line, or the words of one command.
@@ -238,12 +240,12 @@ impl Walker<'_> {
     ) -> Stream {
         let mut outputs = Vec::new();
         for (way, word) in &command.redirections {
-            for path in self
+            let paths: Vec<_> = self
                 .expand(word)
                 .iter()
                 .map(|word| self.workspace.resolve(word))
-                .collect::<Vec<_>>()
-            {
+                .collect();
+            for path in paths {
                 if *way == '<' {
                     input = self.read_file(path);
                 } else {
@@ -255,6 +257,7 @@ impl Walker<'_> {
             input = Stream::Text(command.texts.join("\n").into());
         }
         let is_redirected = outputs.iter().any(|path| path.name() != "null");
+
         let words = match command.words.as_slice() {
             [keyword, _, rest @ ..] if keyword == "function" => rest,
             words => words,
@@ -263,6 +266,7 @@ impl Walker<'_> {
             .iter()
             .take_while(|word| KEYWORDS.contains(&word.as_str()))
             .count();
+
         let output = match words.split_at(keywords).1 {
             [keyword, name, _, values @ ..] if keyword == "for" || keyword == "select" => {
                 self.assign(name, values)
@@ -270,7 +274,7 @@ impl Walker<'_> {
             [keyword, assignments @ ..]
                 if ["declare", "export", "local", "readonly", "typeset"]
                     .contains(&keyword.as_str())
-                    && assignments.iter().any(|it| !it.starts_with('-')) =>
+                    && assignments.iter().any(|word| !word.starts_with('-')) =>
             {
                 self.assign_all(assignments);
                 Stream::Unknown
@@ -289,26 +293,24 @@ impl Walker<'_> {
             }
             words if command.is_data => self.expression(words),
             words => {
-                let (assignments, words) = words.split_at(
-                    words
-                        .iter()
-                        .take_while(|word| shell::is_assignment(word))
-                        .count(),
-                );
+                let assigned = words
+                    .iter()
+                    .take_while(|word| shell::is_assignment(word))
+                    .count();
+                let (assignments, words) = words.split_at(assigned);
                 self.assign_all(assignments);
+
                 let words: Vec<_> = words.iter().flat_map(|word| self.expand(word)).collect();
-                let is_production = self.variables.names_production;
-                self.run(
-                    &words,
-                    &Context {
-                        input,
-                        downstream,
-                        is_redirected,
-                        is_production,
-                    },
-                )
+                let context = Context {
+                    input,
+                    downstream,
+                    is_redirected,
+                    is_production: self.variables.names_production,
+                };
+                self.run(&words, &context)
             }
         };
+
         for path in outputs {
             self.write_file(path, output.clone());
         }
@@ -480,10 +482,7 @@ impl Walker<'_> {
 }
 
 fn names_production(word: &str) -> bool {
-    !word.contains(char::is_whitespace)
-        && PRODUCTION
-            .as_ref()
-            .is_none_or(|production| production.is_match(word.as_bytes()))
+    !word.contains(char::is_whitespace) && PRODUCTION.is_match(word.as_bytes())
 }
 
 #[cfg(test)]

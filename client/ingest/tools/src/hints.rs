@@ -95,10 +95,9 @@ impl ToolHints {
     /// Fills in a tool that no map has.
     pub(crate) fn describe(&self, tool: &mut v1::Tool) {
         let tier = self.tier(&tool.name);
-        let (read_only, destructive) = (
-            self.read_only == Some(true),
-            self.annotated_tier() == Some(RiskTier::Destructive),
-        );
+        let read_only = self.read_only == Some(true);
+        let destructive = self.annotated_tier() == Some(RiskTier::Destructive);
+
         tool.tier = tier.into();
         tool.declared_hints = Some(v1::ToolHints {
             read_only,
@@ -110,10 +109,8 @@ impl ToolHints {
 
     /// Returns what the server says explicitly, and only if it is stricter than a map may be.
     pub(crate) fn beside_map(&self) -> Option<v1::ToolHints> {
-        let (destructive, open_world) = (
-            self.destructive == Some(true) && self.read_only != Some(true),
-            self.open_world == Some(true),
-        );
+        let destructive = self.destructive == Some(true) && self.read_only != Some(true);
+        let open_world = self.open_world == Some(true);
         (destructive || open_world).then(|| v1::ToolHints {
             destructive,
             open_world,
@@ -205,16 +202,16 @@ fn has(list: &str, word: &str) -> bool {
 
 /// Splits `snake_case`, `kebab-case` and `camelCase` into lower-case words.
 fn words(name: &str) -> Vec<String> {
-    let (mut spaced, mut was_lower) = (String::new(), false);
+    let mut spaced = String::new();
+    let mut was_lower = false;
     for letter in name.chars() {
-        spaced.extend(
-            (was_lower && letter.is_uppercase())
-                .then_some(' ')
-                .into_iter()
-                .chain(letter.to_lowercase()),
-        );
+        if was_lower && letter.is_uppercase() {
+            spaced.push(' ');
+        }
+        spaced.extend(letter.to_lowercase());
         was_lower = letter.is_lowercase();
     }
+
     spaced
         .split(|letter: char| !letter.is_alphanumeric())
         .filter(|word| !word.is_empty())
@@ -225,11 +222,11 @@ fn words(name: &str) -> Vec<String> {
 /// Returns a schema with its alternatives, the schema of its elements, and what they refer to.
 fn variants<'a>(schema: &'a Value, root: &'a Value) -> Vec<&'a Value> {
     const VARIANTS_MAX: usize = 16;
-    let (mut found, mut next) = (vec![schema], 0);
-    while let Some(schema) = found
-        .get(next)
-        .copied()
-        .filter(|_| found.len() < VARIANTS_MAX)
+
+    let mut found = vec![schema];
+    let mut next = 0;
+    while found.len() < VARIANTS_MAX
+        && let Some(schema) = found.get(next).copied()
     {
         next += 1;
         found.extend(
@@ -257,11 +254,10 @@ fn schema_roles(
 ) -> Vec<(String, ArgumentRole)> {
     // References can make a small schema a huge tree.
     const PROPERTIES_MAX: usize = 2_000;
-    let (mut roles, mut open, mut budget) = (
-        Vec::new(),
-        std::collections::VecDeque::from([(schema, path.to_owned(), depth)]),
-        PROPERTIES_MAX,
-    );
+
+    let mut roles = Vec::new();
+    let mut open = std::collections::VecDeque::from([(schema, path.to_owned(), depth)]);
+    let mut budget = PROPERTIES_MAX;
     while let Some((schema, path, depth)) = open.pop_front() {
         let properties = variants(schema, root)
             .into_iter()
@@ -272,29 +268,36 @@ fn schema_roles(
             .take(budget)
         {
             budget -= 1;
-            let (path, variants) = (format!("{path}.{name}"), variants(property, root));
+            let path = format!("{path}.{name}");
+            let variants = variants(property, root);
+
+            if variants
+                .iter()
+                .any(|variant| variant.get("properties").is_some())
+            {
+                if let Some(depth) = depth.checked_sub(1) {
+                    open.push_back((property, path, depth));
+                }
+                continue;
+            }
+
             let says = |key: &str, list: &str| {
                 variants
                     .iter()
-                    .filter_map(|it| it.get(key)?.as_str())
+                    .filter_map(|variant| variant.get(key)?.as_str())
                     .any(|value| has(list, value))
             };
-            let is_choice = variants.iter().any(|it| it.get("enum").is_some())
+            let is_choice = variants.iter().any(|variant| variant.get("enum").is_some())
                 || says("type", "boolean")
                 || says("format", "date date-time");
-            let role = match () {
-                () if variants.iter().any(|it| it.get("properties").is_some()) => {
-                    open.extend(
-                        depth
-                            .checked_sub(1)
-                            .map(|depth| (property, path.clone(), depth)),
-                    );
-                    None
-                }
-                () if is_choice => None,
-                () if says("format", "uri url iri hostname") => Some(ArgumentRole::Link),
-                () if says("format", "email idn-email") => Some(ArgumentRole::Party),
-                () => role_by_name(name),
+            let role = if is_choice {
+                None
+            } else if says("format", "uri url iri hostname") {
+                Some(ArgumentRole::Link)
+            } else if says("format", "email idn-email") {
+                Some(ArgumentRole::Party)
+            } else {
+                role_by_name(name)
             };
             roles.extend(role.map(|role| (path, role)));
         }

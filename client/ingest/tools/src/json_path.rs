@@ -104,12 +104,12 @@ impl JsonPath {
     }
 
     /// Returns every value at the place.
-    pub(crate) fn values<'a>(&self, seen: &CallValues<'a>) -> Vec<&'a Value> {
+    pub(crate) fn values<'a>(&self, call: &CallValues<'a>) -> Vec<&'a Value> {
         let root = match self.root {
-            PathRoot::Arguments => Some(seen.arguments),
-            PathRoot::Result => seen.result,
-            PathRoot::Known => seen.known,
-            PathRoot::Match => seen.matched,
+            PathRoot::Arguments => Some(call.arguments),
+            PathRoot::Result => call.result,
+            PathRoot::Known => call.known,
+            PathRoot::Match => call.matched,
         };
         let mut found: Vec<&Value> = root.into_iter().collect();
         for step in &self.steps {
@@ -123,9 +123,9 @@ impl JsonPath {
 
     /// Returns the values at the place, with the elements of lists in place of the lists. Null
     /// counts as missing.
-    pub(crate) fn elements<'a>(&self, seen: &CallValues<'a>) -> Vec<&'a Value> {
+    pub(crate) fn elements<'a>(&self, call: &CallValues<'a>) -> Vec<&'a Value> {
         let values = self
-            .values(seen)
+            .values(call)
             .into_iter()
             .filter(|value| !value.is_null());
         values
@@ -138,21 +138,21 @@ impl JsonPath {
     }
 
     /// Returns whether the call has no value at the place. An empty list is a value.
-    pub(crate) fn is_missing(&self, seen: &CallValues<'_>) -> bool {
-        self.values(seen)
+    pub(crate) fn is_missing(&self, call: &CallValues<'_>) -> bool {
+        self.values(call)
             .iter()
             .all(|value| value.is_null() || value.as_str() == Some(""))
     }
 
     /// Returns whether the place is in the elements of a list that has none.
-    pub(crate) fn is_in_empty_list(&self, seen: &CallValues<'_>) -> bool {
+    pub(crate) fn is_in_empty_list(&self, call: &CallValues<'_>) -> bool {
         let parent = |depth| Self {
             root: self.root,
             steps: self.steps.split_at(depth).0.to_vec(),
         };
         (1..self.steps.len()).any(|depth| {
             parent(depth)
-                .values(seen)
+                .values(call)
                 .iter()
                 .any(|value| value.as_array().is_some_and(Vec::is_empty))
         })
@@ -160,14 +160,14 @@ impl JsonPath {
 
     /// Returns whether a member on the way has a twin that differs only in case. Some tools would
     /// read the other.
-    pub(crate) fn is_ambiguous(&self, seen: &CallValues<'_>) -> bool {
+    pub(crate) fn is_ambiguous(&self, call: &CallValues<'_>) -> bool {
         self.steps.iter().enumerate().any(|(depth, step)| {
             let parent = Self {
                 root: self.root,
                 steps: self.steps.split_at(depth).0.to_vec(),
             };
             let mut objects = parent
-                .elements(seen)
+                .elements(call)
                 .into_iter()
                 .filter_map(Value::as_object);
             objects.any(|members| {
@@ -179,8 +179,8 @@ impl JsonPath {
     }
 
     /// Returns the texts, numbers and flags at the place that are short enough to be names.
-    pub(crate) fn names(&self, seen: &CallValues<'_>) -> Vec<String> {
-        self.elements(seen)
+    pub(crate) fn names(&self, call: &CallValues<'_>) -> Vec<String> {
+        self.elements(call)
             .into_iter()
             .filter_map(scalar)
             .filter(|text| is_name(text))
@@ -188,9 +188,9 @@ impl JsonPath {
     }
 
     /// Returns every text at the place, also inside of structures.
-    pub(crate) fn texts<'a>(&self, seen: &CallValues<'a>) -> Vec<&'a str> {
+    pub(crate) fn texts<'a>(&self, call: &CallValues<'a>) -> Vec<&'a str> {
         let mut texts = Vec::new();
-        let mut values = self.values(seen);
+        let mut values = self.values(call);
         values.reverse();
         while let Some(value) = values.pop() {
             match value {
@@ -316,13 +316,13 @@ impl Template {
     /// Returns the text; none unless every place of it has one readable value.
     pub(crate) fn fill(
         &self,
-        seen: &CallValues<'_>,
+        call: &CallValues<'_>,
         subjects: SubjectMapper<'_>,
     ) -> Option<String> {
         let Expansion {
             mut texts,
             unreadable,
-        } = self.fill_all(seen, subjects);
+        } = self.fill_all(call, subjects);
         texts
             .pop()
             .filter(|_| texts.is_empty() && unreadable.is_none())
@@ -332,22 +332,24 @@ impl Template {
     /// Lists of one length are read side by side. A value that cannot be a name becomes `?`.
     pub(crate) fn fill_all(
         &self,
-        seen: &CallValues<'_>,
+        call: &CallValues<'_>,
         subjects: SubjectMapper<'_>,
     ) -> Expansion<'_> {
-        let (mut texts, mut unreadable) = (vec![String::new()], None);
+        let mut texts = vec![String::new()];
+        let mut unreadable = None;
         for piece in &self.pieces {
-            let place = match piece {
+            let path = match piece {
                 TemplatePart::Text(text) => {
                     texts.iter_mut().for_each(|so_far| so_far.push_str(text));
                     continue;
                 }
-                TemplatePart::Value(place)
-                | TemplatePart::Subject(place)
-                | TemplatePart::Path(place) => place,
+                TemplatePart::Value(path)
+                | TemplatePart::Subject(path)
+                | TemplatePart::Path(path) => path,
             };
+
             let read = |value: &Value| match piece {
-                TemplatePart::Path(_) => value.as_str().map(|path| path_name(path, seen.workspace)),
+                TemplatePart::Path(_) => value.as_str().map(|path| path_name(path, call.workspace)),
                 TemplatePart::Subject(_) => scalar(value)
                     .filter(|user| is_name(user))
                     .map(|user| subjects.subject(&user)),
@@ -355,11 +357,14 @@ impl Template {
                     scalar(value).filter(|text| is_name(text))
                 }
             };
-            let elements = if place.is_missing(seen) {
+            let elements = if path.is_missing(call) {
                 Vec::new()
             } else {
-                place.elements(seen)
+                path.elements(call)
             };
+
+            // Lists of different lengths multiply, so the caller could otherwise make the expansion
+            // huge.
             let is_too_many = texts.len() != elements.len()
                 && texts.len().saturating_mul(elements.len()) > EXPANSIONS_MAX;
             let values: Vec<_> = if is_too_many {
@@ -367,9 +372,10 @@ impl Template {
             } else {
                 elements.into_iter().map(read).collect()
             };
-            if values.contains(&None) || place.is_ambiguous(seen) {
-                unreadable = unreadable.or(Some(place));
+            if values.contains(&None) || path.is_ambiguous(call) {
+                unreadable = unreadable.or(Some(path));
             }
+
             let join = |text: &String, value: &Option<String>| {
                 format!("{text}{}", value.as_deref().unwrap_or("?"))
             };
@@ -391,9 +397,9 @@ impl Template {
     /// Returns the places in the call's arguments.
     pub(crate) fn arguments(&self) -> impl Iterator<Item = &JsonPath> {
         self.pieces.iter().filter_map(|piece| match piece {
-            TemplatePart::Value(place)
-            | TemplatePart::Subject(place)
-            | TemplatePart::Path(place) => Some(place).filter(|it| it.root == PathRoot::Arguments),
+            TemplatePart::Value(path) | TemplatePart::Subject(path) | TemplatePart::Path(path) => {
+                Some(path).filter(|path| path.root == PathRoot::Arguments)
+            }
             TemplatePart::Text(_) => None,
         })
     }
@@ -416,16 +422,16 @@ impl Template {
     pub(crate) fn is_of_intent(&self) -> bool {
         self.pieces.iter().all(|piece| match piece {
             TemplatePart::Text(_) => true,
-            TemplatePart::Value(place)
-            | TemplatePart::Subject(place)
-            | TemplatePart::Path(place) => place.root != PathRoot::Result,
+            TemplatePart::Value(path) | TemplatePart::Subject(path) | TemplatePart::Path(path) => {
+                path.root != PathRoot::Result
+            }
         })
     }
 
     /// Returns the places that name users.
     pub(crate) fn users(&self) -> impl Iterator<Item = &JsonPath> {
         self.pieces.iter().filter_map(|piece| match piece {
-            TemplatePart::Subject(place) => Some(place),
+            TemplatePart::Subject(path) => Some(path),
             TemplatePart::Text(_) | TemplatePart::Value(_) | TemplatePart::Path(_) => None,
         })
     }

@@ -35,8 +35,8 @@ const SHIPPED: [(&str, &str); 4] = [
 
 /// The tools that are known, by name.
 ///
-/// The form is in `docs/guides/map-tools.md`. Maps that were written for the first release read as
-/// they did.
+/// The form is in `docs/reference/tool-maps.md`. Maps that were written for the first release read
+/// as they did.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ToolMap {
@@ -171,11 +171,11 @@ impl ToolMap {
 
     /// Finds a tool: the server's own, else the one of that name on whatever server.
     pub(crate) fn find(&self, server: &str, tool: &str) -> Option<&ToolSpec> {
-        let (of, named) = name::split(server, tool);
+        let (server_name, named) = name::split(server, tool);
         let own = self
             .server
-            .get(&name::normalize(of))
-            .and_then(|it| it.tool.get(named));
+            .get(&name::normalize(server_name))
+            .and_then(|server| server.tool.get(named));
         own.or_else(|| self.tool.get(tool))
             .or_else(|| self.tool.get(named))
     }

@@ -30,7 +30,7 @@ pub(crate) fn split<'a>(server: &'a str, tool: &'a str) -> (&'a str, &'a str) {
 pub(crate) fn normalize(server: &str) -> String {
     server
         .chars()
-        .filter(|it| it.is_alphanumeric())
+        .filter(|character| character.is_alphanumeric())
         .flat_map(char::to_lowercase)
         .collect()
 }

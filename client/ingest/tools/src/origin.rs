@@ -63,34 +63,39 @@ impl SessionText {
         trust: ResultTrust,
         bytes_max: usize,
     ) -> ResultText {
-        let (mut left, mut is_cut) = (bytes_max, false);
+        let mut left = bytes_max;
+        let mut is_cut = false;
         let mut take = |text: &str| {
-            // A cut in the middle of a word could make another value of it.
             let end = text.floor_char_boundary(left);
-            let kept = if end == text.len() {
-                text
-            } else {
-                text.split_at(end)
-                    .0
-                    .trim_end_matches(|it: char| !it.is_whitespace())
-            };
             is_cut |= end < text.len();
             left = left.saturating_sub(text.len() + 1);
-            Some(if end < text.len() {
-                format!("{kept}{}", "…".repeat(FIELD_CHARACTERS_MAX))
-            } else {
-                kept.to_owned()
-            })
-            .filter(|_| end > 0)
+            if end == 0 {
+                return None;
+            }
+            if end == text.len() {
+                return Some(text.to_owned());
+            }
+
+            // A cut in the middle of a word could make another value of it. The padding keeps what
+            // is left from passing for a short field.
+            let kept = text
+                .split_at(end)
+                .0
+                .trim_end_matches(|character: char| !character.is_whitespace());
+            Some(format!("{kept}{}", "…".repeat(FIELD_CHARACTERS_MAX)))
         };
-        let (text, mut seen) = (result.value.as_str().and_then(&mut take), HashSet::new());
+
+        let text = result.value.as_str().and_then(&mut take);
+        let mut seen = HashSet::new();
         let fields = strings(&result.value, Keys::Included)
-            .filter(|field| !result.value.is_string() && seen.insert(field.clone()));
-        let fields = fields
+            .filter(|field| !result.value.is_string() && seen.insert(field.clone()))
             .filter(|field| !field.is_empty())
             .map_while(|field| take(&field))
             .collect();
         let other_text = result.other_text.as_deref().and_then(&mut take);
+
+        // Without all arguments, an echo of one could not be recognized, so the result vouches for
+        // nothing.
         let (arguments, trust) = all_strings(arguments, bytes_max)
             .map_or((Vec::new(), ResultTrust::Nothing), |all| (all, trust));
         ResultText {
@@ -182,24 +187,27 @@ impl<'a> SessionTexts<'a> {
                 .iter()
                 .any(|spelling| mentions(text, spelling))
         };
-        let mut positions = self.texts.iter().enumerate();
-        let prompt = positions
-            .clone()
-            .find(|(_, (text, folded))| matches!(text, SessionText::Prompt(_)) && names(folded));
-        let (mut vouching, mut free, mut may_vouch) = (
-            prompt.map(|(position, _)| (ValueOrigin::Prompt, Some(position))),
-            None,
-            true,
-        );
+
+        // A person's prompt outranks every result, wherever it comes in the session.
+        let prompt = self
+            .texts
+            .iter()
+            .position(|(text, folded)| matches!(text, SessionText::Prompt(_)) && names(folded));
+        let mut vouching = prompt.map(|position| (ValueOrigin::Prompt, Some(position)));
+
+        let mut free = None;
+        let mut may_vouch = true;
         let mut is_suggested = false;
-        for (position, (text, all)) in &mut positions {
+        for (position, (text, all)) in self.texts.iter().enumerate() {
             match text {
                 SessionText::Gap => may_vouch = false,
+                // Once the agent has written the value, a result may only be showing it again.
                 SessionText::Written(_) => may_vouch = may_vouch && !names(all),
                 SessionText::Result(result) if names(all) => {
                     let is_echo = names(&folded(&result.arguments));
                     let origin = result.vouches(target).filter(|_| may_vouch && !is_echo);
                     vouching = vouching.or(origin.map(|origin| (origin, Some(position))));
+
                     if origin.is_none() && !is_echo && result.is_free_text() {
                         let is_first_untrusted = result.is_untrusted && !is_suggested;
                         is_suggested |= result.is_untrusted
@@ -217,21 +225,18 @@ impl<'a> SessionTexts<'a> {
                 SessionText::Prompt(_) | SessionText::Result(_) => {}
             }
         }
-        let unvouched = (
-            if free.is_some() {
-                ValueOrigin::UntrustedText
-            } else {
-                ValueOrigin::Nowhere
-            },
-            free,
-        );
+
+        let unvouched = match free {
+            Some(_) => (ValueOrigin::UntrustedText, free),
+            None => (ValueOrigin::Nowhere, None),
+        };
         (is_suggested || !target.is_incidental).then(|| vouching.unwrap_or(unvouched))
     }
 }
 
 impl ResultText {
     fn vouches(&self, target: &Target) -> Option<ValueOrigin> {
-        let is_it =
+        let is_target =
             |field: &String| is_short(field) && target.spellings.contains(&canonical(field));
         let names = |text: &String| {
             target
@@ -244,12 +249,12 @@ impl ResultText {
             (ResultTrust::Text, Some(text)) => names(text).then_some(ValueOrigin::TrustedResult),
             // A page may consist of nothing but an address.
             (_, Some(text)) => {
-                (!self.is_untrusted && is_it(text)).then_some(ValueOrigin::ResultField)
+                (!self.is_untrusted && is_target(text)).then_some(ValueOrigin::ResultField)
             }
             (_, None) => self
                 .fields
                 .iter()
-                .any(is_it)
+                .any(is_target)
                 .then_some(ValueOrigin::ResultField),
         }
     }
@@ -261,16 +266,16 @@ impl Target {
     #[must_use]
     pub fn excerpt(&self, text: &str, bytes: usize) -> Option<String> {
         let words: Vec<&str> = text.split_whitespace().collect();
-        let (shown, all) = (words.join(" "), fold(text));
+        let shown = words.join(" ");
+        let all = fold(text);
         let (start, length) = self
             .spellings
             .iter()
             .find_map(|spelling| Some((position(&all, spelling)?, spelling.len())))?;
+
         // Folding changes the length of few letters, so the position is close enough.
-        let (from, to) = (
-            shown.floor_char_boundary(start.saturating_sub(bytes)),
-            shown.floor_char_boundary(start + length + bytes),
-        );
+        let from = shown.floor_char_boundary(start.saturating_sub(bytes));
+        let to = shown.floor_char_boundary(start + length + bytes);
         let mark = |is_cut: bool| if is_cut { "…" } else { "" };
         Some(format!(
             "{}{}{}",

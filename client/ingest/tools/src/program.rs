@@ -184,10 +184,12 @@ impl ProgramTable {
     /// Finds a program by its [`program_name`], also with a version or a file system after it, as
     /// in `python3.12` and `mkfs.ext4`.
     pub(crate) fn find(&self, name: &str) -> Option<&ProgramSpec> {
-        let without_version = || {
-            self.0
-                .get(name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'))
-        };
+        let without_version =
+            || {
+                self.0.get(name.trim_end_matches(|character: char| {
+                    character.is_ascii_digit() || character == '.'
+                }))
+            };
         self.0
             .get(name)
             .or_else(without_version)

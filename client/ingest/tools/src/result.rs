@@ -102,7 +102,7 @@ fn text_of_blocks(value: &Value) -> Option<String> {
             BLOCK_TYPES.contains(&kind)
                 && ["data", "base64", "source", "resource", "uri"]
                     .iter()
-                    .any(|it| block.get(it).is_some())
+                    .any(|member| block.get(member).is_some())
         }
         None => false,
     };

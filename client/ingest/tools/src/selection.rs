@@ -112,13 +112,15 @@ impl MapSelection {
         let files = bundle
             .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
             .transpose()
-            .map_err(|it| error(it.to_string()))?;
+            .map_err(|cause| error(cause.to_string()))?;
+        let protocol: ToolMap = PROTOCOL
+            .parse()
+            .map_err(|cause: toml::de::Error| error(cause.to_string()))?;
         let mut selection = Self {
-            tools: PROTOCOL
-                .parse()
-                .map_err(|it: toml::de::Error| error(it.to_string()))?,
+            tools: protocol,
             ..Self::default()
         };
+
         for choice in choices {
             let name = choice.log_name.clone().unwrap_or_default();
             let parts: Vec<_> = files
@@ -126,13 +128,15 @@ impl MapSelection {
                 .flatten()
                 .filter(|file| file.tool_maps.contains(&name))
                 .collect();
+
+            // A map in the log takes precedence over the local one of the same name.
             if !parts.is_empty() {
                 for file in parts {
-                    selection.tools = selection.tools.with(
-                        file.text
-                            .parse()
-                            .map_err(|it| error(format!("{}: {it}", file.name)))?,
-                    );
+                    let map: ToolMap = file
+                        .text
+                        .parse()
+                        .map_err(|cause| error(format!("{}: {cause}", file.name)))?;
+                    selection.tools = selection.tools.with(map);
                 }
                 selection.sources.push(format!("{name} entry:{index}"));
             } else if let Some((local, source)) = &choice.local {

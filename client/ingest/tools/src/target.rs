@@ -15,17 +15,20 @@ use crate::{
 };
 
 /// A link in text, with its host. Chat and mail programs also make a link of a bare domain.
-static LINK: LazyLock<Option<Regex>> = LazyLock::new(|| {
+static LINK: LazyLock<Regex> = LazyLock::new(|| {
     let label = r"[\p{Latin}\p{Greek}\p{Cyrillic}0-9_-]+";
     let prefixed = format!(
         r"(?:https?://(?:[^\s/@]*@)?|www\.)(?P<host>{label}(?:\.{label})*|\[[0-9a-f:]+\]|[^\s/]+)"
     );
-    Regex::new(&format!(r"(?i){prefixed}|(?:^|[\s(\[<])(?P<bare>(?:[a-z0-9-]+\.)+(?:com|net|org)(?:\.[a-z0-9-]+)*)(?-u:\b)")).ok()
+    let pattern = format!(
+        r"(?i){prefixed}|(?:^|[\s(\[<])(?P<bare>(?:[a-z0-9-]+\.)+(?:com|net|org)(?:\.[a-z0-9-]+)*)(?-u:\b)"
+    );
+    Regex::new(&pattern).expect("the constant pattern is valid")
 });
 /// A whole value that is an e-mail address or an IBAN.
-static ADDRESS: LazyLock<Option<Regex>> = LazyLock::new(|| {
+static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"^\s*(?:[^\s@<>]+@[^\s@<>]+\.[^\s@<>]+|[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]){11,30})\s*$")
-        .ok()
+        .expect("the constant pattern is valid")
 });
 
 /// A value that chooses whom or what a call goes to.
@@ -113,16 +116,15 @@ impl TargetFinder<'_> {
     pub(crate) fn find(&self, files: &BTreeSet<String>) -> CallTargets {
         let runs_code = self.spec.is_some_and(|spec| spec.shell.is_some())
             || self.intent.verb() == ActionVerb::CodeExecution;
-        let (is_read, declared) = (
-            self.is_read(),
-            self.spec.and_then(|spec| spec.targets.as_ref()),
-        );
+        let is_read = self.is_read();
         let is_local = runs_code
             || self
                 .intent
                 .resources
                 .iter()
-                .any(|it| it.environment() == v1::Environment::Development);
+                .any(|resource| resource.environment() == v1::Environment::Development);
+
+        let declared = self.spec.and_then(|spec| spec.targets.as_ref());
         let mut targets = match declared {
             Some(paths) => paths
                 .iter()
@@ -132,6 +134,8 @@ impl TargetFinder<'_> {
             None => self.derived(),
         };
         let has_destination = declared.is_some() || !targets.is_empty();
+
+        // The files and links that are added from here on do not count as a destination.
         let incidental = |target| Target {
             is_incidental: runs_code || is_read,
             ..target
@@ -141,14 +145,13 @@ impl TargetFinder<'_> {
             .into_iter()
             .filter(|_| self.spec.is_none());
         let named = named.flat_map(|(path, _)| path.texts(&self.values));
+        let file_names = files.iter().map(String::as_str).chain(named);
         targets.extend(
-            files
-                .iter()
-                .map(String::as_str)
-                .chain(named)
+            file_names
                 .filter_map(|name| self.file(name))
                 .map(incidental),
         );
+
         let is_published = self.sends_out()
             || (!is_read
                 && !is_local
@@ -162,29 +165,20 @@ impl TargetFinder<'_> {
                 .collect();
             targets.extend(links.into_iter().map(incidental));
         }
-        targets
-            .iter_mut()
-            .for_each(|target| target.is_read = is_read);
+
+        for target in &mut targets {
+            target.is_read = is_read;
+        }
         let mut seen = BTreeSet::new();
         targets.retain(|target| seen.insert(target.spellings.clone()));
-        let is_open = self
-            .intent
-            .tool
-            .as_ref()
-            .and_then(|tool| tool.declared_hints)
-            .is_some_and(|hints| hints.open_world);
-        let is_untrusted = is_open
-            || self
-                .intent
-                .resources
-                .iter()
-                .flat_map(|it| &it.tags)
-                .any(|tag| tag == "untrusted");
+
+        let is_untrusted = self.is_untrusted();
         let result_trust = match self.spec {
             _ if runs_code || self.intent.verb() == ActionVerb::Spawn => ResultTrust::Nothing,
             Some(_) if is_read && !is_untrusted => ResultTrust::Text,
             _ => ResultTrust::Fields,
         };
+
         // A name or a hint is too little to rule out that the arguments are stored.
         CallTargets {
             targets,
@@ -193,6 +187,21 @@ impl TargetFinder<'_> {
             result_trust,
             is_untrusted,
         }
+    }
+
+    /// Returns whether the server or the map says that the call's result is untrusted.
+    fn is_untrusted(&self) -> bool {
+        let hints = self
+            .intent
+            .tool
+            .as_ref()
+            .and_then(|tool| tool.declared_hints);
+        let mut tags = self
+            .intent
+            .resources
+            .iter()
+            .flat_map(|resource| &resource.tags);
+        hints.is_some_and(|hints| hints.open_world) || tags.any(|tag| tag == "untrusted")
     }
 
     fn tier(&self) -> RiskTier {
@@ -247,16 +256,19 @@ impl TargetFinder<'_> {
     /// Finds the targets of a tool whose map entry lists none: by the URIs of an outgoing call, by
     /// the arguments' names, and by their form.
     fn derived(&self) -> Vec<Target> {
-        let (is_read, writes) = (self.is_read(), self.writes());
+        let is_read = self.is_read();
+        let writes = self.writes();
+
         let in_uris = self
             .spec
             .filter(|_| self.sends_out())
             .into_iter()
             .flat_map(|spec| &spec.resource)
-            .flat_map(|it| it.uri.arguments());
+            .flat_map(|resource| resource.uri.arguments());
         let mut targets: Vec<_> = in_uris
             .flat_map(|path| self.at(path, &path.to_string()))
             .collect();
+
         let named = self.arguments_with(|role| match role {
             ArgumentRole::Link => true,
             ArgumentRole::Party => !is_read && (self.spec.is_none() || self.sends_out()),
@@ -268,14 +280,11 @@ impl TargetFinder<'_> {
                 .iter()
                 .flat_map(|(path, argument)| self.at(path, argument)),
         );
+
         for text in leaves(self.values.arguments) {
             if web_host(&text).is_some() {
                 targets.extend(self.target("link", &text));
-            } else if !is_read
-                && ADDRESS
-                    .as_ref()
-                    .is_some_and(|address| address.is_match(&text))
-            {
+            } else if !is_read && ADDRESS.is_match(&text) {
                 targets.extend(self.target("address", &text));
             }
         }
@@ -304,19 +313,17 @@ impl TargetFinder<'_> {
                 });
                 roles
                     .map(|(name, role)| {
-                        (
-                            format!("arguments.{name}"),
-                            if role == ArgumentRole::Link {
-                                "link"
-                            } else {
-                                "address"
-                            }
-                            .into(),
-                        )
+                        let label = if role == ArgumentRole::Link {
+                            "link"
+                        } else {
+                            "address"
+                        };
+                        (format!("arguments.{name}"), label.to_owned())
                     })
                     .collect()
             }
         };
+
         named
             .into_iter()
             .filter_map(|(path, argument)| Some((JsonPath::try_from(path).ok()?, argument)))
@@ -334,6 +341,7 @@ impl TargetFinder<'_> {
                     .map(|(_, value)| value),
             );
         }
+
         let texts: Vec<_> = values.into_iter().flat_map(leaves).collect();
         texts
             .iter()
@@ -343,11 +351,14 @@ impl TargetFinder<'_> {
     }
 
     fn target(&self, argument: &str, value: &str) -> Option<Target> {
-        let (whole, host) = (canonical(value), web_host(value));
+        let whole = canonical(value);
+        let host = web_host(value);
         if whole.is_empty() || host.as_deref().is_some_and(is_loopback) {
             return None;
         }
-        // Only its host learns what a read puts into an address.
+
+        // Whatever a read puts into an address reaches only that host, so the host alone is another
+        // spelling of the target.
         let host = host
             .map(|host| canonical(&host))
             .filter(|host| self.is_read() && *host != whole);
@@ -361,13 +372,15 @@ impl TargetFinder<'_> {
     /// Returns the target for a file outside the project. A plain relative name without a working
     /// directory may be no path at all.
     fn file(&self, name: &str) -> Option<Target> {
-        let (workspace, path) = (self.values.workspace, self.values.workspace.resolve(name));
+        let workspace = self.values.workspace;
+        let path = workspace.resolve(name);
         let spelled = path.to_string();
         if workspace.locate(&path) != Location::Outside
             || !(path.is_absolute() || spelled.starts_with(".."))
         {
             return None;
         }
+
         // Texts write a home in many ways, so only what follows it is searched for.
         let forms = [fold(&spelled), fold(&path.parent().to_string())]
             .map(|form| form.trim_start_matches('~').to_owned());
@@ -379,16 +392,13 @@ impl TargetFinder<'_> {
 
 /// Splits a list of e-mail addresses in one text, and drops their display names.
 fn recipients(text: &str) -> Vec<&str> {
-    let words = text
+    let words: Vec<_> = text
         .split(|letter: char| letter.is_whitespace() || ",;<>\"".contains(letter))
-        .filter(|word| word.contains('@'));
-    let is_address = |word: &&str| {
-        ADDRESS
-            .as_ref()
-            .is_some_and(|address| address.is_match(word))
-    };
+        .filter(|word| word.contains('@'))
+        .collect();
+
+    let is_address = |word: &&str| ADDRESS.is_match(word);
     let has_only_addresses = |part: &str| part.trim().is_empty() || part.contains('@');
-    let words: Vec<_> = words.collect();
     let is_list = !words.is_empty()
         && words.iter().all(is_address)
         && text.split([',', ';']).all(has_only_addresses)
@@ -399,8 +409,7 @@ fn recipients(text: &str) -> Vec<&str> {
 /// Returns the hosts of the links in a text, other than this machine.
 fn hosts(text: &str) -> Vec<String> {
     let found = LINK
-        .iter()
-        .flat_map(|link| link.captures_iter(text))
+        .captures_iter(text)
         .filter_map(|found| found.name("host").or_else(|| found.name("bare")));
     found
         .map(|host| host.as_str().to_owned())
@@ -410,19 +419,22 @@ fn hosts(text: &str) -> Vec<String> {
 
 /// Returns the host, if the whole value is a web address.
 fn web_host(value: &str) -> Option<String> {
-    let lower = value.trim().get(..8)?.to_ascii_lowercase();
-    let rest = value.trim().get(
-        ["https://", "http://"]
-            .iter()
-            .find(|scheme| lower.starts_with(**scheme))
-            .map_or(0, |scheme| scheme.len())..,
-    )?;
-    let is_web = (rest.len() < value.trim().len() || lower.starts_with("www."))
-        && !rest.contains(char::is_whitespace);
+    let value = value.trim();
+    let lower = value.get(..8)?.to_ascii_lowercase();
+    let scheme_len = ["https://", "http://"]
+        .iter()
+        .find(|scheme| lower.starts_with(**scheme))
+        .map_or(0, |scheme| scheme.len());
+    let rest = value.get(scheme_len..)?;
+    let is_web =
+        (scheme_len > 0 || lower.starts_with("www.")) && !rest.contains(char::is_whitespace);
+    if !is_web {
+        return None;
+    }
+
     let authority = rest
         .split(['/', '?', '#', '\\'])
-        .next()
-        .filter(|_| is_web)?
+        .next()?
         .rsplit('@')
         .next()?;
     let host = authority
@@ -436,4 +448,15 @@ fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
     host.eq_ignore_ascii_case("localhost")
         || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constant_patterns_compile() {
+        LazyLock::force(&LINK);
+        LazyLock::force(&ADDRESS);
+    }
 }

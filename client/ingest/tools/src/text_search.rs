@@ -87,14 +87,14 @@ pub(crate) fn mentions(text: &str, value: &str) -> bool {
 
 /// Finds a value that is not part of a longer word, address or domain.
 pub(crate) fn position(text: &str, value: &str) -> Option<usize> {
-    let (first, last) = (value.chars().next()?, value.chars().next_back()?);
+    let first = value.chars().next()?;
+    let last = value.chars().next_back()?;
+
     text.match_indices(value)
         .map(|(start, _)| start)
         .find(|start| {
-            let (before, after) = (
-                text.split_at(*start).0,
-                text.split_at(start + value.len()).1,
-            );
+            let before = text.split_at(*start).0;
+            let after = text.split_at(start + value.len()).1;
             !continues(
                 first,
                 before.strip_suffix("www.").unwrap_or(before).chars().rev(),
@@ -151,7 +151,7 @@ fn mentions_grouped(text: &str, value: &str) -> bool {
         !text
             .split_at(*start)
             .0
-            .ends_with(|it: char| it.is_ascii_alphanumeric())
+            .ends_with(|character: char| character.is_ascii_alphanumeric())
     });
     starts
         .filter(|(_, letter)| bare.starts_with(*letter))

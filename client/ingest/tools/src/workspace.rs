@@ -145,6 +145,7 @@ impl Workspace {
         let text = text.strip_prefix(r"\\?\").unwrap_or(text);
         let mut steps = text.split(['/', '\\']).peekable();
         let first = steps.peek().copied().unwrap_or("");
+
         let mut path = match first {
             "" if text.is_empty() => self.cwd.clone(),
             "" => FilePath::root([]),
@@ -166,6 +167,9 @@ impl Workspace {
             _ if first.starts_with('$') => FilePath::unknown(),
             _ => return self.cwd.clone().join(steps),
         };
+
+        // The first step has been resolved above. `${TMPDIR:-/tmp}` has a separator in it, so it
+        // takes up two.
         steps.next();
         if first == "${TMPDIR:-" {
             steps.next();
@@ -318,7 +322,9 @@ impl FilePath {
             .steps
             .iter()
             .rev()
-            .take_while(|step| step.contains('*') && step.chars().all(|it| "*.?[!]".contains(it)))
+            .take_while(|step| {
+                step.contains('*') && step.chars().all(|character| "*.?[!]".contains(character))
+            })
             .count();
         Self {
             anchor: self.anchor,
@@ -329,7 +335,7 @@ impl FilePath {
     /// Gives one spelling to a directory that Git Bash, WSL and macOS also show under another.
     fn without_mount(mut self) -> Self {
         let is_letter =
-            |step: &str| step.len() == 1 && step.bytes().all(|it| it.is_ascii_alphabetic());
+            |step: &str| step.len() == 1 && step.bytes().all(|byte| byte.is_ascii_alphabetic());
         let steps: Vec<_> = self.steps.iter().take(3).map(String::as_str).collect();
         let (skipped, drive) = match steps.as_slice() {
             _ if self.anchor != Anchor::Root => (0, None),

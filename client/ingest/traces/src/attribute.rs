@@ -65,25 +65,25 @@ fn scalar(value: &Value) -> Option<Cow<'static, str>> {
 }
 
 fn message(value: &AnyValue) -> Value {
-    use any_value::Value as It;
+    use any_value::Value as Kind;
     match &value.value {
-        Some(It::StringValue(text)) => Value::from(text.as_str()),
-        Some(It::BoolValue(flag)) => Value::from(*flag),
-        Some(It::IntValue(number)) => Value::from(*number),
-        Some(It::DoubleValue(number)) => number_of(*number),
-        Some(It::ArrayValue(list)) => list.values.iter().map(message).collect(),
-        Some(It::KvlistValue(list)) => list
+        Some(Kind::StringValue(text)) => Value::from(text.as_str()),
+        Some(Kind::BoolValue(flag)) => Value::from(*flag),
+        Some(Kind::IntValue(number)) => Value::from(*number),
+        Some(Kind::DoubleValue(number)) => number_of(*number),
+        Some(Kind::ArrayValue(list)) => list.values.iter().map(message).collect(),
+        Some(Kind::KvlistValue(list)) => list
             .values
             .iter()
-            .map(|it| {
+            .map(|member| {
                 (
-                    it.key.clone(),
-                    it.value.as_ref().map(message).unwrap_or_default(),
+                    member.key.clone(),
+                    member.value.as_ref().map(message).unwrap_or_default(),
                 )
             })
             .collect(),
-        Some(It::BytesValue(bytes)) => Value::from(BASE64_STANDARD.encode(bytes)),
-        Some(It::StringValueStrindex(_)) | None => Value::Null,
+        Some(Kind::BytesValue(bytes)) => Value::from(BASE64_STANDARD.encode(bytes)),
+        Some(Kind::StringValueStrindex(_)) | None => Value::Null,
     }
 }
 
@@ -114,10 +114,10 @@ pub(crate) fn json_attributes<'a>(
             .collect(),
         None => list(attributes)
             .iter()
-            .filter_map(|it| {
+            .filter_map(|attribute| {
                 Some((
-                    it.get("key").as_str()?,
-                    AttributeValue::Otlp(it.get("value")),
+                    attribute.get("key").as_str()?,
+                    AttributeValue::Otlp(attribute.get("value")),
                 ))
             })
             .collect(),
@@ -129,24 +129,26 @@ fn otlp(value: &Borrowed<'_>) -> Value {
     let Some((kind, value)) = value.iter_object().and_then(|mut members| members.next()) else {
         return Value::Null;
     };
+
     match kind {
         "intValue" | "int_value" => match value.as_str().map(str::parse::<i64>) {
             Some(Ok(number)) => Value::from(number),
             _ => Value::from(value),
         },
-        "doubleValue" | "double_value" => match value
-            .as_str()
-            .map(str::parse)
-            .and_then(Result::ok)
-            .or(value.as_f64())
-        {
-            Some(number) => number_of(number),
-            None => Value::from(value),
-        },
+        "doubleValue" | "double_value" => {
+            let parsed = value.as_str().and_then(|text| text.parse::<f64>().ok());
+            match parsed.or(value.as_f64()) {
+                Some(number) => number_of(number),
+                None => Value::from(value),
+            }
+        }
         "arrayValue" | "array_value" => list(value.get("values")).iter().map(otlp).collect(),
         "kvlistValue" | "kvlist_value" => {
-            let member = |it: &Borrowed<'_>| {
-                Some((it.get("key").as_str()?.to_owned(), otlp(it.get("value"))))
+            let member = |entry: &Borrowed<'_>| {
+                Some((
+                    entry.get("key").as_str()?.to_owned(),
+                    otlp(entry.get("value")),
+                ))
             };
             list(value.get("values"))
                 .iter()
@@ -168,6 +170,11 @@ fn otlp(value: &Borrowed<'_>) -> Value {
 pub(crate) fn protobuf_attributes(attributes: &[KeyValue]) -> Vec<(&str, AttributeValue<'_>)> {
     attributes
         .iter()
-        .filter_map(|it| Some((it.key.as_str(), AttributeValue::Message(it.value.as_ref()?))))
+        .filter_map(|attribute| {
+            Some((
+                attribute.key.as_str(),
+                AttributeValue::Message(attribute.value.as_ref()?),
+            ))
+        })
         .collect()
 }

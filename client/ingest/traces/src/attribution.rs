@@ -55,28 +55,32 @@ impl TraceAttribution {
         Self::with_defaults(spans, tree, &TraceDefaults::of(spans, tree))
     }
 
-    fn with_defaults(spans: &[Span], tree: &SpanTree, whole: &TraceDefaults) -> Self {
+    fn with_defaults(spans: &[Span], tree: &SpanTree, defaults: &TraceDefaults) -> Self {
         let blank = vec![SpanAttribution::default(); spans.len()];
-        let mut seats = Self {
+        let mut this = Self {
             around: blank.clone(),
             inside: blank,
             ..Self::default()
         };
+
+        // Parents come first in this order, so each span can inherit from its parent.
         for &at in &tree.order {
             let Some(span) = spans.get(at) else { continue };
             let above = tree
                 .parent(at)
-                .and_then(|parent| seats.inside.get(parent))
+                .and_then(|parent| this.inside.get(parent))
                 .copied();
-            let around = seats.around(span, above, whole);
-            let inside = seats.inside(span, at, around, tree, spans, whole);
-            for (of, attribution) in [(&mut seats.around, around), (&mut seats.inside, inside)] {
-                if let Some(place) = of.get_mut(at) {
-                    *place = attribution;
-                }
+            let around = this.around(span, above, defaults);
+            let inside = this.inside(span, at, around, tree, spans, defaults);
+
+            if let Some(slot) = this.around.get_mut(at) {
+                *slot = around;
+            }
+            if let Some(slot) = this.inside.get_mut(at) {
+                *slot = inside;
             }
         }
-        seats
+        this
     }
 
     /// Returns the session that a span's own events belong to, and who acts in it.
@@ -112,18 +116,20 @@ impl TraceAttribution {
         &mut self,
         span: &Span,
         above: Option<SpanAttribution>,
-        whole: &TraceDefaults,
+        defaults: &TraceDefaults,
     ) -> SpanAttribution {
         let conversation = span.id(Field::Conversation);
         let mut attribution = above.unwrap_or_default();
         if above.is_none() || (conversation.is_some() && !attribution.is_in_run) {
             attribution.session =
-                self.outermost(span, conversation.or_else(|| whole.conversation.clone()));
+                self.outermost(span, conversation.or_else(|| defaults.conversation.clone()));
         }
-        let user = span.id(Field::User);
-        if let Some(user) =
-            user.or_else(|| whole.user.clone().filter(|_| attribution.user.is_none()))
-        {
+
+        let mut user = span.id(Field::User);
+        if user.is_none() && attribution.user.is_none() {
+            user.clone_from(&defaults.user);
+        }
+        if let Some(user) = user {
             attribution.user = Some(self.users.len());
             self.users.push(user);
         }
@@ -137,6 +143,7 @@ impl TraceAttribution {
         if let Some(&known) = self.by_conversation.get(&id) {
             return known;
         }
+
         let mut aliases: Vec<_> = span
             .is_traced
             .then(|| alias(v1::AliasKind::OtelTrace, trace))
@@ -164,13 +171,14 @@ impl TraceAttribution {
         around: SpanAttribution,
         tree: &SpanTree,
         spans: &[Span],
-        whole: &TraceDefaults,
+        defaults: &TraceDefaults,
     ) -> SpanAttribution {
         let mut attribution = around;
         let current = around
             .agent
             .and_then(|agent| self.agents.get(agent))
             .map(|agent| agent.agent_id.clone());
+
         match span.act {
             Some(SpanRole::Workflow) => attribution.is_in_workflow = true,
             Some(SpanRole::Agent) if is_remote(span, at, tree) => (),
@@ -178,9 +186,11 @@ impl TraceAttribution {
                 if let Some(agent) =
                     agent(span).filter(|agent| Some(&agent.agent_id) != current.as_ref())
                 {
+                    // If all outermost runs of the trace are of one agent, they stay in the
+                    // enclosing session.
                     let is_alone = !around.is_in_run
                         && !around.is_in_workflow
-                        && whole.agent.as_ref() == Some(&agent.agent_id);
+                        && defaults.agent.as_ref() == Some(&agent.agent_id);
                     if !is_alone {
                         attribution.session = self.below(around.session, span);
                     }
@@ -193,9 +203,9 @@ impl TraceAttribution {
                 self.apply_named_agent(span, at, &mut attribution, current.as_deref(), tree, spans)
             }
         }
-        if let Some(main) = span
-            .id(Field::MainAgent)
-            .filter(|_| attribution.agent.is_none())
+
+        if attribution.agent.is_none()
+            && let Some(main) = span.id(Field::MainAgent)
         {
             attribution.agent = Some(self.agents.len());
             self.agents.push(v1::Agent {
@@ -222,12 +232,13 @@ impl TraceAttribution {
             let kind = tree
                 .ancestors(at)
                 .filter_map(|at| spans.get(at))
-                .find_map(|it| it.id(Field::Target));
-            let is_he = |agent: &v1::Agent| agent.instance_id == actor || agent.agent_id == actor;
+                .find_map(|ancestor| ancestor.id(Field::Target));
+            let is_actor =
+                |agent: &v1::Agent| agent.instance_id == actor || agent.agent_id == actor;
             let is_same = attribution
                 .agent
                 .and_then(|agent| self.agents.get(agent))
-                .is_some_and(is_he);
+                .is_some_and(is_actor);
             if !is_same {
                 let name = kind.unwrap_or_else(|| actor.clone());
                 attribution.session = self.of_actor(attribution.session, &actor, span);
@@ -239,8 +250,9 @@ impl TraceAttribution {
                     ..Default::default()
                 });
             }
-        } else if let Some(agent) =
-            agent(span).filter(|_| current.is_none() && span.act != Some(SpanRole::HandOver))
+        } else if current.is_none()
+            && span.act != Some(SpanRole::HandOver)
+            && let Some(agent) = agent(span)
         {
             attribution.agent = Some(self.agents.len());
             self.agents.push(agent);
@@ -272,6 +284,7 @@ impl TraceAttribution {
         if let Some(&known) = self.by_actor.get(&(parent, actor.to_owned())) {
             return known;
         }
+
         let above = self
             .sessions
             .get(parent)
@@ -301,25 +314,27 @@ pub(crate) struct SessionScope<'a> {
 impl TraceDefaults {
     fn of(spans: &[Span], tree: &SpanTree) -> Self {
         let outermost = |field: Field| {
-            let mut said = vec![false; spans.len()];
+            let mut is_named = vec![false; spans.len()];
             let mut values = BTreeSet::new();
             for &at in &tree.order {
-                let is_said_above = tree
+                let is_named_above = tree
                     .parent(at)
-                    .and_then(|parent| said.get(parent))
+                    .and_then(|parent| is_named.get(parent))
                     .copied()
                     .unwrap_or_default();
-                let value = spans
-                    .get(at)
-                    .and_then(|span| span.id(field))
-                    .filter(|_| !is_said_above);
-                if let Some(said) = said.get_mut(at) {
-                    *said = is_said_above || value.is_some();
+                let value = if is_named_above {
+                    None
+                } else {
+                    spans.get(at).and_then(|span| span.id(field))
+                };
+                if let Some(is_named) = is_named.get_mut(at) {
+                    *is_named = is_named_above || value.is_some();
                 }
                 values.extend(value);
             }
             the_only(values)
         };
+
         let is_run = |at: usize| {
             spans
                 .get(at)
@@ -329,6 +344,7 @@ impl TraceDefaults {
         let agents = runs
             .filter_map(|at| Some(agent(spans.get(at)?)?.agent_id))
             .collect();
+
         Self {
             conversation: outermost(Field::Conversation),
             user: outermost(Field::User),
@@ -356,12 +372,14 @@ pub(crate) fn agent(span: &Span) -> Option<v1::Agent> {
         .or_else(|| span.id(Field::AgentName))
         .or_else(|| name_in_the_spans_name(span));
     let id = span.id(Field::AgentId);
+
     // Frameworks that know no ids make one up for each process or run.
     let (id, instance) = match (id, &name) {
         (Some(id), Some(name)) if uuid::Uuid::try_parse(&id).is_ok() => (name.clone(), id),
         (Some(id), _) => (id, String::new()),
         (None, name) => (name.clone()?, String::new()),
     };
+
     let is_of_a_model = span.dialect != Some(Dialect::Traceloop);
     Some(v1::Agent {
         agent_id: id,
@@ -393,7 +411,8 @@ fn name_in_the_spans_name(span: &Span) -> Option<String> {
         .filter(|name| !name.is_empty() && span.text(Field::RequestModel).as_ref() != Some(name))
 }
 
-/// Puts an id below another one; a long one above gives way to its digest.
+/// Joins a parent's id and a child's. If the result would be too long, the parent's id is replaced
+/// by its digest.
 fn joined(above: &str, id: &str) -> String {
     let joined = format!("{above}/{id}");
     if joined.len() <= ID_BYTES_MAX {
@@ -419,7 +438,11 @@ impl TraceAttribution {
             .filter(|(at, span)| span.start_unix_ns >= since_unix_ns && self.opens(*at));
         let mut scopes = begun.filter_map(|(at, _)| self.inside_of(at));
         scopes
-            .find(|scope| scope.agent.is_some_and(|it| it.agent_id == agent))
+            .find(|scope| {
+                scope
+                    .agent
+                    .is_some_and(|candidate| candidate.agent_id == agent)
+            })
             .map(|scope| scope.session.session_id.as_str())
     }
 }

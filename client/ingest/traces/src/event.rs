@@ -128,21 +128,23 @@ impl TraceSource {
         let of_first_release = first_release::events(&spans);
         let tree = SpanTree::new(&spans);
         let folded = fold(&mut spans, &tree, trace.is_live);
-        let seats = if trace.is_live {
+        let attribution = if trace.is_live {
             TraceAttribution::live(&spans, &tree, self.own.agent.as_deref())
         } else {
             TraceAttribution::new(&spans, &tree)
         };
-        let mut reading = CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms)
+
+        let mut classifier = CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms)
             .keeping(keeps)
             .in_workspace(Workspace::assumed());
-        let mut mapping = TraceMapper {
+        let mut mapper = TraceMapper {
             source: self,
             spans: &spans,
-            attribution: &seats,
+            attribution: &attribution,
             tree: &tree,
             is_live: trace.is_live,
         };
+
         let is_orphan = |(at, span): &(usize, &Span)| {
             span.signal == Signal::Span && span.parent.is_some() && tree.parent(*at).is_none()
         };
@@ -157,21 +159,24 @@ impl TraceSource {
             summary,
             ..TraceEvents::default()
         };
+
         // What a call means may depend on what an earlier one showed.
         for (at, span) in spans.iter().enumerate() {
             let parts = if span.is_known {
-                mapping.deferred_links(at, span)
+                mapper.deferred_links(at, span)
             } else {
-                mapping.parts(at, span, &mut reading)
+                mapper.parts(at, span, &mut classifier)
             };
             events.summary.spans += u64::from(!span.is_known);
             if parts.is_empty() && !span.is_known {
                 events.leave_out(span);
             }
-            let made: Vec<_> = parts
+
+            let mapped: Vec<_> = parts
                 .into_iter()
                 .map(|part| self.event(span, part, &of_first_release, keeps))
                 .collect();
+
             // The sender of live telemetry was acknowledged long ago and cannot send less: the
             // relay truncates such an event.
             let too_long = |event| {
@@ -181,42 +186,27 @@ impl TraceSource {
                     checks::size_fault(event)
                 }
             };
-            match made
-                .iter()
-                .find_map(|it| too_long(&it.event).or_else(|| checks::form_fault(&it.event)))
-            {
+            let fault = mapped.iter().find_map(|mapped| {
+                too_long(&mapped.event).or_else(|| checks::form_fault(&mapped.event))
+            });
+            match fault {
                 Some(fault) => events.troubles.push(SkippedSpan {
                     place: span.position,
                     span: span.shown(),
                     fault,
                 }),
-                None => events.events.extend(made),
+                None => events.events.extend(mapped),
             }
         }
-        // At one time the outer span begins first and ends last.
-        let depth: HashMap<SpanId, usize> = tree
-            .order
-            .iter()
-            .zip(1..)
-            .filter_map(|(at, place)| Some((spans.get(*at)?.id, place)))
-            .collect();
-        events.events.sort_by_key(|it| {
-            let (place, is_end) = (
-                depth.get(&it.span).copied().unwrap_or_default(),
-                it.moment > SpanPhase::Intended,
-            );
-            (
-                it.event.observed_unix_ns,
-                is_end,
-                if is_end { usize::MAX - place } else { place },
-                it.moment,
-            )
-        });
-        let has_no_agent = |it: &&MappedEvent| {
-            it.event
+
+        sort_by_time(&mut events.events, &spans, &tree);
+
+        let has_no_agent = |mapped: &&MappedEvent| {
+            mapped
+                .event
                 .attribution
                 .as_ref()
-                .is_none_or(|by| by.agent.is_none())
+                .is_none_or(|attribution| attribution.agent.is_none())
         };
         events.summary.without_agent = events.events.iter().filter(has_no_agent).count() as u64;
         events
@@ -235,6 +225,12 @@ impl TraceSource {
         } else {
             Vec::new()
         };
+        let span_id = if span.is_traced {
+            span.id.0.to_vec()
+        } else {
+            Vec::new()
+        };
+
         let event = v1::Event {
             event_id: event_id(span, part.moment),
             tenant_id: self.tenant_id.clone(),
@@ -245,11 +241,7 @@ impl TraceSource {
             history: false,
             provenance: None,
             correlation: Some(v1::Correlation {
-                span_id: if span.is_traced {
-                    span.id.0.to_vec()
-                } else {
-                    Vec::new()
-                },
+                span_id,
                 trace_id,
                 parent_span_id: span
                     .parent
@@ -262,6 +254,7 @@ impl TraceSource {
             payloads: Vec::new(),
             body: Some(part.body),
         };
+
         let is_of_first_release = of_first_release.contains(&(span.id, part.moment));
         let EventDraft {
             moment, content, ..
@@ -299,6 +292,7 @@ impl TraceSource {
                 subject,
                 display_ref: String::new(),
             });
+
         let agent = scope.agent.cloned();
         let is_whole = initiator.is_some() && agent.is_some();
         let unattributed = if is_whole {
@@ -313,6 +307,24 @@ impl TraceSource {
             ..Default::default()
         }
     }
+}
+
+/// Sorts events by time. Among events of the same instant, an outer span begins first and ends
+/// last.
+fn sort_by_time(events: &mut [MappedEvent], spans: &[Span], tree: &SpanTree) {
+    let ranks: HashMap<SpanId, usize> = tree
+        .order
+        .iter()
+        .zip(1..)
+        .filter_map(|(at, rank)| Some((spans.get(*at)?.id, rank)))
+        .collect();
+
+    events.sort_by_key(|mapped| {
+        let rank = ranks.get(&mapped.span).copied().unwrap_or_default();
+        let is_end = mapped.moment > SpanPhase::Intended;
+        let rank = if is_end { usize::MAX - rank } else { rank };
+        (mapped.event.observed_unix_ns, is_end, rank, mapped.moment)
+    });
 }
 
 fn spawned(child_session_id: String, child_agent_id: String) -> Body {
@@ -386,16 +398,17 @@ impl<'a> TraceMapper<'a> {
         &mut self,
         at: usize,
         span: &Span,
-        reading: &mut CallClassifier<'_>,
+        classifier: &mut CallClassifier<'_>,
     ) -> Vec<EventDraft<'a>> {
         let Some(scope) = self.attribution.inside_of(at) else {
             return Vec::new();
         };
+
         let one = |body: Body| vec![EventDraft::new(scope, SpanPhase::Happened, body)];
         match span.act {
             Some(SpanRole::Agent | SpanRole::Workflow) => self.run(at, span, scope),
             Some(SpanRole::ModelCall) => vec![bodies::model_call(span, scope)],
-            Some(SpanRole::ToolCall) => bodies::tool_call(span, scope, reading, self.is_live),
+            Some(SpanRole::ToolCall) => bodies::tool_call(span, scope, classifier, self.is_live),
             Some(SpanRole::Plan) if span.signal == Signal::Log => {
                 bodies::prompt(span, scope).into_iter().collect()
             }
@@ -424,13 +437,14 @@ impl<'a> TraceMapper<'a> {
         parts
     }
 
-    /// Tells who started a run.
+    /// Returns the event by which the caller of a run spawned it.
     fn call(&self, at: usize, span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
         let opens = self.attribution.opens(at);
-        let around = self
-            .attribution
-            .around_of(at)
-            .filter(|_| opens || crate::attribution::is_remote(span, at, self.tree))?;
+        if !opens && !crate::attribution::is_remote(span, at, self.tree) {
+            return None;
+        }
+
+        let around = self.attribution.around_of(at)?;
         let called = crate::attribution::agent(span)
             .map(|agent| agent.agent_id)
             .unwrap_or_default();
@@ -446,12 +460,12 @@ impl<'a> TraceMapper<'a> {
         ))
     }
 
-    /// Tells what was not known when the events of a span were made.
+    /// Returns the links that were still unknown when the span's own events were emitted.
     fn deferred_links(&self, at: usize, span: &Span) -> Vec<EventDraft<'a>> {
         let Some(scope) = self.attribution.inside_of(at) else {
             return Vec::new();
         };
-        let told = match &span.deferred_link {
+        let link = match &span.deferred_link {
             DeferredLink::Nothing => None,
             DeferredLink::Caller => self.call(at, span, scope),
             DeferredLink::Agent(session) => scope.agent.map(|_| {
@@ -462,7 +476,7 @@ impl<'a> TraceMapper<'a> {
                 )
             }),
         };
-        told.into_iter().collect()
+        link.into_iter().collect()
     }
 
     fn hand_over(&self, span: &Span) -> Option<Body> {

@@ -39,6 +39,7 @@ fn sessions(spans: &[Span]) -> BTreeMap<SpanId, String> {
     };
     let parents: BTreeMap<SpanId, Option<SpanId>> =
         spans.iter().map(|span| (span.id, span.parent)).collect();
+
     let mut sorted: Vec<&Span> = spans
         .iter()
         .filter(|span| span.signal == Signal::Span)
@@ -48,20 +49,22 @@ fn sessions(spans: &[Span]) -> BTreeMap<SpanId, String> {
         .iter()
         .filter(|span| span.parent.is_none() || span.legacy_role == LegacyRole::Agent)
         .find_map(|span| agent(span));
+
     let mut opened: BTreeMap<SpanId, String> = BTreeMap::new();
     for span in sorted
         .into_iter()
         .filter(|span| span.legacy_role == LegacyRole::Agent)
     {
-        let above = std::iter::successors(span.parent, |id| parents.get(id).copied().flatten())
-            .take(parents.len());
-        let caller = above
-            .into_iter()
-            .find_map(|id| opened.get(&id))
-            .or(root.as_ref());
+        // The limit ends the walk if the parents form a cycle.
+        let mut ancestors =
+            std::iter::successors(span.parent, |id| parents.get(id).copied().flatten())
+                .take(parents.len());
+        let caller = ancestors.find_map(|id| opened.get(&id)).or(root.as_ref());
         let other = agent(span).filter(|agent| Some(agent) != caller);
-        if let Some(other) =
-            other.filter(|_| span.parent.is_some() && span.side != SpanSide::Client)
+
+        if let Some(other) = other
+            && span.parent.is_some()
+            && span.side != SpanSide::Client
         {
             opened.insert(span.id, other);
         }

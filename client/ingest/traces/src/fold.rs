@@ -21,9 +21,9 @@ const APART_MAX_NS: u64 = 1_000_000_000;
 ///
 /// Returns how many were.
 pub(crate) fn fold(spans: &mut [Span], tree: &SpanTree, is_live: bool) -> u64 {
-    let mut folded = 0;
     if is_live {
-        // Its log event, which has the usage too, is in no trace, so the two cannot be paired.
+        // Gemini CLI reports a model call as a span and as a log event, which has the usage too.
+        // That event is in no trace, so the two cannot be paired, and only the event counts.
         let is_repeated = |span: &&mut Span| {
             (span.dialect, span.act, span.signal)
                 == (
@@ -39,23 +39,28 @@ pub(crate) fn fold(spans: &mut [Span], tree: &SpanTree, is_live: bool) -> u64 {
     }
     find_runs(spans, tree, is_live);
     name_arguments(spans, tree);
+
+    let mut folded = 0;
     for (at, into) in empty_runs(spans, tree) {
         folded += u64::from(merge(spans, at, into));
     }
-    // Children first: what the innermost knows comes up through all that lie around it.
+
+    // Children come first, so that the fields of the innermost record reach every record around it.
     for &at in tree.order.iter().rev() {
         let Some(into) = host(spans, tree, at) else {
             continue;
         };
         folded += u64::from(merge(spans, at, into));
     }
-    for at in beside_gateway(spans)
+
+    let duplicates = beside_gateway(spans)
         .into_iter()
         .chain(repeated_by_logs(spans))
-        .chain(model_calls_in_logs(spans))
-    {
-        folded += u64::from(merge(spans, at.0, at.1));
+        .chain(model_calls_in_logs(spans));
+    for (from, into) in duplicates {
+        folded += u64::from(merge(spans, from, into));
     }
+
     for span in spans
         .iter_mut()
         .filter(|span| span.act == Some(SpanRole::Decision))
@@ -82,10 +87,11 @@ fn find_runs(spans: &mut [Span], tree: &SpanTree, is_live: bool) {
                 span.dialect != Some(Dialect::ClaudeCode)
                     || !matches!(span.act, Some(SpanRole::Detail | SpanRole::Decision))
             })
-            .and_then(|it| it.id(Field::Actor))
+            .and_then(|span| span.id(Field::Actor))
         else {
             continue;
         };
+
         let around = tree
             .ancestors(at)
             .filter_map(|at| spans.get(at))
@@ -124,24 +130,25 @@ fn empty_runs(spans: &[Span], tree: &SpanTree) -> Vec<(usize, usize)> {
     let mut empty = Vec::new();
     for (at, span) in runs {
         let Some(agent) = agent(span) else { continue };
-        let place = (tree.parent(at), agent.agent_id);
+        let key = (tree.parent(at), agent.agent_id);
         if tree.has_children(at) {
-            full.entry(place).or_default().push(at)
+            full.entry(key).or_default().push(at)
         } else {
-            empty.push((at, place))
+            empty.push((at, key))
         }
     }
-    let beside = |at: usize, of: &Vec<usize>| {
-        of.iter().copied().find(|it| {
+
+    let beside = |at: usize, candidates: &Vec<usize>| {
+        candidates.iter().copied().find(|candidate| {
             spans
                 .get(at)
-                .zip(spans.get(*it))
+                .zip(spans.get(*candidate))
                 .is_some_and(|(one, other)| overlap(one, other))
         })
     };
     empty
         .into_iter()
-        .filter_map(|(at, place)| Some((at, beside(at, full.get(&place)?)?)))
+        .filter_map(|(at, key)| Some((at, beside(at, full.get(&key)?)?)))
         .collect()
 }
 
@@ -153,18 +160,19 @@ fn overlap(one: &Span, other: &Span) -> bool {
 /// LiteLLM reports a call in addition to its MCP library's span, which names no agent.
 fn beside_gateway(spans: &[Span]) -> Vec<(usize, usize)> {
     let calls = |dialect| {
-        spans.iter().enumerate().filter(move |(_, it)| {
-            it.act == Some(SpanRole::ToolCall) && it.dialect == Some(dialect)
+        spans.iter().enumerate().filter(move |(_, span)| {
+            span.act == Some(SpanRole::ToolCall) && span.dialect == Some(dialect)
         })
     };
     let gateway: Vec<_> = calls(Dialect::LiteLlm).collect();
-    let told = |(at, call): (usize, &Span)| {
-        let is_this = |(_, of): &&(usize, &Span)| {
-            overlap(call, of) && (is_same_call(of, call) || is_same_call(call, of))
+    let pair = |(at, call): (usize, &Span)| {
+        let is_this = |(_, reported): &&(usize, &Span)| {
+            overlap(call, reported)
+                && (is_same_call(reported, call) || is_same_call(call, reported))
         };
         Some((at, gateway.iter().find(is_this)?.0))
     };
-    calls(Dialect::Mcp).filter_map(told).collect()
+    calls(Dialect::Mcp).filter_map(pair).collect()
 }
 
 /// One tracer keeps only the value of a single argument; the step around the call has the names,
@@ -186,11 +194,13 @@ fn name_arguments(spans: &mut [Span], tree: &SpanTree) {
             .get(Field::Arguments)
             .cloned()
             .map(value::read)
-            .is_none_or(|it| it.is_object())
+            .is_none_or(|arguments| arguments.is_object())
         {
             continue;
         }
-        let (tool, id) = (span.tool(), span.id(Field::CallId));
+
+        let tool = span.tool();
+        let id = span.id(Field::CallId);
         let is_this = |call: &&Value| {
             call["name"] == tool.as_str() && id.as_ref().is_none_or(|id| call["id"] == id.as_str())
         };
@@ -249,7 +259,7 @@ fn host(spans: &mut [Span], tree: &SpanTree, at: usize) -> Option<usize> {
         SpanRole::ModelCall => {
             let holds_calls = |at: &usize| {
                 !matches!(
-                    spans.get(*at).and_then(|it| it.act),
+                    spans.get(*at).and_then(|outer| outer.act),
                     Some(SpanRole::Agent | SpanRole::Workflow | SpanRole::ToolCall)
                 )
             };
@@ -257,12 +267,15 @@ fn host(spans: &mut [Span], tree: &SpanTree, at: usize) -> Option<usize> {
             let mut outer = around.into_iter().filter(|at| {
                 spans
                     .get(*at)
-                    .is_some_and(|it| it.act == Some(SpanRole::ModelCall))
+                    .is_some_and(|outer| outer.act == Some(SpanRole::ModelCall))
             });
+
             if span.signal == Signal::Log {
                 return outer.next();
             }
-            // The outer ones are a framework's view of all calls in them.
+
+            // The outer calls are a framework's view of the calls inside them. They pass their
+            // fields inwards, and emit nothing themselves.
             for around in outer.collect::<Vec<_>>() {
                 let known = spans.get(around).cloned()?;
                 let inner = spans.get_mut(at)?;
@@ -284,9 +297,13 @@ fn is_same_call(inner: &Span, outer: &Span) -> bool {
             .zip(outer.text(field))
             .is_some_and(|(one, other)| one != other)
     };
-    let names = (inner.tool(), outer.tool());
+
+    let inner_name = inner.tool();
+    let outer_name = outer.tool();
     // Frameworks put the server's name in front.
-    let is_named_alike = names.1 == names.0 || (!names.0.is_empty() && names.1.ends_with(&names.0));
+    let is_named_alike =
+        outer_name == inner_name || (!inner_name.is_empty() && outer_name.ends_with(&inner_name));
+
     let arguments = |span: &Span| span.get(Field::Arguments).cloned().map(value::arguments);
     let is_protocol = inner.dialect == Some(Dialect::Mcp) || outer.dialect == Some(Dialect::Mcp);
     let has_other_arguments = || {
@@ -300,9 +317,6 @@ fn is_same_call(inner: &Span, outer: &Span) -> bool {
 /// Finds the calls that log events tell of again: by the call's id; where there is none, by the
 /// tool's name and the time.
 fn repeated_by_logs(spans: &[Span]) -> Vec<(usize, usize)> {
-    let mut by_id: HashMap<String, usize> = HashMap::new();
-    let mut by_tool: HashMap<String, Vec<usize>> = HashMap::new();
-    let mut pairs = Vec::new();
     let is_of_call =
         |span: &Span| matches!(span.act, Some(SpanRole::ToolCall | SpanRole::Decision));
     let mut calls: Vec<_> = spans
@@ -312,22 +326,27 @@ fn repeated_by_logs(spans: &[Span]) -> Vec<(usize, usize)> {
         .collect();
     // Spans first, then results, then decisions: each may be repeated by what follows.
     calls.sort_by_key(|(at, span)| (span.signal, span.act == Some(SpanRole::Decision), *at));
+
+    let mut by_id: HashMap<String, usize> = HashMap::new();
+    let mut by_tool: HashMap<String, Vec<usize>> = HashMap::new();
+    let mut pairs = Vec::new();
     for (at, span) in calls {
         let tool = span.tool();
         let known = match (span.id(Field::CallId), span.signal) {
-            (Some(id), _) => by_id
-                .get(&id)
-                .copied()
-                .filter(|_| span.signal == Signal::Log)
-                .or_else(|| {
-                    by_id.entry(id).or_insert(at);
+            (Some(id), signal) => match by_id.get(&id).copied() {
+                Some(first) if signal == Signal::Log => Some(first),
+                Some(_) => None,
+                None => {
+                    by_id.insert(id, at);
                     None
-                }),
+                }
+            },
             (None, Signal::Span) => None,
             (None, Signal::Log) => by_tool
                 .get_mut(&tool)
                 .and_then(|near| take_nearest(spans, span, near)),
         };
+
         pairs.extend(known.map(|known| (at, known)));
         if span.signal == Signal::Span {
             by_tool.entry(tool).or_default().push(at);
@@ -339,8 +358,8 @@ fn repeated_by_logs(spans: &[Span]) -> Vec<(usize, usize)> {
 /// Claude Code logs each model call beside its span, and not inside it.
 fn model_calls_in_logs(spans: &[Span]) -> Vec<(usize, usize)> {
     let calls = |signal: Signal| {
-        let is_call = move |it: &Span| {
-            (it.dialect, it.act, it.signal)
+        let is_call = move |span: &Span| {
+            (span.dialect, span.act, span.signal)
                 == (Some(Dialect::ClaudeCode), Some(SpanRole::ModelCall), signal)
         };
         spans
@@ -365,9 +384,9 @@ fn take_nearest(spans: &[Span], log: &Span, among: &mut Vec<usize>) -> Option<us
     let near = among
         .iter()
         .enumerate()
-        .filter_map(|(place, at)| Some((apart(*at)?, place)));
-    let (_, place) = near.min()?;
-    Some(among.remove(place))
+        .filter_map(|(position, at)| Some((apart(*at)?, position)));
+    let (_, position) = near.min()?;
+    Some(among.remove(position))
 }
 
 fn ends_apart(one: &Span, other: &Span) -> Option<u64> {

@@ -60,12 +60,12 @@ struct ResourceMetrics {
 pub fn read_senders(metrics: &[u8]) -> Result<BTreeSet<ExporterId>, DocumentError> {
     let metrics = MetricsMessage::decode(metrics)
         .map_err(|error| DocumentError::Protobuf(error.to_string()))?;
-    let sender = |of: &ResourceMetrics| {
+    let sender = |batch: &ResourceMetrics| {
         let mut instance = ExporterId::default();
-        let attributes = of
+        let attributes = batch
             .resource
             .as_ref()
-            .map(|it| protobuf_attributes(&it.attributes))
+            .map(|resource| protobuf_attributes(&resource.attributes))
             .unwrap_or_default();
         attributes
             .into_iter()

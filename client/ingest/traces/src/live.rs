@@ -90,10 +90,13 @@ struct BufferedSpan {
 impl SpanBuffer {
     /// Takes the spans of a document, which has a number of its own.
     pub fn push(&mut self, document: u64, spans: Vec<Span>, now_s: u64) {
+        // This temporary reference releases a document that contributes no span.
         self.documents.hold(document);
         for span in spans {
             let open = self.traces.entry(span.trace).or_default();
-            (open.touched_s, open.due_s) = (open.touched_s.max(now_s), 0);
+            open.touched_s = open.touched_s.max(now_s);
+            open.due_s = 0;
+
             match open.spans.entry((span.id, span.signal)) {
                 Entry::Vacant(free) => {
                     free.insert(BufferedSpan {
@@ -121,13 +124,14 @@ impl SpanBuffer {
 
     /// Restores what was emitted before a restart, once the documents are there.
     pub fn restore(&mut self, mark: EmitMarker) {
-        let held = self
+        let buffered = self
             .traces
             .get_mut(&mark.trace)
             .and_then(|open| open.spans.get_mut(&(mark.span, mark.signal)));
-        if let Some(held) = held {
-            (held.is_done, held.span.is_emitted, held.span.deferred_link) =
-                (true, true, mark.untold);
+        if let Some(buffered) = buffered {
+            buffered.is_done = true;
+            buffered.span.is_emitted = true;
+            buffered.span.deferred_link = mark.untold;
         }
     }
 
@@ -146,25 +150,26 @@ impl SpanBuffer {
         timeouts: SpanTimeouts,
         is_tight: bool,
     ) -> FlushOutput {
-        let mut taken = FlushOutput::default();
+        let mut output = FlushOutput::default();
         for open in self.traces.values_mut().filter(|open| open.due_s <= now_s) {
-            if taken.events.len() >= FLUSH_EVENTS_MAX {
-                taken.has_more = true;
+            if output.events.len() >= FLUSH_EVENTS_MAX {
+                output.has_more = true;
                 break;
             }
-            open.flush(source, now_s, timeouts, &mut taken);
+            open.flush(source, now_s, timeouts, &mut output);
         }
         self.waiting = self.traces.values().map(|open| open.waiting).sum();
+
         let is_over = |open: &OpenTrace| open.is_over(now_s, timeouts, is_tight);
         let over: Vec<_> = self.traces.extract_if(|_, open| is_over(open)).collect();
         for (trace, open) in over {
-            taken.traces.push(trace);
+            output.traces.push(trace);
             open.spans
                 .into_values()
-                .for_each(|held| self.documents.release(held.document));
+                .for_each(|buffered| self.documents.release(buffered.document));
         }
-        taken.documents = std::mem::take(&mut self.documents.released);
-        taken
+        output.documents = std::mem::take(&mut self.documents.released);
+        output
     }
 }
 
@@ -186,47 +191,50 @@ impl DocumentRefCounts {
 }
 
 impl OpenTrace {
-    /// Tells what is due.
+    /// Emits the events of the spans that are due, and schedules the next flush.
     fn flush(
         &mut self,
         source: &TraceSource,
         now_s: u64,
         timeouts: SpanTimeouts,
-        taken: &mut FlushOutput,
+        output: &mut FlushOutput,
     ) {
-        let waited = |held: &BufferedSpan| now_s.saturating_sub(held.since_s);
+        let waited = |buffered: &BufferedSpan| now_s.saturating_sub(buffered.since_s);
         let is_own = source.own.agent.is_some();
-        let is_known = |held: &BufferedSpan| {
+        let is_known = |buffered: &BufferedSpan| {
             is_own
-                || !held.span.is_relevant()
-                || self.is_settled(&held.span)
-                || waited(held) >= timeouts.agent_s
+                || !buffered.span.is_relevant()
+                || self.is_settled(&buffered.span)
+                || waited(buffered) >= timeouts.agent_s
         };
         let ready = self
             .spans
             .iter()
-            .filter(|(_, held)| !held.is_done && waited(held) >= timeouts.others_s);
-        let (due, unknown): (Vec<_>, Vec<_>) = ready.partition(|(_, held)| is_known(held));
+            .filter(|(_, buffered)| !buffered.is_done && waited(buffered) >= timeouts.others_s);
+        let (due, unknown): (Vec<_>, Vec<_>) = ready.partition(|(_, buffered)| is_known(buffered));
         let waiting = unknown.len();
         let due: BTreeSet<SpanKey> = due.into_iter().map(|(key, _)| *key).collect();
-        let next = |(key, held): (&SpanKey, &BufferedSpan)| {
-            let wait_s = if waited(held) < timeouts.others_s {
+
+        let next = |(key, buffered): (&SpanKey, &BufferedSpan)| {
+            let wait_s = if waited(buffered) < timeouts.others_s {
                 timeouts.others_s
             } else {
                 timeouts.agent_s
             };
-            (!held.is_done && !due.contains(key)).then(|| held.since_s.saturating_add(wait_s))
+            (!buffered.is_done && !due.contains(key))
+                .then(|| buffered.since_s.saturating_add(wait_s))
         };
-        (self.due_s, self.waiting) = (
-            self.spans.iter().filter_map(next).min().unwrap_or(u64::MAX),
-            waiting,
-        );
+        self.due_s = self.spans.iter().filter_map(next).min().unwrap_or(u64::MAX);
+        self.waiting = waiting;
         if due.is_empty() {
             return;
         }
-        let as_now = |(key, held): (&SpanKey, &BufferedSpan)| Span {
+
+        // The spans that are not due are mapped too, marked as known, because attribution needs
+        // them.
+        let as_now = |(key, buffered): (&SpanKey, &BufferedSpan)| Span {
             is_known: !due.contains(key),
-            ..self.without_guess(&held.span)
+            ..self.without_guess(&buffered.span)
         };
         let mut spans: Vec<_> = self.spans.iter().map(as_now).collect();
         spans.sort_by_key(|span| (span.start_unix_ns, span.id, span.signal));
@@ -234,28 +242,32 @@ impl OpenTrace {
             spans,
             is_live: true,
         });
+
         for key in &due {
-            if let Some(held) = self.spans.get_mut(key) {
-                held.is_done = true;
+            if let Some(buffered) = self.spans.get_mut(key) {
+                buffered.is_done = true;
             }
         }
-        self.note(&events.events, taken);
-        // From now on a record only says who acts, unless it may be part of one that still waits.
-        let has_waiting = self.spans.values().any(|held| !held.is_done);
-        for held in self
+        self.record_emitted(&events.events, output);
+
+        // A finished span keeps only the fields that say who acts, unless it may still be folded
+        // into one that waits.
+        let has_waiting = self.spans.values().any(|buffered| !buffered.is_done);
+        for buffered in self
             .spans
             .values_mut()
-            .filter(|held| held.is_done && !held.span.is_known)
+            .filter(|buffered| buffered.is_done && !buffered.span.is_known)
         {
-            if held.span.is_emitted || !has_waiting || !held.span.is_relevant() {
-                held.span = Span {
-                    is_emitted: held.span.is_emitted,
-                    ..held.span.remembered(&REMEMBERED)
+            if buffered.span.is_emitted || !has_waiting || !buffered.span.is_relevant() {
+                buffered.span = Span {
+                    is_emitted: buffered.span.is_emitted,
+                    ..buffered.span.remembered(&REMEMBERED)
                 };
             }
         }
-        taken.events.extend(events.events);
-        taken.troubles.extend(events.troubles);
+
+        output.events.extend(events.events);
+        output.troubles.extend(events.troubles);
     }
 
     /// Returns a span without the main agent of its process, as long as a missing span around it
@@ -271,48 +283,62 @@ impl OpenTrace {
     }
 
     /// Notes what was emitted for each span, and what is still pending.
-    fn note(&mut self, events: &[MappedEvent], taken: &mut FlushOutput) {
-        let of = |moment: SpanPhase| {
+    fn record_emitted(&mut self, events: &[MappedEvent], output: &mut FlushOutput) {
+        let spans_with = |phase: SpanPhase| {
             events
                 .iter()
-                .filter(move |it| it.moment == moment)
-                .map(|it| it.span)
+                .filter(move |mapped| mapped.moment == phase)
+                .map(|mapped| mapped.span)
                 .collect::<BTreeSet<_>>()
         };
-        let (linked, begun) = (of(SpanPhase::Spawned), of(SpanPhase::Started));
-        let alone = events.iter().filter(|it| {
-            it.event
-                .attribution
-                .as_ref()
-                .is_none_or(|by| by.agent.is_none())
-        });
-        let alone: HashMap<_, _> = alone
-            .filter_map(|it| Some((it.span, it.event.session.as_ref()?.session_id.clone())))
+        let linked = spans_with(SpanPhase::Spawned);
+        let begun = spans_with(SpanPhase::Started);
+        let without_agent: HashMap<_, _> = events
+            .iter()
+            .filter(|mapped| {
+                mapped
+                    .event
+                    .attribution
+                    .as_ref()
+                    .is_none_or(|attribution| attribution.agent.is_none())
+            })
+            .filter_map(|mapped| {
+                Some((
+                    mapped.span,
+                    mapped.event.session.as_ref()?.session_id.clone(),
+                ))
+            })
             .collect();
-        for id in events.iter().map(|it| it.span).collect::<BTreeSet<_>>() {
+
+        let emitted: BTreeSet<_> = events.iter().map(|mapped| mapped.span).collect();
+        for id in emitted {
             let key = [Signal::Span, Signal::Log]
                 .map(|signal| (id, signal))
                 .into_iter()
                 .find(|key| self.spans.contains_key(key));
             let Some(key) = key else { continue };
+
+            // While an ancestor is missing, it may still arrive and name the agent or the caller.
             let is_open = self
                 .spans
                 .get(&key)
-                .is_some_and(|held| !self.is_rooted(&held.span));
-            let untold = match alone.get(&id) {
+                .is_some_and(|buffered| !self.is_rooted(&buffered.span));
+            let deferred_link = match without_agent.get(&id) {
                 Some(session) if is_open => DeferredLink::Agent(session.clone()),
                 None if is_open && begun.contains(&id) && !linked.contains(&id) => {
                     DeferredLink::Caller
                 }
                 _ => DeferredLink::Nothing,
             };
-            if let Some(held) = self.spans.get_mut(&key) {
-                (held.span.is_emitted, held.span.deferred_link) = (true, untold.clone());
-                taken.marks.push(EmitMarker {
-                    trace: held.span.trace,
+
+            if let Some(buffered) = self.spans.get_mut(&key) {
+                buffered.span.is_emitted = true;
+                buffered.span.deferred_link = deferred_link.clone();
+                output.marks.push(EmitMarker {
+                    trace: buffered.span.trace,
                     span: id,
                     signal: key.1,
-                    untold,
+                    untold: deferred_link,
                 });
             }
         }
@@ -340,7 +366,7 @@ impl OpenTrace {
         let next = |span: &&'a Span| {
             self.spans
                 .get(&(span.parent?, Signal::Span))
-                .map(|held| &held.span)
+                .map(|buffered| &buffered.span)
         };
         std::iter::successors(Some(span), next).take(self.spans.len() + 1)
     }
@@ -349,8 +375,9 @@ impl OpenTrace {
         let quiet = now_s.saturating_sub(self.touched_s);
         // Where all spans around it have come, nothing more will be known.
         let is_linked = || {
-            self.spans.values().all(|held| {
-                held.span.deferred_link == DeferredLink::Nothing || self.is_rooted(&held.span)
+            self.spans.values().all(|buffered| {
+                buffered.span.deferred_link == DeferredLink::Nothing
+                    || self.is_rooted(&buffered.span)
             })
         };
         let enough = match is_tight {
@@ -358,7 +385,7 @@ impl OpenTrace {
             false if is_linked() => timeouts.agent_s,
             false => timeouts.link_s,
         };
-        quiet >= enough && self.spans.values().all(|held| held.is_done)
+        quiet >= enough && self.spans.values().all(|buffered| buffered.is_done)
     }
 }
 

@@ -37,12 +37,13 @@ pub(crate) fn raw(record: RawLogRecord<'_>) -> Result<RawSpan<'_>, SpanError> {
             .find(|(known, _)| *known == name)
             .and_then(|(_, value)| value.scalar())
     };
-    // Some write a place in their code into the field that is meant for the name.
-    let name = get("event.name").or_else(|| get("event_name")).or_else(|| {
-        Some(record.event_name)
-            .filter(|it| !it.is_empty())
-            .map(Cow::Borrowed)
-    });
+
+    // Some exporters write a source location into the field that is meant for the name, so the
+    // attributes come first.
+    let name_field = (!record.event_name.is_empty()).then_some(Cow::Borrowed(record.event_name));
+    let name = get("event.name")
+        .or_else(|| get("event_name"))
+        .or(name_field);
     let name = name
         .or_else(|| record.body.scalar().filter(|text| !text.contains(' ')))
         .unwrap_or_default();
@@ -50,26 +51,21 @@ pub(crate) fn raw(record: RawLogRecord<'_>) -> Result<RawSpan<'_>, SpanError> {
         .strip_prefix(CLAUDE_CODE)
         .map(|name| Cow::Owned(name.to_owned()))
         .unwrap_or(name);
+
     let written = || {
-        get("event.timestamp")?
-            .parse::<jiff::Timestamp>()
-            .ok()?
-            .as_nanosecond()
-            .try_into()
-            .ok()
+        let time = get("event.timestamp")?.parse::<jiff::Timestamp>().ok()?;
+        u64::try_from(time.as_nanosecond()).ok()
     };
-    let end = record
-        .times
-        .first()
-        .copied()
-        .filter(|time| *time > 0)
-        .or_else(written)
-        .or(record.times.last().copied())
-        .unwrap_or_default();
-    let took = get("duration_ms")
+    let [event_time, receipt_time] = record.times;
+    let end = if event_time > 0 {
+        event_time
+    } else {
+        written().unwrap_or(receipt_time)
+    };
+    let duration_ns = get("duration_ms")
         .and_then(|text| text.parse::<f64>().ok())
         .map_or(0, nanoseconds);
-    let session = SESSIONS.iter().find_map(|name| get(name));
+
     let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 id of a log event");
     for (name, value) in [("name", AttributeValue::Text(&name))]
         .iter()
@@ -86,24 +82,29 @@ pub(crate) fn raw(record: RawLogRecord<'_>) -> Result<RawSpan<'_>, SpanError> {
         .update(&end.to_be_bytes())
         .finalize_xof()
         .fill(&mut id);
-    let of_session = || {
+
+    // Events without a trace are grouped by their session. One without a session is a trace of its
+    // own.
+    let session = SESSIONS.iter().find_map(|name| get(name));
+    let session_trace = || {
         let mut trace = [0; 16];
-        let of = session
+        let key = session
             .as_deref()
             .map_or_else(|| hex::encode(id), str::to_owned);
         blake3::Hasher::new_derive_key("proofline/v1 trace of a session")
-            .update(of.as_bytes())
+            .update(key.as_bytes())
             .finalize_xof()
             .fill(&mut trace);
         TraceId(trace)
     };
+
     Ok(RawSpan {
-        trace: Some(record.trace.unwrap_or_else(of_session)),
+        trace: Some(record.trace.unwrap_or_else(session_trace)),
         id: Some(SpanId(id)),
         parent: record.span,
         signal: Signal::Log,
         is_traced: record.trace.is_some(),
-        start_unix_ns: end.saturating_sub(took),
+        start_unix_ns: end.saturating_sub(duration_ns),
         end_unix_ns: Some(end),
         // Older events have in their body what newer ones have in attributes.
         events: vec![(record.event_name, record.body.members())],

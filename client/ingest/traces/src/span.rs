@@ -111,11 +111,11 @@ impl ResourceContext {
     pub(crate) fn from_resource<'a>(
         resource: impl Iterator<Item = (&'a str, AttributeValue<'a>)>,
     ) -> Self {
-        let mut around = Self::default();
+        let mut context = Self::default();
         for (name, value) in resource {
-            around.instance.learn(name, value);
+            context.instance.learn(name, value);
             if name == "service.name" {
-                around.service = value.scalar().unwrap_or_default().into_owned();
+                context.service = value.scalar().unwrap_or_default().into_owned();
             }
             for &at in rows(name).into_iter().flatten() {
                 let Some(row) = FIELDS.get(usize::from(at)) else {
@@ -124,11 +124,11 @@ impl ResourceContext {
                 if row.on == RuleScope::Resource
                     || matches!(row.field, Field::User | Field::Conversation)
                 {
-                    put(&mut around.fields, row.field, at, || value.json());
+                    put(&mut context.fields, row.field, at, || value.json());
                 }
             }
         }
-        around
+        context
     }
 }
 
@@ -140,8 +140,8 @@ fn put(
     value: impl FnOnce() -> Value,
 ) {
     match fields.iter().position(|(known, ..)| *known == field) {
-        Some(place) => {
-            let known = fields.get_mut(place).filter(|(_, rank, _)| *rank > at);
+        Some(position) => {
+            let known = fields.get_mut(position).filter(|(_, rank, _)| *rank > at);
             if let Some(known) = known {
                 let value = value();
                 if !is_empty(&value) {
@@ -168,24 +168,28 @@ fn is_empty(value: &Value) -> bool {
 }
 
 impl Span {
-    pub(crate) fn from_raw(raw: &RawSpan<'_>, around: &ResourceContext) -> Result<Self, SpanError> {
-        let mut sign = first(
-            if raw.signal == Signal::Log {
-                EVENT
-            } else {
-                NAME
-            },
-            &raw.name,
-        );
+    pub(crate) fn from_raw(
+        raw: &RawSpan<'_>,
+        context: &ResourceContext,
+    ) -> Result<Self, SpanError> {
+        // Of the rules that match the name or an attribute, the earliest in `ACTS` decides the
+        // role.
+        let name_attribute = if raw.signal == Signal::Log {
+            EVENT
+        } else {
+            NAME
+        };
+        let mut rule_index = first(name_attribute, &raw.name);
         for (name, value) in raw
             .attributes
             .iter()
             .filter(|(name, _)| is_role_attribute(name))
         {
             let found = value.scalar().and_then(|value| first(name, &value));
-            sign = sign.into_iter().chain(found).min();
+            rule_index = rule_index.into_iter().chain(found).min();
         }
-        let sign = sign.and_then(|at| ACTS.get(usize::from(at)));
+        let rule = rule_index.and_then(|at| ACTS.get(usize::from(at)));
+
         let trace = raw.trace.ok_or(SpanError::Missing("traceId"))?;
         let mut span = Self {
             trace,
@@ -199,26 +203,27 @@ impl Span {
             ending: raw.ending,
             name: raw.name.clone().into_owned(),
             operation: raw.text("gen_ai.operation.name"),
-            conventions: around.conventions.clone(),
-            act: sign.map(|sign| sign.act),
-            dialect: sign.map(|sign| sign.dialect),
+            conventions: context.conventions.clone(),
+            act: rule.map(|rule| rule.act),
+            dialect: rule.map(|rule| rule.dialect),
             claims: None,
             fields: Vec::new(),
             position: raw.position,
-            instance: around.instance,
+            instance: context.instance,
             is_known: false,
             is_emitted: false,
             deferred_link: DeferredLink::Nothing,
             legacy_role: LegacyRole::of(raw),
         };
+
         span.correct(raw);
-        span.correct_gemini_cli(&around.service);
-        span.read_fields(raw, around);
-        span.settle(raw, &around.service);
+        span.correct_gemini_cli(&context.service);
+        span.read_fields(raw, context);
+        span.settle(raw, &context.service);
         Ok(span)
     }
 
-    fn read_fields(&mut self, raw: &RawSpan<'_>, around: &ResourceContext) {
+    fn read_fields(&mut self, raw: &RawSpan<'_>, context: &ResourceContext) {
         for (name, value) in &raw.attributes {
             self.read_field(name, *value);
         }
@@ -227,7 +232,7 @@ impl Span {
                 self.read_field(&format!("{event}/{name}"), *value);
             }
         }
-        for (field, at, value) in &around.fields {
+        for (field, at, value) in &context.fields {
             if self.get(*field).is_none() {
                 self.fields.push((*field, *at, value.clone()));
             }

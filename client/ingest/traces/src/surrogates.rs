@@ -11,7 +11,9 @@ pub fn replace_lone_surrogates(json: &[u8]) -> Vec<u8> {
         )
         .ok()
     };
-    let (mut repaired, mut at) = (json.to_vec(), 0);
+
+    let mut repaired = json.to_vec();
+    let mut at = 0;
     while let Some(byte) = json.get(at) {
         at += match unit(at) {
             Some(0xD800..0xDC00) if matches!(unit(at + ESCAPE_BYTES), Some(0xDC00..0xE000)) => {

@@ -93,7 +93,7 @@ impl TraceAssembler {
         let taken = self.taken.get(&trace);
         let has = move |id: SpanId| {
             spans.is_some_and(|spans| spans.contains_key(&(id, Signal::Span)))
-                || taken.into_iter().flatten().any(|it| it.id == id)
+                || taken.into_iter().flatten().any(|span| span.id == id)
         };
         let parents = spans
             .into_iter()

@@ -35,6 +35,7 @@ impl SpanTree {
             has_children: vec![false; spans.len()],
         };
         tree.sort();
+
         for (at, span) in spans.iter().enumerate() {
             let parent = tree.parent(at).filter(|_| span.signal == Signal::Span);
             if let Some(mark) = parent.and_then(|parent| tree.has_children.get_mut(parent)) {
@@ -52,6 +53,7 @@ impl SpanTree {
             Above,
             Placed,
         }
+
         let mut seen = vec![VisitState::No; self.parents.len()];
         for start in 0..self.parents.len() {
             let mut path = Vec::new();
@@ -63,13 +65,15 @@ impl SpanTree {
                         // Of the circle, the span that is first in time stands at the top.
                         let circle = path
                             .iter()
-                            .position(|it| *it == at)
+                            .position(|visited| *visited == at)
                             .and_then(|from| path.get(from..))
                             .unwrap_or_default();
                         let top = circle.iter().min().copied().unwrap_or(at);
                         if let Some(parent) = self.parents.get_mut(top) {
                             *parent = None;
                         }
+
+                        // The cycle is cut, so the walk starts again.
                         path.iter()
                             .for_each(|at| set(&mut seen, *at, VisitState::No));
                         path.clear();
@@ -81,14 +85,16 @@ impl SpanTree {
                 set(&mut seen, at, VisitState::Above);
                 next = self.parent(at);
             }
+
             for at in path.into_iter().rev() {
                 set(&mut seen, at, VisitState::Placed);
                 self.order.push(at);
             }
         }
+
         fn set(seen: &mut [VisitState], at: usize, to: VisitState) {
-            if let Some(it) = seen.get_mut(at) {
-                *it = to;
+            if let Some(state) = seen.get_mut(at) {
+                *state = to;
             }
         }
     }

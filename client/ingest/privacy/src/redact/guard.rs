@@ -17,11 +17,9 @@ use crate::text::{after, before, is_listed, leading, trailing, window};
 const COMMAND_BYTES_MAX: usize = 512;
 
 /// Shell syntax that decodes data, or runs it as a command.
-static RUNS_DATA: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let (shells, interpreters) = (
-        words::SHELLS.replace(' ', "|"),
-        words::INTERPRETERS.replace(' ', "|"),
-    );
+static RUNS_DATA: LazyLock<Regex> = LazyLock::new(|| {
+    let shells = words::SHELLS.replace(' ', "|");
+    let interpreters = words::INTERPRETERS.replace(' ', "|");
     let pattern = format!(
         r#"(?imx) \| &? \s* (?: (?:sudo|env|exec|busybox|command) \s+ (?:-\S+\s+)* )* ["']? (?:[\w/.]*/)?
                 (?: (?:{shells}|xargs|source|at|crontab) \b | \$ | (?:{interpreters}) [\ \t]* (?: $ | -\s | -$ | [;&|)"'] ) )
@@ -30,12 +28,12 @@ static RUNS_DATA: LazyLock<Option<Regex>> = LazyLock::new(|| {
             | (?: ^ | [;&|] ) [\ \t]* "? \$\(
             | \b (?:base64|base32|basenc|openssl) \b [^\n;|&]* \s -(?:d|di|-decode) \b | \b xxd \s+ (?:-\w+\s+)* -r | \s -enc(?:odedcommand)? \s"#
     );
-    words::compile(&pattern).ok()
+    words::compile(&pattern).expect("the constant pattern is valid")
 });
 /// The same in other languages, and ways to read a variable without naming it.
-static RUNS_ANYTHING: LazyLock<Option<Regex>> = LazyLock::new(|| {
+static RUNS_ANYTHING: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r#"(?x) (?:^|[^.\w]) (?:eval|exec) \( | \b (?:os\.system|popen|execSync) \( \s* [^"'\s] | \$\{! | \b (?:env|printenv|set) \b [\ \w]* \|[^|]"#;
-    words::compile(pattern).ok()
+    words::compile(pattern).expect("the constant pattern is valid")
 });
 
 /// The texts of one call, which may refer to each other.
@@ -74,9 +72,12 @@ impl<'t> Guard<'t> {
         if self.may_be_used(head, assigned_variable(head), value) {
             return Vec::new();
         }
+
+        // No command has the format of a built-in token, so the mask cannot hide one.
         if secret.evidence == Evidence::Format {
             return vec![secret.range.clone()];
         }
+
         // An operator's pattern may match any word, and only a flag says that the word after it is
         // a value.
         let is_argument = head.ends_with(char::is_whitespace)
@@ -89,20 +90,19 @@ impl<'t> Guard<'t> {
         if is_word && words::is_program_like(value) {
             return Vec::new();
         }
+
+        // A final `$` belongs to the `$(` or `${` that follows the value.
         let value = if after(text, secret.range.end).starts_with(['(', '{']) {
             value.trim_end_matches('$')
         } else {
             value
         };
-        pieces(
-            value,
-            secret.range.start,
-            if head.ends_with('\'') {
-                QuoteStyle::Literal
-            } else {
-                QuoteStyle::Expanded
-            },
-        )
+        let quoting = if head.ends_with('\'') {
+            QuoteStyle::Literal
+        } else {
+            QuoteStyle::Expanded
+        };
+        pieces(value, secret.range.start, quoting)
     }
 
     /// Returns the parts of a JSON member's value that may be masked.
@@ -118,6 +118,7 @@ impl<'t> Guard<'t> {
     fn may_be_used(&self, head: &str, variable: Option<&str>, value: &str) -> bool {
         let flow = self.flow.get_or_init(|| Flow::of(&self.texts));
         let is_expanded = variable.is_some_and(|name| flow.expanded.contains(name));
+
         if flow.runs_data || flow.runs_anything {
             let is_sent = command(head)
                 .split_whitespace()
@@ -125,6 +126,7 @@ impl<'t> Guard<'t> {
                 .is_some_and(|program| is_listed("curl wget", program));
             return !is_sent && (flow.runs_anything || variable.is_none() || is_expanded);
         }
+
         is_expanded
             && (!words::is_random(value) || (value.contains('/') && !words::is_base64(value)))
     }
@@ -132,13 +134,6 @@ impl<'t> Guard<'t> {
 
 impl<'t> Flow<'t> {
     fn of(texts: &[&'t str]) -> Self {
-        let matches = |regex: &Option<Regex>| {
-            texts.iter().any(|text| {
-                regex
-                    .as_ref()
-                    .is_none_or(|regex| regex.is_match(text.as_bytes()))
-            })
-        };
         let mut expanded = HashSet::new();
         for text in texts {
             for (at, _) in text.match_indices(['$', '%']) {
@@ -152,6 +147,8 @@ impl<'t> Flow<'t> {
                 }
             }
         }
+
+        let matches = |regex: &Regex| texts.iter().any(|text| regex.is_match(text.as_bytes()));
         Self {
             runs_data: matches(&RUNS_DATA),
             runs_anything: matches(&RUNS_ANYTHING),
@@ -169,39 +166,45 @@ fn pieces(value: &str, start: usize, quoting: QuoteStyle) -> Vec<Range<usize>> {
             || words::is_path(word)
             || words::is_recipient(word)
     };
+
     // `Pa$$w0rd` is one word, and `a$HOME` is two. Outer quotes may expand what looks literal.
     let expands = |at: usize| {
         let name = leading(after(value, at + 1), words::is_name_char);
         let is_variable = match quoting {
             QuoteStyle::Literal => name.bytes().take(2).filter(u8::is_ascii_uppercase).count() == 2,
             QuoteStyle::Expanded => {
-                name.starts_with(|it: char| !it.is_ascii_digit())
-                    && trailing(window(value, at, 8), |it| it == '$')
+                name.starts_with(|first: char| !first.is_ascii_digit())
+                    && trailing(window(value, at, 8), |character| character == '$')
                         .len()
                         .is_multiple_of(2)
             }
         };
         at == 0 || is_variable || after(value, at + 1).starts_with(['(', '{', '\''])
     };
-    let is_syntax = |&(at, it): &(usize, char)| {
-        it.is_whitespace()
-            || it.is_control()
-            || "\"'`;|&<>(){}\\".contains(it)
-            || (it == '$' && expands(at))
+    let is_syntax = |&(at, character): &(usize, char)| {
+        character.is_whitespace()
+            || character.is_control()
+            || "\"'`;|&<>(){}\\".contains(character)
+            || (character == '$' && expands(at))
     };
-    if !value.char_indices().any(|it| is_syntax(&it)) {
+
+    if !value.char_indices().any(|indexed| is_syntax(&indexed)) {
         return Vec::from_iter((!is_visible(value)).then_some(start..start + value.len()));
     }
+
     let is_line = value.contains(char::is_whitespace)
         || value.contains(['`', '{'])
         || value.contains("$(")
         || value.contains("$IFS");
-    let (mut pieces, mut from) = (Vec::new(), 0);
-    for (at, syntax) in value
+    // The extra space ends the last word.
+    let separators = value
         .char_indices()
         .filter(is_syntax)
-        .chain([(value.len(), ' ')])
-    {
+        .chain([(value.len(), ' ')]);
+
+    let mut pieces = Vec::new();
+    let mut from = 0;
+    for (at, syntax) in separators {
         let word = value.get(from..at).unwrap_or_default();
         let is_secret = if is_line {
             words::is_random(word) && !word.contains('.')
@@ -226,7 +229,8 @@ fn command(head: &str) -> &str {
                 "\n" => !before(head, *at).ends_with('\\'),
                 // In a query string.
                 "&" => {
-                    !trailing(before(head, *at), |it| !it.is_whitespace()).contains('?')
+                    !trailing(before(head, *at), |character| !character.is_whitespace())
+                        .contains('?')
                         || after(head, at + 1).starts_with([' ', '&'])
                 }
                 _ => true,
@@ -239,11 +243,12 @@ fn is_command_position(head: &str, evidence: Evidence) -> bool {
     let command = command(head).trim_end_matches(['"', '\'', '\\']);
     if !command.is_empty() && !command.ends_with(char::is_whitespace) {
         // The middle of a word: an operator's pattern may match the end of a program's name.
-        let word = trailing(command, |it| !it.is_whitespace());
+        let word = trailing(command, |character| !character.is_whitespace());
         return evidence == Evidence::Pattern
             && !word.contains(['=', ':'])
             && command.trim_start() == word;
     }
+
     let words: Vec<&str> = command
         .split_whitespace()
         .map(|word| word.trim_matches(['"', '\'', '{', '!']))
@@ -252,6 +257,7 @@ fn is_command_position(head: &str, evidence: Evidence) -> bool {
         |word: &&str| is_listed(words::WRAPPERS, word.rsplit('/').next().unwrap_or(word));
     let after_wrapper = words.rsplit(is_wrapper).next().unwrap_or_default();
     let is_wrapped = after_wrapper.len() < words.len();
+
     // As long as no program is named, as in `env -u --password rm`, the next word may be one.
     let mut previous = "";
     after_wrapper.iter().all(|word| {
@@ -271,6 +277,7 @@ fn assigned_variable(head: &str) -> Option<&str> {
         .strip_suffix(['=', ':'])?
         .trim_end_matches(['"', '\'', '\\', ' ']);
     let name = trailing(target, words::is_name_char);
+
     // `echo token=…` prints the value, and assigns nothing.
     let mut earlier = command(before(target, target.len() - name.len())).split_whitespace();
     let is_printed = earlier.any(|word| is_listed("echo printf", word) || word.starts_with("<<<"));
@@ -280,15 +287,28 @@ fn assigned_variable(head: &str) -> Option<&str> {
 /// Returns whether a credential is expected after a text, as after `Bearer ` or `--password=`.
 fn is_secret_position(head: &str) -> bool {
     let head = head.trim_end_matches(['"', '\'', '\\']);
-    let word = trailing(head.trim_end_matches([' ', '=', ':']), |it| {
-        words::is_name_char(it) || it == '-'
+    let word = trailing(head.trim_end_matches([' ', '=', ':']), |character| {
+        words::is_name_char(character) || character == '-'
     });
-    let is_in_uri = head.ends_with(':') && trailing(head, |it| !it.is_whitespace()).contains("://");
+    let is_in_uri = head.ends_with(':')
+        && trailing(head, |character| !character.is_whitespace()).contains("://");
     let is_named = is_listed("bearer basic -p", word)
         || value::kind_of_name(word.trim_start_matches('-')).is_some();
+
     // `SECRET=$TOKEN` only moves the value, and `TOKEN= $TOKEN` runs it.
     let is_assignment = head.trim_end().ends_with('=')
         && !word.starts_with('-')
-        && !trailing(head, |it| it != ' ').contains('?');
+        && !trailing(head, |character| character != ' ').contains('?');
     (is_in_uri || is_named) && !is_assignment && !is_command_position(head, Evidence::Position)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constant_patterns_compile() {
+        LazyLock::force(&RUNS_DATA);
+        LazyLock::force(&RUNS_ANYTHING);
+    }
 }

@@ -19,6 +19,7 @@ pub(super) fn redact(redactor: &Redactor, value: &mut Value) {
         replacements: Vec::new(),
     };
     walk.value(value, None, Vec::new());
+
     let mut replacements = walk.replacements;
     replacements.reverse();
     apply(value, &mut 0, &mut replacements);
@@ -55,13 +56,12 @@ impl<'r> Walk<'r, '_> {
                     .iter()
                     .find_map(|label| members.get(*label)?.as_str());
                 for (name, member) in members {
-                    self.value(
-                        member,
-                        label
-                            .filter(|_| name.eq_ignore_ascii_case("value"))
-                            .or(Some(name)),
-                        Vec::new(),
-                    );
+                    let is_labelled = name.eq_ignore_ascii_case("value");
+                    let name = match label {
+                        Some(label) if is_labelled => label,
+                        _ => name.as_str(),
+                    };
+                    self.value(member, Some(name), Vec::new());
                 }
             }
             Value::Null | Value::Bool(_) => (),
@@ -69,14 +69,14 @@ impl<'r> Walk<'r, '_> {
     }
 
     fn leaf(&mut self, text: &str, name: Option<&str>, mut masks: Masks<'r>) {
-        masks.extend(
-            self.redactor
-                .masks(text, self.redactor.find(text), &self.guard),
-        );
-        if let Some((name, kind)) = name
-            .and_then(|name| Some((name, value::kind_of_name(name)?)))
-            .filter(|_| !text.contains(REDACTION_MARK))
+        let secrets = self.redactor.find(text);
+        masks.extend(self.redactor.masks(text, secrets, &self.guard));
+
+        if let Some(name) = name
+            && let Some(kind) = value::kind_of_name(name)
+            && !text.contains(REDACTION_MARK)
         {
+            // The scheme of a value such as `Bearer …` is not secret, and stays visible.
             let scheme = text
                 .split_once(' ')
                 .filter(|(scheme, _)| crate::text::is_listed("basic bearer bot token", scheme));
@@ -94,6 +94,7 @@ impl<'r> Walk<'r, '_> {
                 );
             }
         }
+
         if !masks.is_empty() {
             let marks = super::merge(masks)
                 .into_iter()
@@ -112,22 +113,26 @@ impl<'r> Walk<'r, '_> {
         else {
             return Vec::new();
         };
+
         let line = words.join(" ");
         let mut masks = self
             .redactor
             .masks(&line, self.redactor.find(&line), &self.guard)
             .into_iter()
             .peekable();
+
         let mut next = 0;
-        let of_word = |word: &&str| {
-            let (start, end) = (next, next + word.len());
+        let masks_of_word = |word: &&str| {
+            let start = next;
+            let end = start + word.len();
             next = end + 1;
+
             let own = std::iter::from_fn(|| masks.next_if(|(range, _)| range.start <= end));
             own.filter(|(range, _)| range.start < end)
                 .map(|(range, kind)| (range.start - start..range.end.min(end) - start, kind))
                 .collect()
         };
-        words.iter().map(of_word).collect()
+        words.iter().map(masks_of_word).collect()
     }
 }
 

@@ -75,12 +75,15 @@ fn rule(table: RuleTable) -> Result<Rule, PatternError> {
                 .to_owned(),
         ));
     }
+
     let pattern = table
         .regex
         .ok_or_else(|| invalid("`regex` is missing".to_owned()))?;
+    // Classes are ASCII where the pattern allows it. One that needs Unicode gets a second attempt.
     let regex = words::compile(&pattern).or_else(|error| {
         regex::bytes::Regex::new(&pattern).map_err(|_| invalid(error.to_string()))
     })?;
+
     let groups = regex.captures_len() - 1;
     if table.secret_group > groups {
         return Err(invalid(format!(
@@ -91,12 +94,13 @@ fn rule(table: RuleTable) -> Result<Rule, PatternError> {
     if table.keywords.iter().any(String::is_empty) {
         return Err(invalid("a keyword is empty: remove it".to_owned()));
     }
-    let extraction = Extraction::Pattern(Some(table.secret_group).filter(|group| *group > 0));
+
+    let secret_group = (table.secret_group > 0).then_some(table.secret_group);
     Ok(Rule {
         kind: table.id,
         keywords: table.keywords,
         pattern,
-        regex: OnceLock::from(Some(regex)),
-        extraction,
+        regex: OnceLock::from(regex),
+        extraction: Extraction::Pattern(secret_group),
     })
 }

@@ -175,7 +175,9 @@ pub(super) struct Rule {
     pub(super) kind: String,
     pub(super) keywords: Vec<String>,
     pub(super) pattern: String,
-    pub(super) regex: OnceLock<Option<Regex>>,
+    /// Empty until a built-in rule first runs. An operator's rule has it from the start, because
+    /// its pattern may be invalid.
+    pub(super) regex: OnceLock<Regex>,
     pub(super) extraction: Extraction,
 }
 
@@ -225,12 +227,14 @@ impl RuleSet {
                 Extraction::Cookies,
             ),
         ];
+
         let formats = FORMATS
             .iter()
             .map(|&(kind, keywords, pattern)| (kind, keywords, pattern, Extraction::Format));
         let prefixes = PREFIXES
             .iter()
             .map(|&(kind, keywords, pattern)| (kind, keywords, pattern, Extraction::AfterPrefix));
+
         let rules =
             formats
                 .chain(prefixes)
@@ -276,40 +280,40 @@ impl RuleSet {
         if !self.may_match(text.as_bytes()) {
             return;
         }
-        let mut runs: Vec<bool> = self
+
+        let mut should_run: Vec<bool> = self
             .rules
             .iter()
             .map(|rule| rule.keywords.is_empty() || self.keywords.is_none())
             .collect();
-        for keyword in self
+        let found_keywords = self
             .keywords
             .iter()
-            .flat_map(|keywords| keywords.find_overlapping_iter(text))
-        {
-            if let Some(runs) = self
-                .rule_of_keyword
-                .get(keyword.pattern().as_usize())
-                .and_then(|index| runs.get_mut(*index))
+            .flat_map(|keywords| keywords.find_overlapping_iter(text));
+        for keyword in found_keywords {
+            if let Some(index) = self.rule_of_keyword.get(keyword.pattern().as_usize())
+                && let Some(runs) = should_run.get_mut(*index)
             {
                 *runs = true;
             }
         }
-        self.rules
-            .iter()
-            .zip(runs)
-            .filter(|(_, runs)| *runs)
-            .for_each(|(rule, _)| rule.find(text, secrets));
+
+        for (rule, runs) in self.rules.iter().zip(should_run) {
+            if runs {
+                rule.find(text, secrets);
+            }
+        }
     }
 }
 
 impl Rule {
     fn find<'r>(&'r self, text: &str, secrets: &mut Vec<Secret<'r>>) {
-        // A test compiles every built-in pattern, and operators' patterns are compiled when they
-        // are loaded.
-        let Some(regex) = self.regex.get_or_init(|| compile(&self.pattern).ok()) else {
-            return;
-        };
+        let regex = self.regex.get_or_init(|| {
+            compile(&self.pattern)
+                .expect("only the constant, built-in patterns are compiled this late")
+        });
         let mut add = |range: Range<usize>, kind, evidence| {
+            // Patterns match bytes, so a match may start or end inside a character.
             let range = text.floor_char_boundary(range.start)..text.ceil_char_boundary(range.end);
             secrets.extend((!range.is_empty()).then_some(Secret {
                 range,
@@ -318,6 +322,8 @@ impl Rule {
             }));
         };
         let kind = self.kind.as_str();
+
+        // These rules match the secret itself.
         if let Extraction::Format | Extraction::Pattern(_) = self.extraction {
             for groups in regex.captures_iter(text.as_bytes()) {
                 let first = || {
@@ -333,17 +339,20 @@ impl Rule {
                     Extraction::Pattern(None) => (first(), Evidence::Pattern),
                     _ => (first(), Evidence::Format),
                 };
-                secret
-                    .into_iter()
-                    .for_each(|secret| add(secret.range(), kind, evidence));
+                if let Some(secret) = secret {
+                    add(secret.range(), kind, evidence);
+                }
             }
             return;
         }
+
+        // The others only locate it, and the scanner reads the value.
         let mut scanner = value::Scanner::new(text);
         for found in regex.find_iter(text.as_bytes()).map(|found| found.range()) {
             if scanner.has_passed(found.start) {
                 continue;
             }
+
             let positioned = match self.extraction {
                 Extraction::AfterPrefix => {
                     scanner.after_prefix(found.end).map(|range| (range, kind))
@@ -357,23 +366,22 @@ impl Rule {
                     scanner.uri_password(found.start).map(|range| (range, kind))
                 }
                 Extraction::Cookies => {
-                    scanner
-                        .cookies(found)
-                        .for_each(|range| add(range, kind, Evidence::Position));
+                    for range in scanner.cookies(found) {
+                        add(range, kind, Evidence::Position);
+                    }
                     None
                 }
                 Extraction::PrivateKey => {
-                    scanner
-                        .private_key(found.end)
-                        .into_iter()
-                        .for_each(|range| add(range, kind, Evidence::Format));
+                    for range in scanner.private_key(found.end) {
+                        add(range, kind, Evidence::Format);
+                    }
                     None
                 }
                 Extraction::Format | Extraction::Pattern(_) => None,
             };
-            positioned
-                .into_iter()
-                .for_each(|(range, kind)| add(range, kind, Evidence::Position));
+            if let Some((range, kind)) = positioned {
+                add(range, kind, Evidence::Position);
+            }
         }
     }
 }

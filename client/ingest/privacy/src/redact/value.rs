@@ -33,7 +33,8 @@ const ORDINARY_TOKENS: [&str; 11] = [
 const TYPES: &str =
     "any bool boolean bytes int number optional required str string text unknown varchar";
 
-static NAME: LazyLock<Option<Regex>> = LazyLock::new(|| words::compile(&format!("{NAMES}$")).ok());
+static NAME: LazyLock<Regex> =
+    LazyLock::new(|| words::compile(&format!("{NAMES}$")).expect("the constant pattern is valid"));
 
 /// Returns the kind of secret that a variable, flag or member of this name holds.
 pub(super) fn kind_of_name(name: &str) -> Option<&'static str> {
@@ -44,8 +45,11 @@ pub(super) fn kind_of_name(name: &str) -> Option<&'static str> {
     {
         return None;
     }
-    let found = NAME.as_ref()?.find(name.as_bytes())?;
-    let (head, keyword) = (before(&lower, found.start()), after(&lower, found.start()));
+
+    let found = NAME.find(name.as_bytes())?;
+    let head = before(&lower, found.start());
+    let keyword = after(&lower, found.start());
+
     if keyword.starts_with("pass") || keyword.starts_with("pwd") {
         // Not "bypass", "OLDPWD", or the "PASS:" of a test runner.
         let is_short = keyword == "pass" || keyword == "pwd";
@@ -54,12 +58,15 @@ pub(super) fn kind_of_name(name: &str) -> Option<&'static str> {
             || (head.is_empty() && name != "PASS" && name != "PWD");
         return (!is_short || is_word).then_some("password");
     }
+
     if keyword.starts_with("token") {
-        return (!ORDINARY_TOKENS
+        let qualifier = head.trim_end_matches(['_', '-']);
+        let is_ordinary = ORDINARY_TOKENS
             .iter()
-            .any(|ordinary| head.trim_end_matches(['_', '-']).ends_with(ordinary)))
-        .then_some("token");
+            .any(|ordinary| qualifier.ends_with(ordinary));
+        return (!is_ordinary).then_some("token");
     }
+
     Some("secret")
 }
 
@@ -114,7 +121,7 @@ impl<'t> Scanner<'t> {
         &mut self,
         found: Range<usize>,
     ) -> Option<(Range<usize>, &'static str)> {
-        let is_part = |it: char| words::is_name_char(it) || it == '-';
+        let is_part = |character: char| words::is_name_char(character) || character == '-';
         let name_end = found.start + leading(self.text.get(found.clone())?, is_part).len();
         let name = trailing(window(self.text, name_end, 96), is_part);
         let head = before(self.text, name_end - name.len());
@@ -122,6 +129,8 @@ impl<'t> Scanner<'t> {
             .text
             .get(name_end..found.end)?
             .trim_start_matches(['\\', '"', '\'', ']']);
+
+        // A space introduces a value only after a flag, and `>` only after an opening tag.
         let is_flag =
             name.starts_with('-') && !name.starts_with("--no-") && !name.starts_with("--ask-");
         if (separator.trim().is_empty() && !(is_flag && separator == " "))
@@ -129,6 +138,7 @@ impl<'t> Scanner<'t> {
         {
             return None;
         }
+
         let kind = kind_of_name(name.trim_start_matches('-'))?;
         // `secret:prod/db` names a resource, and is no secret itself.
         let is_scheme = separator == ":"
@@ -138,6 +148,7 @@ impl<'t> Scanner<'t> {
         if is_scheme && !after(self.text, found.end).starts_with(['"', '\'']) {
             return None;
         }
+
         let is_in_query = separator == "=" && head.ends_with(['?', '&', '#']);
         let Value {
             range,
@@ -148,6 +159,7 @@ impl<'t> Scanner<'t> {
             return (!words::is_placeholder(value) && !value.contains("://"))
                 .then_some((range, kind));
         }
+
         let rest = after(self.text, range.end);
         let is_literal = if is_quoted || separator == ">" {
             // `Kind::ApiKey => "api_key"`
@@ -167,6 +179,7 @@ impl<'t> Scanner<'t> {
         } else {
             is_bare_literal(kind, separator, value, rest)
         };
+
         let value = if is_quoted {
             value
         } else {
@@ -193,16 +206,18 @@ impl<'t> Scanner<'t> {
     pub(super) fn uri_password(&mut self, start: usize) -> Option<Range<usize>> {
         let start = start + "://".len();
         let rest = after(self.text, start);
-        let uri = leading(before(rest, rest.floor_char_boundary(2_048)), |it| {
-            !it.is_whitespace() && !"\"<>\\`".contains(it)
+        let uri = leading(before(rest, rest.floor_char_boundary(2_048)), |character| {
+            !character.is_whitespace() && !"\"<>\\`".contains(character)
         });
-        let authority = leading(uri, |it| !"/?#".contains(it));
+        let authority = leading(uri, |character| !"/?#".contains(character));
+
         let end = match (authority.rfind('@'), authority.split_once(':')) {
             (Some(at), _) => at,
             // What follows the colon is no port, so it is a password with a character that should
             // have been encoded.
             (None, Some((host, port)))
-                if !host.starts_with('[') && port.starts_with(|it: char| !"$%{".contains(it)) =>
+                if !host.starts_with('[')
+                    && port.starts_with(|character: char| !"$%{".contains(character)) =>
             {
                 let is_port = leading(port, char::is_alphanumeric)
                     .bytes()
@@ -216,16 +231,17 @@ impl<'t> Scanner<'t> {
             }
             (None, _) => return None,
         };
-        match before(uri, end).split_once(':') {
+
+        let user_info = before(uri, end);
+        match user_info.split_once(':') {
             Some((user, "" | "x-oauth-basic")) => {
                 words::is_random(user).then_some(start..start + user.len())
             }
             Some((user, password)) => {
                 (!words::is_placeholder(password)).then_some(start + user.len() + 1..start + end)
             }
-            None => Some(start..start + end).filter(|_| {
-                words::is_random(before(uri, end)) && !before(uri, end).contains(['.', '%'])
-            }),
+            None => (words::is_random(user_info) && !user_info.contains(['.', '%']))
+                .then_some(start..start + end),
         }
     }
 
@@ -252,26 +268,32 @@ impl<'t> Scanner<'t> {
         let body = before(rest, rest.floor_char_boundary(PRIVATE_KEY_BYTES_MAX));
         let body = before(body, body.find("-----").unwrap_or(body.len()));
         self.passed = start + body.len();
-        let (mut lines, mut offset, mut last) = (Vec::<Range<usize>>::new(), start, None);
-        for piece in body.split_inclusive(|it| !words::is_base64_char(it)) {
+
+        let mut lines = Vec::<Range<usize>>::new();
+        let mut offset = start;
+        let mut has_seen_short_word = false;
+        for piece in body.split_inclusive(|character| !words::is_base64_char(character)) {
+            // The letter of an escaped line break is in the alphabet of base64, but not in the key.
             let is_escaped =
                 before(self.text, offset).ends_with('\\') && piece.starts_with(['n', 'r']);
-            let word = leading(after(piece, usize::from(is_escaped)), words::is_base64_char);
-            let range =
-                offset + usize::from(is_escaped)..offset + usize::from(is_escaped) + word.len();
+            let skipped = usize::from(is_escaped);
+            let word = leading(after(piece, skipped), words::is_base64_char);
+            let range = offset + skipped..offset + skipped + word.len();
             offset += piece.len();
+
             if words::is_base64(word) && !words::is_path(word) {
                 lines.push(range);
-                last = None;
-            } else if last.is_none()
+                has_seen_short_word = false;
+            } else if !has_seen_short_word
                 && !lines.is_empty()
-                && word.contains(|it: char| !it.is_ascii_digit())
+                && word.contains(|character: char| !character.is_ascii_digit())
             {
-                // The last line is shorter.
+                // The last line of a key is shorter, so one short word after a full line may be
+                // part of it.
                 let is_whole_line = after(self.text, range.end)
                     .chars()
                     .next()
-                    .is_none_or(|it| "\r\n\\-[".contains(it));
+                    .is_none_or(|next| "\r\n\\-[".contains(next));
                 let is_near = lines.last().is_some_and(|line| range.start - line.end < 16);
                 let is_key = is_whole_line
                     && is_near
@@ -279,7 +301,7 @@ impl<'t> Scanner<'t> {
                     && !words::is_command(word)
                     && !words::is_path(word);
                 lines.extend(is_key.then_some(range));
-                last = Some(word);
+                has_seen_short_word = true;
             }
         }
         lines
@@ -289,49 +311,52 @@ impl<'t> Scanner<'t> {
     fn value(&mut self, start: usize, ends: &str) -> Option<Value<'t>> {
         let rest = after(self.text, start);
         let unescaped = rest.trim_start_matches('\\');
-        let (start, text, is_quoted) =
-            match unescaped.chars().next().filter(|it| "\"'".contains(*it)) {
-                Some(quote) => {
-                    let inner = after(unescaped, 1);
-                    let text = leading(inner, |it| it != quote && it != '\n');
-                    let value = if unescaped.len() < rest.len() {
-                        text.trim_end_matches('\\')
-                    } else {
-                        text
-                    };
-                    // In `"password: " + name + "…"`, the quote ends a string.
-                    let is_string = !after(inner, text.len()).starts_with('\n')
-                        && !text.starts_with([' ', ',', ')', ';', '+']);
-                    (
-                        self.text.len() - inner.len(),
-                        if is_string {
-                            value
-                        } else {
-                            self.pass(start, text)?
-                        },
-                        true,
-                    )
+        let opening_quote = unescaped
+            .chars()
+            .next()
+            .filter(|first| "\"'".contains(*first));
+
+        let (start, text) = match opening_quote {
+            Some(quote) => {
+                let inner = after(unescaped, 1);
+                let text = leading(inner, |character| character != quote && character != '\n');
+
+                // In `"password: " + name + "…"`, the quote ends a string.
+                let is_string = !after(inner, text.len()).starts_with('\n')
+                    && !text.starts_with([' ', ',', ')', ';', '+']);
+                if !is_string {
+                    self.skip_if_long(start, text);
+                    return None;
                 }
-                None => (
-                    start,
-                    leading(rest, |it| is_bare_char(it) && !ends.contains(it)),
-                    false,
-                ),
-            };
-        self.pass(start, text);
+
+                // If the opening quote is escaped, so is the closing one.
+                let value = if unescaped.len() < rest.len() {
+                    text.trim_end_matches('\\')
+                } else {
+                    text
+                };
+                (self.text.len() - inner.len(), value)
+            }
+            None => {
+                let word = leading(rest, |character| {
+                    is_bare_char(character) && !ends.contains(character)
+                });
+                (start, word)
+            }
+        };
+
+        self.skip_if_long(start, text);
         (!text.is_empty()).then(|| Value {
             range: start..start + text.len(),
             text,
-            is_quoted,
+            is_quoted: opening_quote.is_some(),
         })
     }
 
-    /// Skips a long value. Always returns `None`.
-    fn pass(&mut self, start: usize, value: &str) -> Option<&'t str> {
+    fn skip_if_long(&mut self, start: usize, value: &str) {
         if value.len() > NESTED_BYTES_MAX {
             self.passed = start + value.len();
         }
-        None
     }
 }
 
@@ -347,19 +372,21 @@ fn is_bare_literal(kind: &str, separator: &str, value: &str, rest: &str) -> bool
     if words::is_random(value) && !value.contains('[') {
         return true;
     }
+
     let is_identifier = value
         .chars()
-        .all(|it| words::is_name_char(it) || ".[]?!:".contains(it));
+        .all(|character| words::is_name_char(character) || ".[]?!:".contains(character));
     let is_expression = is_identifier
         && (value.contains(['.', '[', ':'])
             || (value.contains('_') && !value.contains(char::is_numeric)));
-    let next = rest.trim_start_matches([' ', '\t']);
-    let ends_line = next.is_empty() || next.starts_with(['\n', '\r', '#', '"', '\'', '\\', '}']);
     let is_type = is_listed(TYPES, value.trim_end_matches(char::is_numeric))
         || is_listed("u i uint", value.trim_end_matches(char::is_numeric));
     if is_expression || is_type || separator.contains(":=") {
         return false;
     }
+
+    let next = rest.trim_start_matches([' ', '\t']);
+    let ends_line = next.is_empty() || next.starts_with(['\n', '\r', '#', '"', '\'', '\\', '}']);
     let is_word = value.chars().all(char::is_alphabetic);
     match separator {
         "=" => !(is_word && is_argument),
@@ -377,5 +404,15 @@ fn is_bare_literal(kind: &str, separator: &str, value: &str, rest: &str) -> bool
                     && value.contains(char::is_numeric)
                     && value.contains(char::is_alphabetic)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constant_pattern_compiles() {
+        LazyLock::force(&NAME);
     }
 }

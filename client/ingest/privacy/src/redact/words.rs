@@ -106,9 +106,9 @@ pub(super) fn is_placeholder(value: &str) -> bool {
         && (value.len() == 2 || value.ends_with('%') || value.starts_with("%("));
     (value.starts_with(['$', '<', '{', '`']) && !is_hash)
         || is_variable
-        || value
-            .chars()
-            .all(|it| "*.-_?…".contains(it) || (value.len() >= 3 && "xX".contains(it)))
+        || value.chars().all(|character| {
+            "*.-_?…".contains(character) || (value.len() >= 3 && "xX".contains(character))
+        })
         || is_listed("true false null nil none undefined", value)
 }
 

@@ -79,7 +79,7 @@ impl MappedCall<'_> {
             .shell
             .iter()
             .filter(|_| conditions().any(Condition::matches_commands))
-            .flat_map(|place| place.values(&before));
+            .flat_map(|path| path.values(&before));
         let commands: Vec<String> = given.flat_map(shell::commands).collect();
         for condition in conditions() {
             condition.apply(
@@ -160,7 +160,7 @@ impl MappedCall<'_> {
     }
 
     fn line_effects(&self, map: &ToolMap, before: &CallValues<'_>) -> LineEffects {
-        let (mut effects, mut workspace) = (LineEffects::default(), before.workspace.clone());
+        let mut workspace = before.workspace.clone();
         let dialect = match self.tool.dialect {
             Dialect::Native if workspace.is_windows() => Dialect::PowerShell,
             Dialect::Native => Dialect::Posix,
@@ -170,20 +170,17 @@ impl MappedCall<'_> {
             .tool
             .directory
             .iter()
-            .flat_map(|place| place.texts(before))
+            .flat_map(|path| path.texts(before))
             .next()
         {
             workspace.cwd = workspace.resolve(directory);
         }
-        for line in self
-            .tool
-            .shell
-            .iter()
-            .flat_map(|place| place.values(before))
-        {
+
+        let mut effects = LineEffects::default();
+        for line in self.tool.shell.iter().flat_map(|path| path.values(before)) {
             effects::read(line, dialect, &map.program, &workspace, &mut effects);
         }
-        for pattern in self.tool.shows.iter().flat_map(|place| place.texts(before)) {
+        for pattern in self.tool.shows.iter().flat_map(|path| path.texts(before)) {
             effects.note_pattern(pattern, &workspace);
         }
         effects.leave_to(&|name| {
@@ -208,33 +205,35 @@ impl MappedCall<'_> {
                 .iter()
                 .filter(|spec| spec.uri.is_of_intent())
         };
-        let is_given =
-            |place: &JsonPath| !place.is_missing(before) || place.is_in_empty_list(before);
+        let is_given = |path: &JsonPath| !path.is_missing(before) || path.is_in_empty_list(before);
         let has_any = specs()
             .any(|spec| spec.uri.arguments().count() > 0 && spec.uri.arguments().all(is_given));
+
         let mut resources = Vec::new();
         for spec in specs() {
             let Expansion {
                 mut texts,
-                unreadable: mut place,
+                unreadable: mut path,
             } = spec.uri.fill_all(before, self.subjects);
+
             let is_required =
                 !has_any && !spec.optional && spec.environment != v1::Environment::Development;
             if let Some(missing) = spec
                 .uri
                 .arguments()
-                .find(|place| is_required && !is_given(place))
+                .find(|path| is_required && !is_given(path))
             {
-                place = Some(missing);
-                texts.extend(
-                    (!(before.workspace.is_assumed() && before.arguments.is_null()))
-                        .then(|| spec.uri.without_values()),
-                );
+                path = Some(missing);
+                // Exporters of telemetry often leave the arguments out.
+                let is_omitted = before.workspace.is_assumed() && before.arguments.is_null();
+                if !is_omitted {
+                    texts.push(spec.uri.without_values());
+                }
             }
+
             unreadable.extend(
-                place
-                    .filter(|place| place.root == PathRoot::Arguments)
-                    .map(|place| UnreadableValue::at(place, before)),
+                path.filter(|path| path.root == PathRoot::Arguments)
+                    .map(|path| UnreadableValue::at(path, before)),
             );
             resources.extend(self.resources(spec, texts, before));
         }
@@ -253,31 +252,26 @@ impl MappedCall<'_> {
         if let Some(first) = resources.first_mut() {
             first.tags.extend(self.check_tags(|_| true));
         }
+
         let records = match &self.tool.records {
-            Some(place) => place
+            Some(path) => path
                 .values(&self.values)
                 .into_iter()
-                .map(|it| it.as_array().map_or(1, |items| items.len() as u64))
+                .map(|value| value.as_array().map_or(1, |items| items.len() as u64))
                 .sum(),
             None => resources.len() as u64,
         };
-        let access = |resource| v1::DataAccess {
-            resource: Some(resource),
-            verb: self.tool.verb.into(),
-            records: 1,
-            status: v1::OutcomeStatus::Succeeded.into(),
-            ..Default::default()
-        };
-        let mut read = |place: &JsonPath, values: Vec<&Value>, minor_units: u64| {
+
+        let mut read = |path: &JsonPath, values: Vec<&Value>, minor_units: u64| {
             let amounts: Vec<_> = values
                 .into_iter()
-                .filter(|it| !it.is_null())
+                .filter(|value| !value.is_null())
                 .map(|value| amount::minor(value, minor_units))
                 .collect();
             // The call has run, so its outcome can only say that the sum is incomplete.
             if amounts.contains(&None) {
                 resources.push(v1::Resource {
-                    uri: format!("{UNREADABLE}:{place}"),
+                    uri: format!("{UNREADABLE}:{path}"),
                     tags: vec![UNREADABLE.to_owned()],
                     ..Default::default()
                 });
@@ -292,6 +286,14 @@ impl MappedCall<'_> {
                 read(place, self.added(place), *minor_units).filter(|minor| *minor < 0),
             ),
             None => 0,
+        };
+
+        let access = |resource| v1::DataAccess {
+            resource: Some(resource),
+            verb: self.tool.verb.into(),
+            records: 1,
+            status: v1::OutcomeStatus::Succeeded.into(),
+            ..Default::default()
         };
         CallEffects {
             accesses: fit(resources).into_iter().map(access).collect(),
@@ -317,11 +319,10 @@ impl MappedCall<'_> {
         &self,
         spec: &ToolResource,
         uris: Vec<String>,
-        seen: &CallValues<'_>,
+        call: &CallValues<'_>,
     ) -> Vec<v1::Resource> {
-        let owners = spec.owner.iter().map(|place| {
-            place
-                .names(seen)
+        let owners = spec.owner.iter().map(|path| {
+            path.names(call)
                 .iter()
                 .map(|user| format!("owner:{}", self.subjects.subject(user)))
                 .collect()
@@ -330,9 +331,10 @@ impl MappedCall<'_> {
             .chain(
                 spec.tags
                     .iter()
-                    .map(|tag| tag.fill_all(seen, self.subjects).texts),
+                    .map(|tag| tag.fill_all(call, self.subjects).texts),
             )
             .collect();
+
         let count = uris.len();
         let tags_of = |position: usize| {
             tags.iter().flat_map(move |list| {
@@ -345,6 +347,7 @@ impl MappedCall<'_> {
                     })
             })
         };
+
         let resource = |(position, uri)| v1::Resource {
             uri,
             system: spec.system.clone(),
@@ -359,29 +362,37 @@ impl MappedCall<'_> {
 
     /// Returns the tags of comparisons and counts at places of some roots.
     fn check_tags(&self, includes: impl Fn(PathRoot) -> bool) -> Vec<String> {
-        let compared = self.tool.compare.iter().filter(|it| {
-            includes(it.one.root) && includes(it.other.root) && it.differs(&self.values)
+        let compared = self.tool.compare.iter().filter(|comparison| {
+            includes(comparison.one.root)
+                && includes(comparison.other.root)
+                && comparison.differs(&self.values)
         });
         let counted = self
             .tool
             .count
             .iter()
-            .filter(|it| includes(it.of.root) && it.is_exceeded(&self.values));
+            .filter(|limit| includes(limit.of.root) && limit.is_exceeded(&self.values));
         compared
-            .map(|it| it.tag.clone())
-            .chain(counted.map(|it| it.tag.clone()))
+            .map(|comparison| comparison.tag.clone())
+            .chain(counted.map(|limit| limit.tag.clone()))
             .collect()
     }
 
     /// Returns the records that the result shows, by resource.
     pub(super) fn result_records(&self) -> Vec<(String, Value)> {
-        let of = |it: &ToolResource| match it.record.as_ref()?.values(&self.values).as_slice() {
-            [record @ Value::Object(_)] => {
-                Some((it.uri.fill(&self.values, self.subjects)?, (*record).clone()))
-            }
+        let record_of = |resource: &ToolResource| match resource
+            .record
+            .as_ref()?
+            .values(&self.values)
+            .as_slice()
+        {
+            [record @ Value::Object(_)] => Some((
+                resource.uri.fill(&self.values, self.subjects)?,
+                (*record).clone(),
+            )),
             _ => None,
         };
-        self.tool.resource.iter().filter_map(of).collect()
+        self.tool.resource.iter().filter_map(record_of).collect()
     }
 
     /// Returns the arguments with subjects in the places of users, so that no name can be guessed
@@ -393,9 +404,9 @@ impl MappedCall<'_> {
                 .owner
                 .iter()
                 .chain(resource.uri.users())
-                .chain(resource.tags.iter().flat_map(|it| it.users()));
-            for place in users.filter(|place| place.root == PathRoot::Arguments) {
-                self.pseudonymize(&mut arguments, &place.steps, self.values.arguments);
+                .chain(resource.tags.iter().flat_map(|tag| tag.users()));
+            for path in users.filter(|path| path.root == PathRoot::Arguments) {
+                self.pseudonymize(&mut arguments, &path.steps, self.values.arguments);
             }
         }
         canonical_json(arguments)
@@ -427,8 +438,9 @@ pub(super) fn canonical_json(mut arguments: Value) -> Option<String> {
 
 impl Comparison {
     /// Whether both places have values, and not the same.
-    fn differs(&self, seen: &CallValues<'_>) -> bool {
-        let (one, other) = (self.one.values(seen), self.other.values(seen));
+    fn differs(&self, call: &CallValues<'_>) -> bool {
+        let one = self.one.values(call);
+        let other = self.other.values(call);
         let reduced = |values: &[&Value]| -> Vec<Value> {
             values.iter().map(|value| self.reduced(value)).collect()
         };
@@ -449,12 +461,13 @@ impl Comparison {
 }
 
 impl CountLimit {
-    fn is_exceeded(&self, seen: &CallValues<'_>) -> bool {
-        let values = self.of.values(seen);
+    fn is_exceeded(&self, call: &CallValues<'_>) -> bool {
+        let values = self.of.values(call);
         values
             .iter()
-            .filter(|it| {
-                it.as_str()
+            .filter(|value| {
+                value
+                    .as_str()
                     .is_some_and(|text| text.starts_with(&self.begins))
             })
             .count()
@@ -467,20 +480,23 @@ impl CountLimit {
 /// rules judge every one.
 fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
     if resources.len() > EVENT_LIST_MAX {
-        resources.sort_by_key(|it| {
+        resources.sort_by_key(|resource| {
             (
-                it.tags.is_empty(),
-                Reverse(it.classification),
-                Reverse(it.environment),
+                resource.tags.is_empty(),
+                Reverse(resource.classification),
+                Reverse(resource.environment),
             )
         });
         let rest = resources.split_off(EVENT_LIST_MAX - 1);
-        let highest = |of: fn(&v1::Resource) -> i32| rest.iter().map(of).max().unwrap_or(0);
-        let (classification, environment) = (
-            highest(|it| it.classification),
-            highest(|it| it.environment),
-        );
-        let tags: BTreeSet<_> = rest.iter().flat_map(|it| &it.tags).cloned().collect();
+
+        let highest = |level: fn(&v1::Resource) -> i32| rest.iter().map(level).max().unwrap_or(0);
+        let classification = highest(|resource| resource.classification);
+        let environment = highest(|resource| resource.environment);
+        let tags: BTreeSet<_> = rest
+            .iter()
+            .flat_map(|resource| &resource.tags)
+            .cloned()
+            .collect();
         resources.push(v1::Resource {
             uri: format!("[cut: {} more]", rest.len()),
             system: proofline_proto::cut::SYSTEM.to_owned(),
@@ -490,6 +506,7 @@ fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
             ..Default::default()
         });
     }
+
     for resource in resources
         .iter_mut()
         .filter(|resource| resource.tags.len() > EVENT_LIST_MAX)

@@ -10,18 +10,20 @@ use crate::{
     shell::Dialect,
 };
 
-/// A pattern that does not compile matches everything, and the tests notice.
-struct Pattern(LazyLock<Option<Regex>>);
+/// A constant pattern, which is compiled on first use.
+struct Pattern(LazyLock<Regex>);
 
 macro_rules! pattern {
-    ($($part:literal)+) => { Pattern(LazyLock::new(|| Regex::new(concat!("(?-u)", $($part),+)).ok())) };
+    ($($part:literal)+) => {
+        Pattern(LazyLock::new(|| {
+            Regex::new(concat!("(?-u)", $($part),+)).expect("the constant pattern is valid")
+        }))
+    };
 }
 
 impl Pattern {
     fn is_in(&self, text: &str) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|regex| regex.is_match(text.as_bytes()))
+        self.0.is_match(text.as_bytes())
     }
 }
 
@@ -472,4 +474,29 @@ fn split_strings(text: &str) -> (String, Vec<&str>) {
         rest = after.strip_prefix(quote).unwrap_or(after);
     }
     (code + rest, strings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constant_patterns_compile() {
+        let patterns = [
+            &DOWNLOAD,
+            &DELETES,
+            &STARTS_PROGRAMS,
+            &RUNS_TEXT,
+            &WRITES,
+            &PRINTS_ENVIRONMENT,
+            &LOSES_DATA,
+            &CHANGES_ROWS,
+            &HAS_WHERE,
+            &ONLY_READS,
+            &DOTNET_CALL,
+        ];
+        for pattern in patterns {
+            LazyLock::force(&pattern.0);
+        }
+    }
 }

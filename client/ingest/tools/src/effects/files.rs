@@ -497,22 +497,20 @@ impl Walker<'_> {
             "-delete",
             "-not",
         ];
-        let words = command
+
+        // These options come before the starting directories.
+        let leading_options = command
             .words
-            .split_at(
-                command
-                    .words
-                    .iter()
-                    .take_while(|word| ["-H", "-L", "-P", "-E"].contains(&word.as_str()))
-                    .count(),
-            )
-            .1;
-        let (own, executed) = words.split_at(
-            words
-                .iter()
-                .position(|word| EXECUTES.contains(&word.as_str()))
-                .unwrap_or(words.len()),
-        );
+            .iter()
+            .take_while(|word| ["-H", "-L", "-P", "-E"].contains(&word.as_str()))
+            .count();
+        let (_, words) = command.words.split_at(leading_options);
+        let first_exec = words
+            .iter()
+            .position(|word| EXECUTES.contains(&word.as_str()));
+        let (own, executed) = words.split_at(first_exec.unwrap_or(words.len()));
+
+        // `fd` takes its pattern first and its directories after that.
         let is_fd = command.name != "find";
         let roots: Vec<_> = match is_fd {
             true => own
@@ -525,6 +523,7 @@ impl Walker<'_> {
                 .take_while(|word| !word.starts_with(['-', '!', '(']))
                 .collect(),
         };
+
         let is_selective = is_fd
             || own
                 .iter()
@@ -539,6 +538,7 @@ impl Walker<'_> {
         let step = name
             .filter(|name| !name.contains('/'))
             .unwrap_or(if is_selective { SELECTED } else { "*" });
+
         let roots = self.paths(
             roots
                 .iter()
@@ -559,16 +559,13 @@ impl Walker<'_> {
             .map(|root| root.join([step]))
             .collect();
         let found: Vec<_> = roots.iter().cloned().map(found).collect();
+
         let clauses = || {
             executed
                 .split(|word| EXECUTES.contains(&word.as_str()))
                 .map(|clause| {
-                    clause.split_at(
-                        clause
-                            .iter()
-                            .position(|word| word == ";" || word == "+")
-                            .unwrap_or(clause.len()),
-                    )
+                    let end = clause.iter().position(|word| word == ";" || word == "+");
+                    clause.split_at(end.unwrap_or(clause.len()))
                 })
         };
         let deletes = |words: &[String]| {
@@ -578,20 +575,18 @@ impl Walker<'_> {
                 .any(|(word, before)| word == "-delete" && !before.ends_with("name"))
         };
         if deletes(own) || clauses().any(|(_, after)| deletes(after)) {
-            found
-                .iter()
-                .for_each(|path| self.remove(path, Removal::Recursive));
+            for path in &found {
+                self.remove(path, Removal::Recursive);
+            }
         }
+
         for (clause, _) in clauses() {
-            self.run_with_paths(
-                clause,
-                "{}",
-                if clause.iter().any(|word| word == "rm") {
-                    &found
-                } else {
-                    &shown
-                },
-            );
+            let paths = if clause.iter().any(|word| word == "rm") {
+                &found
+            } else {
+                &shown
+            };
+            self.run_with_paths(clause, "{}", paths);
         }
         Stream::Paths(shown.into())
     }

@@ -196,8 +196,10 @@ impl Walker<'_> {
     }
 
     /// Returns what the log may show of a declared target: a plain name, or the scheme and host of
-    /// a URL. Anything else may be a password, as in `-e KEY=VALUE`. So may any word of a command
-    /// that was inferred rather than parsed.
+    /// a URL. Anything else is withheld because it could be a password, as in `-e KEY=VALUE`.
+    ///
+    /// Nothing is shown if we only guessed that these words are a command. They may really be the
+    /// operands of another program, so any of them could be a password.
     pub(super) fn shown_target(&self, value: &str) -> Option<String> {
         if self.is_guessing {
             return None;

@@ -43,12 +43,15 @@ impl CommandOption<'_> {
 
 impl<'w> Invocation<'w> {
     pub(crate) fn parse(spec: &ProgramSpec, words: &'w [String], dialect: Dialect) -> Self {
-        let (mut parsed, mut has_ended, mut follows_option) = (Self::default(), false, false);
+        let mut parsed = Self::default();
+        let mut has_ended = false;
+        let mut follows_option = false;
+
         let mut words = words.iter().map(String::as_str).enumerate();
         while let Some((position, word)) = words.next() {
             let is_switch = dialect != Dialect::Posix
                 && word.starts_with('/')
-                && word.split('/').skip(1).all(|it| it.len() == 1);
+                && word.split('/').skip(1).all(|letter| letter.len() == 1);
             if is_switch {
                 parsed.options.extend(
                     word.split('/')
@@ -57,6 +60,7 @@ impl<'w> Invocation<'w> {
                 );
                 continue;
             }
+
             if has_ended || !word.starts_with('-') || word == "-" {
                 parsed.operands.push(Operand {
                     text: word,
@@ -65,23 +69,23 @@ impl<'w> Invocation<'w> {
                 });
                 continue;
             }
+
             has_ended = word == "--";
             let is_long = word.starts_with("--") || spec.single_dash;
             let (name, value) = if is_long {
                 let (name, value) = word
                     .split_once('=')
                     .map_or((word, None), |(name, value)| (name, Some(value)));
-                (
-                    if spec.single_dash {
-                        Cow::Owned(format!("-{}", name.trim_start_matches('-').to_lowercase()))
-                    } else {
-                        name.into()
-                    },
-                    value,
-                )
+                let name = if spec.single_dash {
+                    Cow::Owned(format!("-{}", name.trim_start_matches('-').to_lowercase()))
+                } else {
+                    Cow::Borrowed(name)
+                };
+                (name, value)
             } else {
                 parsed.split_cluster(spec, word)
             };
+
             let is_ambiguous =
                 !is_long && value.is_some() && (follows_option || !word.starts_with(name.as_ref()));
             let takes_next = value.is_none() && spec.takes_value(&name);

@@ -16,15 +16,17 @@ impl TraceAttribution {
     /// Attributes each span to a session and agent. `own` is the default where a span names no
     /// agent.
     pub(crate) fn live(spans: &[Span], tree: &SpanTree, own: Option<&str>) -> Self {
-        let mut seats = Self::with_defaults(spans, tree, &TraceDefaults::default());
+        let mut this = Self::with_defaults(spans, tree, &TraceDefaults::default());
         let own = own.map(|id| {
-            seats.agents.push(v1::Agent {
+            this.agents.push(v1::Agent {
                 agent_id: id.to_owned(),
                 name: id.to_owned(),
                 ..Default::default()
             });
-            seats.agents.len() - 1
+            this.agents.len() - 1
         });
+
+        // Parents come first in this order, so each span can inherit these two from its parent.
         let mut conversations: Vec<Option<String>> = vec![None; spans.len()];
         let mut sub_agents = conversations.clone();
         let mut opened = HashMap::new();
@@ -37,51 +39,58 @@ impl TraceAttribution {
                 span.sub_agent()
                     .or_else(|| sub_agents.get(tree.parent(at)?)?.clone())
             });
-            let mut session = |seats: &mut Self, agent: Option<usize>| {
+
+            let mut session = |this: &mut Self, agent: Option<usize>| {
                 let is_own = agent.is_some() && agent == own;
                 let agent = agent
-                    .and_then(|agent| seats.agents.get(agent))
+                    .and_then(|agent| this.agents.get(agent))
                     .map(|agent| agent.agent_id.clone());
                 // The conversation of a coding agent is its own, and its hooks know it by this name
                 // alone.
                 let is_alone = is_own && span.dialect.is_some_and(Dialect::is_of_a_coding_agent);
-                match conversation.as_deref().filter(|_| is_alone) {
-                    Some(conversation) => {
-                        seats.as_for_hooks(span, conversation, sub_agent.as_deref(), &mut opened)
+                match conversation.as_deref() {
+                    Some(conversation) if is_alone => {
+                        this.as_for_hooks(span, conversation, sub_agent.as_deref(), &mut opened)
                     }
-                    None => {
-                        seats.of_agent(span, conversation.as_deref(), agent.as_deref(), &mut opened)
+                    conversation => {
+                        this.of_agent(span, conversation, agent.as_deref(), &mut opened)
                     }
                 }
             };
-            let named =
-                [&seats.inside, &seats.around].map(|of| of.get(at).and_then(|seat| seat.agent));
-            let [inside, around] = named.map(|agent| agent.filter(|_| sub_agent.is_none()).or(own));
-            let inner = session(&mut seats, inside);
+
+            let acting_agent = |named: Option<usize>| {
+                if sub_agent.is_some() {
+                    own
+                } else {
+                    named.or(own)
+                }
+            };
+            let inside = acting_agent(this.inside.get(at).and_then(|slot| slot.agent));
+            let around = acting_agent(this.around.get(at).and_then(|slot| slot.agent));
+            let inner = session(&mut this, inside);
             // A run with no known enclosing agent has no initiator.
             let outer = if around.is_some() {
-                session(&mut seats, around)
+                session(&mut this, around)
             } else {
                 inner
             };
-            for (of, agent, session) in [
-                (&mut seats.inside, inside, inner),
-                (&mut seats.around, around, outer),
-            ] {
-                if let Some(seat) = of.get_mut(at) {
-                    (seat.agent, seat.session) = (agent, session);
-                }
+
+            if let Some(slot) = this.inside.get_mut(at) {
+                slot.agent = inside;
+                slot.session = inner;
             }
-            for (of, id) in [
-                (&mut conversations, conversation),
-                (&mut sub_agents, sub_agent),
-            ] {
-                if let Some(place) = of.get_mut(at) {
-                    *place = id;
-                }
+            if let Some(slot) = this.around.get_mut(at) {
+                slot.agent = around;
+                slot.session = outer;
+            }
+            if let Some(slot) = conversations.get_mut(at) {
+                *slot = conversation;
+            }
+            if let Some(slot) = sub_agents.get_mut(at) {
+                *slot = sub_agent;
             }
         }
-        seats
+        this
     }
 
     /// Returns the session of a coding agent, or that of its sub-agent below it.
@@ -95,7 +104,9 @@ impl TraceAttribution {
         let session_id =
             sub_agent.map_or_else(|| conversation.to_owned(), |id| joined(conversation, id));
         let at = self.named(span, session_id, Some(conversation), opened);
-        if let Some(session) = self.sessions.get_mut(at).filter(|_| sub_agent.is_some()) {
+        if sub_agent.is_some()
+            && let Some(session) = self.sessions.get_mut(at)
+        {
             conversation.clone_into(&mut session.parent_session_id);
         }
         at
@@ -128,6 +139,7 @@ impl TraceAttribution {
         if let Some(&known) = opened.get(&session_id) {
             return known;
         }
+
         let mut aliases: Vec<_> = span
             .is_traced
             .then(|| alias(v1::AliasKind::OtelTrace, trace))

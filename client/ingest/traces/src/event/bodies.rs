@@ -72,7 +72,7 @@ pub(super) fn model_call<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft
 pub(super) fn tool_call<'a>(
     span: &Span,
     scope: SessionScope<'a>,
-    reading: &mut CallClassifier<'_>,
+    classifier: &mut CallClassifier<'_>,
     is_live: bool,
 ) -> Vec<EventDraft<'a>> {
     // These agents also end the span of a call that was stopped, and without an error.
@@ -82,7 +82,9 @@ pub(super) fn tool_call<'a>(
         v1::OutcomeStatus::Succeeded if is_live && is_silent => v1::OutcomeStatus::Unknown,
         status => status,
     };
-    let (server, name) = (span.server(), span.tool());
+
+    let server = span.server();
+    let name = span.tool();
     let arguments = span
         .get(Field::Arguments)
         .cloned()
@@ -93,13 +95,15 @@ pub(super) fn tool_call<'a>(
         tool: &name,
         arguments: &arguments,
     };
-    // Of a tool that no map knows an import says its name and nothing else. A running agent's call
-    // may come from a proxy, too: the ledger pairs the two by the digest of the arguments.
+
+    // An import records only the name of a tool that no map knows. A live call is classified
+    // anyway: a proxy may report it too, and the ledger pairs the two by the digest of the
+    // arguments.
     let CallIntent {
         mut intent,
         arguments: exact,
-    } = match is_live || reading.knows(&call) {
-        true => reading.intend(&call),
+    } = match is_live || classifier.knows(&call) {
+        true => classifier.intend(&call),
         false => CallIntent {
             intent: v1::ActionIntent {
                 verb: v1::ActionVerb::ToolCall.into(),
@@ -109,20 +113,15 @@ pub(super) fn tool_call<'a>(
         },
     };
     let happened = if status == v1::OutcomeStatus::Succeeded {
-        reading.happen(
-            &call,
-            span.get(Field::Result).cloned().map(value::result).as_ref(),
-        )
+        let result = span.get(Field::Result).cloned().map(value::result);
+        classifier.happen(&call, result.as_ref())
     } else {
         CallEffects::default()
     };
+
+    let tier = intent.tool.as_ref().map(v1::Tool::tier).unwrap_or_default();
     intent.tool = Some(v1::Tool {
-        tier: intent
-            .tool
-            .as_ref()
-            .map(v1::Tool::tier)
-            .unwrap_or_default()
-            .into(),
+        tier: tier.into(),
         call_id: span.id(Field::CallId).unwrap_or_default(),
         r#type: span.text_or_empty(Field::ToolType),
         server_id: server,
@@ -139,19 +138,19 @@ pub(super) fn tool_call<'a>(
         amount_minor: happened.amount_minor,
         ..Default::default()
     };
+
     let mut intended = EventDraft::new(scope, SpanPhase::Intended, Body::ActionIntent(intent))
         .with(span, &[(Field::Arguments, ARGUMENTS)]);
+    // The stored arguments must be the exact text that the intent's digest covers.
     if let Some(text) = exact {
         intended.content = vec![EventContent {
             name: ARGUMENTS,
             text,
         }];
     }
-    vec![
-        intended,
-        EventDraft::new(scope, SpanPhase::Ended, Body::ActionOutcome(outcome))
-            .with(span, &[(Field::Result, RESULT)]),
-    ]
+    let ended = EventDraft::new(scope, SpanPhase::Ended, Body::ActionOutcome(outcome))
+        .with(span, &[(Field::Result, RESULT)]);
+    vec![intended, ended]
 }
 
 pub(super) fn plan<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {

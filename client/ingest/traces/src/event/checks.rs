@@ -32,36 +32,38 @@ pub(super) fn form_fault(event: &v1::Event) -> Option<SpanError> {
 }
 
 fn ids(event: &v1::Event) -> impl Iterator<Item = (&'static str, &str)> {
-    let session = event
-        .session
-        .as_ref()
-        .map(|it| ("the session's id", it.session_id.as_str()));
-    let above = event
-        .session
-        .as_ref()
-        .map(|it| ("the parent session's id", it.parent_session_id.as_str()));
-    let by = event.attribution.as_ref();
-    let agent = by
-        .and_then(|it| it.agent.as_ref())
-        .map(|it| ("the agent's id", it.agent_id.as_str()));
-    let user = by
-        .and_then(|it| it.initiator.as_ref())
-        .map(|it| ("the user's id", it.subject.as_str()));
-    let issuer = by
-        .and_then(|it| it.initiator.as_ref())
-        .map(|it| ("the issuer", it.issuer.as_str()));
+    let session = event.session.as_ref();
+    let parent = session.map(|session| {
+        (
+            "the parent session's id",
+            session.parent_session_id.as_str(),
+        )
+    });
+    let session = session.map(|session| ("the session's id", session.session_id.as_str()));
+
+    let attribution = event.attribution.as_ref();
+    let agent = attribution
+        .and_then(|attribution| attribution.agent.as_ref())
+        .map(|agent| ("the agent's id", agent.agent_id.as_str()));
+    let initiator = attribution.and_then(|attribution| attribution.initiator.as_ref());
+    let user = initiator.map(|user| ("the user's id", user.subject.as_str()));
+    let issuer = initiator.map(|user| ("the issuer", user.issuer.as_str()));
+
     let body = match &event.body {
-        Some(v1::event::Body::ActionIntent(it)) => it
+        Some(v1::event::Body::ActionIntent(intent)) => intent
             .tool
             .as_ref()
-            .map(|it| ("the id of the tool's server", it.server_id.as_str())),
-        Some(v1::event::Body::SubAgentSpawned(it)) => {
-            Some(("the called agent's id", it.child_agent_id.as_str()))
+            .map(|tool| ("the id of the tool's server", tool.server_id.as_str())),
+        Some(v1::event::Body::SubAgentSpawned(spawn)) => {
+            Some(("the called agent's id", spawn.child_agent_id.as_str()))
         }
-        Some(v1::event::Body::McpConnected(it)) => Some(("the server's id", it.server_id.as_str())),
+        Some(v1::event::Body::McpConnected(server)) => {
+            Some(("the server's id", server.server_id.as_str()))
+        }
         _ => None,
     };
-    [session, above, agent, user, issuer, body]
+
+    [session, parent, agent, user, issuer, body]
         .into_iter()
         .flatten()
 }

@@ -39,7 +39,7 @@ pub fn read_json(text: &str, position: InputPosition) -> Result<ParsedDocument, 
 fn read_strictly(text: &str, position: InputPosition) -> Result<ParsedDocument, DocumentError> {
     let value: Value<'_> =
         serde_json::from_str(text).map_err(|error| DocumentError::Json(error.to_string()))?;
-    let mut reading = JsonReader {
+    let mut reader = JsonReader {
         document: ParsedDocument::default(),
         lines: LineTracker {
             text,
@@ -47,8 +47,8 @@ fn read_strictly(text: &str, position: InputPosition) -> Result<ParsedDocument, 
             position,
         },
     };
-    if reading.look(&value, WRAPPERS_MAX) {
-        Ok(reading.document)
+    if reader.look(&value, WRAPPERS_MAX) {
+        Ok(reader.document)
     } else {
         Err(DocumentError::NoTrace(has(&value)))
     }
@@ -117,21 +117,24 @@ impl JsonReader<'_> {
         let Some(members) = value.as_object() else {
             return false;
         };
+
         let mut found = false;
         for (name, member) in members.iter() {
             let items = list(member);
             match name {
-                "resourceSpans" | "resource_spans" | "batches" => {
-                    items.iter().for_each(|it| self.resource_spans(it))
-                }
-                "resourceLogs" | "resource_logs" => {
-                    items.iter().for_each(|it| self.resource_logs(it))
-                }
+                "resourceSpans" | "resource_spans" | "batches" => items
+                    .iter()
+                    .for_each(|resource| self.resource_spans(resource)),
+                "resourceLogs" | "resource_logs" => items
+                    .iter()
+                    .for_each(|resource| self.resource_logs(resource)),
                 "resourceMetrics" | "resource_metrics" | "scopeMetrics" | "scope_metrics" => {
                     self.document.signals.metrics += items.len() as u64;
-                    self.document
-                        .instances
-                        .extend(items.iter().map(|it| around(it).instance));
+                    self.document.instances.extend(
+                        items
+                            .iter()
+                            .map(|resource| resource_context(resource).instance),
+                    );
                 }
                 "resourceProfiles" | "resource_profiles" | "scopeProfiles" => {
                     self.document.signals.profiles += items.len() as u64
@@ -145,6 +148,7 @@ impl JsonReader<'_> {
             }
             found = true;
         }
+
         if !found && jaeger::is_trace(value) {
             jaeger::read(value, self);
             found = true;
@@ -155,6 +159,8 @@ impl JsonReader<'_> {
                 .take(raw, &ResourceContext::from_resource(dump::resource(value)));
             found = true;
         }
+
+        // An object of no known form may be a wrapper around one.
         if !found && wrappers > 0 {
             for (_, member) in members.iter() {
                 found |= self.look(member, wrappers - 1);
@@ -164,8 +170,8 @@ impl JsonReader<'_> {
     }
 
     fn resource_spans(&mut self, resource: &Value<'_>) {
-        let around = around(resource);
-        self.document.instances.insert(around.instance);
+        let context = resource_context(resource);
+        self.document.instances.insert(context.instance);
         let scopes = [
             "scopeSpans",
             "scope_spans",
@@ -173,49 +179,49 @@ impl JsonReader<'_> {
             "instrumentation_library_spans",
         ];
         for scope in scopes.iter().flat_map(|name| list(resource.get(*name))) {
-            let around = of_scope(scope, &around);
+            let context = scope_context(scope, &context);
             for span in list(scope.get("spans")) {
-                let place = self.lines.position_of(span);
+                let position = self.lines.position_of(span);
                 self.document.take(
-                    read_span(span, place).map_err(|fault| (place, fault)),
-                    &around,
+                    read_span(span, position).map_err(|fault| (position, fault)),
+                    &context,
                 );
             }
         }
     }
 
     fn resource_logs(&mut self, resource: &Value<'_>) {
-        let around = around(resource);
-        self.document.instances.insert(around.instance);
+        let context = resource_context(resource);
+        self.document.instances.insert(context.instance);
         for scope in ["scopeLogs", "scope_logs"]
             .iter()
             .flat_map(|name| list(resource.get(*name)))
         {
-            let around = of_scope(scope, &around);
+            let context = scope_context(scope, &context);
             for record in ["logRecords", "log_records"]
                 .iter()
                 .flat_map(|name| list(scope.get(*name)))
             {
-                let place = self.lines.position_of(record);
+                let position = self.lines.position_of(record);
                 self.document.take(
-                    read_record(record, place).map_err(|fault| (place, fault)),
-                    &around,
+                    read_record(record, position).map_err(|fault| (position, fault)),
+                    &context,
                 );
             }
         }
     }
 }
 
-fn around(resource_of: &Value<'_>) -> ResourceContext {
+fn resource_context(resource_of: &Value<'_>) -> ResourceContext {
     let attributes = json_attributes(resource_of.get("resource").get("attributes"));
     ResourceContext::from_resource(attributes.into_iter())
         .with_conventions(conventions(resource_of).unwrap_or_default())
 }
 
-fn of_scope<'a>(scope: &Value<'_>, around: &'a ResourceContext) -> Cow<'a, ResourceContext> {
+fn scope_context<'a>(scope: &Value<'_>, context: &'a ResourceContext) -> Cow<'a, ResourceContext> {
     match conventions(scope) {
-        Some(conventions) => Cow::Owned(around.clone().with_conventions(conventions)),
-        None => Cow::Borrowed(around),
+        Some(conventions) => Cow::Owned(context.clone().with_conventions(conventions)),
+        None => Cow::Borrowed(context),
     }
 }
 
@@ -233,6 +239,7 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
         is_traced: true,
         ..RawSpan::default()
     };
+
     for (name, value) in span.iter_object().into_iter().flatten() {
         match name {
             "traceId" | "trace_id" => raw.trace = ids::id("traceId", value)?.map(TraceId),
@@ -246,7 +253,8 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
                 raw.start_unix_ns = ids::number("startTimeUnixNano", value)?
             }
             "endTimeUnixNano" | "end_time_unix_nano" => {
-                raw.end_unix_ns = Some(ids::number("endTimeUnixNano", value)?).filter(|it| *it > 0)
+                let end = ids::number("endTimeUnixNano", value)?;
+                raw.end_unix_ns = (end > 0).then_some(end);
             }
             "attributes" => raw.attributes = json_attributes(value),
             "events" => raw.events = events(value),

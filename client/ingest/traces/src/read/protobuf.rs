@@ -44,8 +44,8 @@ fn is_of_spans(traces: &TracesData) -> bool {
     let mut spans = traces
         .resource_spans
         .iter()
-        .flat_map(|it| &it.scope_spans)
-        .flat_map(|it| &it.spans);
+        .flat_map(|resource| &resource.scope_spans)
+        .flat_map(|scope| &scope.spans);
     spans.next().is_none_or(|span| {
         matches!(span.trace_id.len(), 0 | 16) && matches!(span.span_id.len(), 0 | 8)
     })
@@ -97,7 +97,7 @@ fn read_logs(logs: &LogsData, position: InputPosition) -> ParsedDocument {
 
 fn around(resource: Option<&Resource>, urls: [&str; 2]) -> ResourceContext {
     let attributes = resource
-        .map(|it| protobuf_attributes(&it.attributes))
+        .map(|resource| protobuf_attributes(&resource.attributes))
         .unwrap_or_default();
     let version = urls
         .into_iter()
@@ -131,7 +131,11 @@ fn read_span(span: &Span, position: InputPosition) -> Result<RawSpan<'_>, SpanEr
         },
         start_unix_ns: span.start_time_unix_nano,
         end_unix_ns: Some(span.end_time_unix_nano).filter(|end| *end > 0),
-        ending: if span.status.as_ref().is_some_and(|it| it.code == FAILED) {
+        ending: if span
+            .status
+            .as_ref()
+            .is_some_and(|status| status.code == FAILED)
+        {
             SpanStatus::Failed
         } else {
             SpanStatus::Unset

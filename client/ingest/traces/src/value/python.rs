@@ -28,7 +28,11 @@ struct LiteralParser<'a> {
 
 impl LiteralParser<'_> {
     fn skip_space(&mut self) {
-        while self.rest.next_if(|it| it.is_whitespace()).is_some() {}
+        while self
+            .rest
+            .next_if(|character| character.is_whitespace())
+            .is_some()
+        {}
     }
 
     fn take(&mut self, expected: char) -> bool {
@@ -88,9 +92,9 @@ impl LiteralParser<'_> {
         let mut text = String::new();
         loop {
             match self.rest.next()? {
-                it if it == quote => return Some(text),
+                character if character == quote => return Some(text),
                 '\\' => text.push(self.escaped()?),
-                it => text.push(it),
+                character => text.push(character),
             }
         }
     }
@@ -115,11 +119,10 @@ impl LiteralParser<'_> {
 
     fn word(&mut self) -> Option<Value> {
         let mut word = String::new();
-        while let Some(it) = self
-            .rest
-            .next_if(|it| it.is_alphanumeric() || matches!(it, '+' | '-' | '.'))
-        {
-            word.push(it);
+        while let Some(character) = self.rest.next_if(|character| {
+            character.is_alphanumeric() || matches!(character, '+' | '-' | '.')
+        }) {
+            word.push(character);
         }
         match word.as_str() {
             "None" => Some(Value::Null),

@@ -74,6 +74,7 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
     } else {
         parent
     };
+
     let start = time(
         "start time",
         one(span, &["startTimeUnixNano", "startTime", "start_time"]),
@@ -82,6 +83,7 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
         "end time",
         one(span, &["endTimeUnixNano", "endTime", "end_time"]),
     )?;
+
     Ok(RawSpan {
         trace: ids::id("traceId", one(context, &["traceId", "trace_id"]))?.map(TraceId),
         id: ids::id("spanId", one(context, &["spanId", "span_id"]))?.map(SpanId),
@@ -89,7 +91,7 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
         is_traced: true,
         side: side(span.get("kind")),
         start_unix_ns: start,
-        end_unix_ns: Some(end).filter(|end| *end > 0),
+        end_unix_ns: (end > 0).then_some(end),
         ending: ending(one(span.get("status"), &["code", "status_code"])),
         name: Cow::Borrowed(span.get("name").as_str().unwrap_or_default()),
         attributes: json_attributes(span.get("attributes")),

@@ -19,10 +19,10 @@ pub(super) fn is_trace(value: &Value<'_>) -> bool {
         && (value.get("processes").is_object() || value.get("traceID").is_string())
 }
 
-pub(super) fn read(trace: &Value<'_>, into: &mut JsonReader<'_>) {
+pub(super) fn read(trace: &Value<'_>, reader: &mut JsonReader<'_>) {
     let processes = trace.get("processes");
     for span in list(trace.get("spans")) {
-        let place = into.lines.position_of(span);
+        let position = reader.lines.position_of(span);
         let process = span
             .get("processID")
             .as_str()
@@ -31,11 +31,11 @@ pub(super) fn read(trace: &Value<'_>, into: &mut JsonReader<'_>) {
             .get("serviceName")
             .as_str()
             .map(|name| ("service.name", AttributeValue::Text(name)));
-        let around =
+        let context =
             ResourceContext::from_resource(tags(process.get("tags")).into_iter().chain(service));
-        into.document.take(
-            read_span(span, place).map_err(|fault| (place, fault)),
-            &around,
+        reader.document.take(
+            read_span(span, position).map_err(|fault| (position, fault)),
+            &context,
         );
     }
 }
@@ -60,31 +60,33 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
             .find(|(known, _)| *known == name)
             .and_then(|(_, value)| value.scalar())
     };
+
     let parents = list(span.get("references"))
         .iter()
-        .filter(|it| it.get("refType").as_str() != Some("FOLLOWS_FROM"));
+        .filter(|reference| reference.get("refType").as_str() != Some("FOLLOWS_FROM"));
     let parent = parents
-        .map(|it| it.get("spanID"))
+        .map(|reference| reference.get("spanID"))
         .next()
         .unwrap_or_else(|| span.get("parentSpanID"));
+
     let start_unix_ns = ids::number("startTime", span.get("startTime"))?.saturating_mul(NS_PER_US);
-    let took = ids::number("duration", span.get("duration"))?.saturating_mul(NS_PER_US);
+    let duration_ns = ids::number("duration", span.get("duration"))?.saturating_mul(NS_PER_US);
     let has_failed = tag("otel.status_code").as_deref() == Some("ERROR")
         || tag("error").as_deref() == Some("true");
+
     let events = list(span.get("logs")).iter().map(|log| {
         let fields = tags(log.get("fields"));
         let name = fields
             .iter()
             .find(|(name, _)| *name == "event")
             .map(|(_, value)| *value);
-        (
-            match name {
-                Some(AttributeValue::Plain(Value::Str(name))) => name.as_ref(),
-                _ => "",
-            },
-            fields,
-        )
+        let name = match name {
+            Some(AttributeValue::Plain(Value::Str(name))) => name.as_ref(),
+            _ => "",
+        };
+        (name, fields)
     });
+
     Ok(RawSpan {
         trace: ids::id("traceID", span.get("traceID"))?.map(TraceId),
         id: ids::id("spanID", span.get("spanID"))?.map(SpanId),
@@ -96,7 +98,7 @@ fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan
             _ => SpanSide::Inside,
         },
         start_unix_ns,
-        end_unix_ns: Some(start_unix_ns.saturating_add(took)),
+        end_unix_ns: Some(start_unix_ns.saturating_add(duration_ns)),
         ending: if has_failed {
             SpanStatus::Failed
         } else {
