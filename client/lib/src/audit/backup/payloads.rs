@@ -132,8 +132,13 @@ impl Backup {
         if !has_inventory {
             run.import_legacy_groups()?;
         }
-        run.destroy_legacy_keys().await?;
-        run.maintain_segments(self.reread_bytes).await?;
+
+        // A damaged legacy index must not keep the keys of erased payloads alive in the segments.
+        let legacy = run.destroy_legacy_keys().await;
+        let maintained = run.maintain_segments(self.reread_bytes).await;
+        legacy?;
+        maintained?;
+
         run.add_missing(&progress).await?;
 
         run.store.repaired.iter().for_each(|file| {

@@ -1,7 +1,7 @@
 //! Looks after the segments of earlier runs: destroys the keys of what the ledger has erased, and
 //! repairs what is damaged.
 
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, io};
 
 use proofline_payload_backup::{KeyFile, KeyRecord, Segment, SegmentName, legacy::Group};
 use proofline_proto::{Reason, content::PAYLOAD_READ_MAX, v1};
@@ -12,7 +12,7 @@ use crate::{CallError, Link, PayloadState, ingest::payload::refusal_of};
 
 /// What the ledger says of a payload that is in the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum RetentionStatus {
     Kept,
     /// Erased or expired, or its entry is lost, so that no erasure could name it.
     Gone,
@@ -37,33 +37,49 @@ impl PayloadRun<'_> {
     }
 
     /// Older copies of the backup need these keys. One stays until a payload under it is erased,
-    /// expired or unknown.
+    /// expired or unknown to the ledger.
+    ///
+    /// A group with a missing or damaged index keeps its key, because nothing shows that a payload
+    /// under it is gone. That is returned as an error, after the other groups are done.
     pub(super) async fn destroy_legacy_keys(&self) -> Result<()> {
+        let mut unreadable = None;
         for group in
             Group::all(&self.store.files, &self.store.keys).map_err(at(&self.store.keys))?
         {
-            let mut standings = Vec::new();
-            for index in group
-                .indexes()
-                .map_err(at(&group.folder))?
-                .unwrap_or_default()
-            {
-                match self.standings(&index.tenant_id, &index.payloads).await {
+            let Some(indexes) = group.indexes().map_err(at(&group.folder))? else {
+                let source = io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "an .index file is missing or damaged, so the key of this folder was kept: \
+                     restore the file from another copy of the backup",
+                );
+                unreadable.get_or_insert(PayloadBackupError::File {
+                    path: group.folder,
+                    source,
+                });
+                continue;
+            };
+
+            let mut statuses = Vec::new();
+            for index in indexes {
+                match self
+                    .retention_statuses(&index.tenant_id, &index.payloads)
+                    .await
+                {
                     // An index has no checksum.
                     Err(PayloadBackupError::Call(CallError::Refused(refusal)))
                         if refusal.reason == Reason::UnknownCommitment =>
                     {
-                        standings.push(Standing::Gone);
+                        statuses.push(RetentionStatus::Gone);
                     }
-                    found => standings.extend(found?),
+                    found => statuses.extend(found?),
                 }
             }
 
-            if standings.contains(&Standing::Gone) || standings.is_empty() {
+            if statuses.contains(&RetentionStatus::Gone) || statuses.is_empty() {
                 self.store.destroy_group(&group)?;
             }
         }
-        Ok(())
+        unreadable.map_or(Ok(()), Err)
     }
 
     /// Erasures come first, so that no damage keeps a key alive.
@@ -137,15 +153,15 @@ impl PayloadRun<'_> {
                 digest: record.digest.to_vec(),
             })
             .collect();
-        let standings = match self.tenant_of(&keys)? {
-            Some(tenant) => self.standings(&tenant, &live).await?,
+        let statuses = match self.tenant_of(&keys)? {
+            Some(tenant) => self.retention_statuses(&tenant, &live).await?,
             None => live
                 .iter()
                 .map(|payload| {
                     if self.is_lost(payload.index) {
-                        Standing::Gone
+                        RetentionStatus::Gone
                     } else {
-                        Standing::Kept
+                        RetentionStatus::Kept
                     }
                 })
                 .collect(),
@@ -153,8 +169,8 @@ impl PayloadRun<'_> {
 
         let destroyed = keys
             .live_mut()
-            .zip(standings)
-            .filter(|(_, standing)| *standing != Standing::Kept)
+            .zip(statuses)
+            .filter(|(_, status)| *status != RetentionStatus::Kept)
             .map(|(record, _)| record.destroy());
         let destroyed = destroyed.count() as u64;
         if destroyed > 0 || keys.is_damaged() {
@@ -250,7 +266,7 @@ impl PayloadRun<'_> {
         let bundles: BTreeSet<_> = records
             .iter()
             .filter_map(|record| self.entries.bundle_of(record.index))
-            .map(|it| (it.start, it.end))
+            .map(|bundle| (bundle.start, bundle.end))
             .collect();
         let mut fetched = 0;
 
@@ -294,18 +310,22 @@ impl PayloadRun<'_> {
         Ok(fetched)
     }
 
-    async fn standings(&self, tenant: &str, payloads: &[v1::PayloadRef]) -> Result<Vec<Standing>> {
-        let mut standings = vec![Standing::Gone; payloads.len()];
+    async fn retention_statuses(
+        &self,
+        tenant: &str,
+        payloads: &[v1::PayloadRef],
+    ) -> Result<Vec<RetentionStatus>> {
+        let mut statuses = vec![RetentionStatus::Gone; payloads.len()];
 
         // A node wants them in the order of their entries.
-        let mut asked: Vec<_> = payloads
+        let mut queried: Vec<_> = payloads
             .iter()
-            .zip(&mut standings)
+            .zip(&mut statuses)
             .filter(|(payload, _)| !self.is_lost(payload.index))
             .collect();
-        asked.sort_by_key(|(payload, _)| payload.index);
+        queried.sort_by_key(|(payload, _)| payload.index);
 
-        for batch in asked.chunks_mut(PAYLOAD_READ_MAX) {
+        for batch in queried.chunks_mut(PAYLOAD_READ_MAX) {
             let results = self
                 .read_statuses(
                     tenant,
@@ -315,10 +335,12 @@ impl PayloadRun<'_> {
                         .collect(),
                 )
                 .await?;
-            for ((_, standing), result) in batch.iter_mut().zip(results) {
-                **standing = match result.status.and_then(refusal_of) {
-                    None => Standing::Kept,
-                    Some(refusal) if refusal.reason == Reason::PayloadExpired => Standing::Gone,
+            for ((_, status), result) in batch.iter_mut().zip(results) {
+                **status = match result.status.and_then(refusal_of) {
+                    None => RetentionStatus::Kept,
+                    Some(refusal) if refusal.reason == Reason::PayloadExpired => {
+                        RetentionStatus::Gone
+                    }
                     // Without the entry's log, the nodes cannot tell an erased payload from one
                     // that they never had.
                     Some(refusal)
@@ -327,13 +349,13 @@ impl PayloadRun<'_> {
                             Reason::PayloadErased | Reason::PayloadNotUploaded
                         ) =>
                     {
-                        Standing::Gone
+                        RetentionStatus::Gone
                     }
                     Some(refusal) => return Err(CallError::Refused(refusal).into()),
                 };
             }
         }
-        Ok(standings)
+        Ok(statuses)
     }
 
     /// Returns one result for each payload.
