@@ -350,70 +350,70 @@ impl NotProven {
     pub fn sentence(self) -> &'static str {
         match self {
             Self::UnsentEvents => {
-                "that nothing happened which no collector sent: silence is not proof"
+                "that everything was recorded: an action that no collector reported leaves no trace"
             }
             Self::DecisionsRight => {
-                "that verdicts and findings are right: only that they were committed with exactly \
-                 these bytes"
+                "that verdicts and findings are correct: only that the ledger committed them as shown"
             }
-            Self::EventsTrue => "that an event tells the truth: it is its collector's claim",
+            Self::EventsTrue => "that an event is accurate: it is only what its collector reported",
             Self::SessionContinues => {
                 "that the session ended here: it is not sealed, and entries may follow the last \
                  one shown"
             }
             Self::SessionSizeNewest => {
-                "that no further entries of the session exist under this checkpoint"
+                "that the checkpoint covers no later entries of this session"
             }
             Self::CollectorSignature => {
-                "that a collector signed the event: the batch statement is not part of this format"
+                "that a collector signed the event: this format does not include the signed batch"
             }
             Self::OperatorSignature => {
-                "that the operators who signed the command held the role: registrations are not \
-                 part of this format"
+                "that the operators who signed the command had the required role: this format does \
+                 not include their registrations"
             }
             Self::NodeSignature => {
-                "that the node which signed the delivery was registered, and that the receiver \
-                 answered as it says"
+                "that the node that signed the delivery was registered, or that the receiver \
+                 responded as the node reports"
             }
             Self::RegistrationsComplete => {
-                "that no later registration or revocation of a key was left out of the file"
+                "that the file includes every later registration and revocation of a key"
             }
             Self::TreeSizeAndQuorum => {
-                "tree size, and a quorum: the receipt is one log key's word about a root (bind it \
-                 to a checkpoint: --consistent-with)"
+                "the tree size, or that a quorum cosigned: only the log key signed the receipt's \
+                 root (check it against a checkpoint with --consistent-with)"
             }
             Self::NoQuorumAsked => {
-                "that anyone but the holder of the log key vouches for the checkpoint: the policy \
-                 asks for no cosignature"
+                "that anyone besides the holder of the log key signed the checkpoint: the policy \
+                 requires no cosignatures"
             }
             Self::SingleView => {
-                "that others were shown the same log: compare with a checkpoint you hold \
-                 (--consistent-with)"
+                "that everyone else sees the same log (compare it with a checkpoint that you saved, \
+                 with --consistent-with)"
             }
             Self::BehindWindow => {
-                "that no entry behind the window, or behind the commitment, carries the keys"
+                "that no entry after the queried range, or after the state commitment, matches the \
+                 query"
             }
             Self::KeysClaimed => {
-                "that an event names everything that it touched: entries are found by what \
-                 collectors wrote into them"
+                "that an event lists everything that the action touched: a query finds entries only \
+                 by what collectors recorded in them"
             }
             Self::SignaturesMissing => {
-                "that collectors signed the events of a log that was served from tiles: the \
+                "that collectors signed the events of a log that was read from a tile archive: the \
                  signatures are missing"
             }
             Self::FactsMissing => {
-                "on which facts some decisions were made: the file does not hold them"
+                "the facts that some decisions were based on: the file does not include them"
             }
             Self::PayloadsMissing => {
-                "what some payloads say: payload not included, only the commitment to it"
+                "the content of some payloads: the file includes only their commitments"
             }
             Self::ErasureCarriedOut => {
-                "that no copy of an erased payload is left: only that two operators ordered its \
-                 erasure, at that place of the log"
+                "that every copy of an erased payload is gone: only that two operators ordered the \
+                 erasure, at that log index"
             }
             Self::Asked => {
-                "that the words which the manifest gives for the question are those that were \
-                 asked: only the question on the pages is proven"
+                "that the manifest describes the query correctly: only the query in the result \
+                 pages is verified"
             }
         }
     }
@@ -486,6 +486,7 @@ impl Report {
             Ok(value) => (Outcome::Passed, detail(&value), Some(value)),
             Err(error) => (error.outcome(), error.to_string(), None),
         };
+
         match self.checks.iter_mut().find(|check| check.name == name) {
             Some(check) => (check.outcome, check.detail) = (outcome, detail),
             None => self.checks.push(Check {
@@ -557,6 +558,7 @@ impl fmt::Display for Report {
         for fact in &self.facts {
             writeln!(out, "  {:<16} {}", fact.name, terminal::escape(&fact.value))?;
         }
+
         writeln!(out, "checks")?;
         for check in &self.checks {
             writeln!(
@@ -567,15 +569,17 @@ impl fmt::Display for Report {
                 terminal::escape(&check.detail)
             )?;
         }
+
         for warning in &self.warnings {
             writeln!(out, "warning: {}", terminal::escape(warning))?;
         }
+
         if self.not_proven.is_empty() {
             return Ok(());
         }
         writeln!(out, "not proven")?;
         self.not_proven
             .iter()
-            .try_for_each(|it| writeln!(out, "  - {}", it.sentence()))
+            .try_for_each(|claim| writeln!(out, "  - {}", claim.sentence()))
     }
 }

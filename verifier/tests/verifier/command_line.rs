@@ -106,7 +106,7 @@ fn people_read_the_verdict_each_check_and_what_is_not_proven() {
             .any(|line| line.starts_with("  pass        quorum "))
     );
     assert!(lines.contains(&"not proven"));
-    assert!(output.contains("silence is not proof"));
+    assert!(output.contains("no collector reported leaves no trace"));
 }
 
 #[test]

@@ -103,11 +103,11 @@ async fn a_receipt_is_the_word_of_the_log_key_until_a_checkpoint_binds_it() {
         expect(
             &verify(&alone),
             VERIFIED,
-            "- tree size, and a quorum: the receipt is one log key's word",
+            "- the tree size, or that a quorum cosigned: only the log key signed",
         );
         expect(&verify(&bound), VERIFIED, "consistency");
         assert!(
-            !told(&verify(&bound)).contains("one log key's word"),
+            !told(&verify(&bound)).contains("only the log key signed"),
             "{}",
             told(&verify(&bound))
         );
