@@ -64,14 +64,19 @@ impl Checkpoint {
         else {
             return Err(CheckpointError::Form);
         };
+
+        let key_name = KeyName::parse(origin).map_err(CheckpointError::Origin)?;
+        // The text counts the entries of its own log, while indexes run across all logs of a
+        // ledger.
+        let size = parse_decimal(size)
+            .and_then(|entries| logs::size(origin, entries))
+            .ok_or(CheckpointError::Size)?;
+        let root = parse_base64_hash(root).ok_or(CheckpointError::Root)?;
+
         Ok(Self {
-            origin: KeyName::parse(origin).map_err(CheckpointError::Origin)?,
-            size: TreeSize(
-                parse_decimal(size)
-                    .and_then(|entries| logs::size(origin, entries))
-                    .ok_or(CheckpointError::Size)?,
-            ),
-            root: parse_base64_hash(root).ok_or(CheckpointError::Root)?,
+            origin: key_name,
+            size: TreeSize(size),
+            root,
         })
     }
 
@@ -84,6 +89,7 @@ impl Checkpoint {
         if text.contains("\n\n") || !text.ends_with('\n') {
             return Err(CheckpointError::Form);
         }
+
         Self::parse_text(&text.split_inclusive('\n').take(3).collect::<String>())
     }
 

@@ -109,12 +109,13 @@ impl ConsistencyProof {
             .ok()?
             .strip_suffix('\n')?
             .split('\n');
-        lines
-            .next()
-            .filter(|&line| line == CONSISTENCY_PROOF_HEADER)?;
+        if lines.next()? != CONSISTENCY_PROOF_HEADER {
+            return None;
+        }
         let older = parse_decimal(lines.next()?.strip_prefix("old ")?)?;
         let newer = parse_decimal(lines.next()?.strip_prefix("new ")?)?;
         let path = lines.map(parse_base64_hash).collect::<Option<_>>()?;
+
         Some(Self {
             older: TreeSize(older),
             newer: TreeSize(newer),
@@ -161,11 +162,15 @@ impl HeldCheckpoint {
     ) -> Result<TreeSize, ConsistencyError> {
         let other = other.to_checkpoint();
         let verified = self.verify_with_head(&other, policy);
+
+        // Of all failures, only one can still be resolved: the policy does not trust the held
+        // checkpoint, because the nodes or the log that signed it have been replaced.
         let (Err(ConsistencyError::OtherCheckpoint(error)), Ok(held)) =
             (&verified, Checkpoint::parse_note(&self.checkpoint))
         else {
             return verified;
         };
+
         // A trusted checkpoint from after the replacement authenticates all of its prefixes. One
         // that is not a prefix proves nothing wrong: anyone with the retired keys can create it.
         let later = match (error, policy.ended(&held.origin)) {
@@ -181,6 +186,9 @@ impl HeldCheckpoint {
             }
             _ => return verified,
         };
+
+        // A path that does not verify therefore leaves the original error, and is not reported as a
+        // fork.
         match self.verify_path(&held, later) {
             Err(ConsistencyError::Tree(_)) => verified,
             linked => linked,
@@ -198,6 +206,9 @@ impl HeldCheckpoint {
             .verify_checkpoint(&self.checkpoint)
             .map_err(ConsistencyError::OtherCheckpoint)?
             .to_checkpoint();
+
+        // A trusted checkpoint of an ended log is a prefix of the end that the policy pins. The
+        // policy itself then links the two checkpoints, and no path is needed.
         if is_pinned_between(&held, other, policy) {
             Ok(held.size)
         } else {
@@ -216,11 +227,14 @@ impl HeldCheckpoint {
                 other: held.origin.clone(),
             });
         }
+
         let (older, newer) = if held.size <= other.size {
             (held, other)
         } else {
             (other, held)
         };
+
+        // The sizes come from the checkpoints, never from the proof, which nobody signed.
         let path = match &self.proof {
             _ if older.size == newer.size => &[][..],
             None => {
@@ -239,6 +253,7 @@ impl HeldCheckpoint {
             }
             Some(proof) => &proof.path[..],
         };
+
         tree::verify_consistency(older.head(), newer.head(), path)?;
         Ok(held.size)
     }
@@ -252,12 +267,10 @@ fn is_pinned_between(one: &Checkpoint, other: &Checkpoint, policy: &Policy) -> b
     } else {
         (other, one)
     };
-    let ((ledger, first), (other_ledger, last)) = (
-        logs::split(older.origin.as_str()),
-        logs::split(newer.origin.as_str()),
-    );
-    let is_line = older.origin == newer.origin || (ledger == other_ledger && first < last);
-    is_line
-        && policy.ended(&older.origin).is_some()
-        && (first..last).all(|log| policy.ended_logs(ledger).any(|it| it.number() == log))
+    let (ledger, first) = logs::split(older.origin.as_str());
+    let (other_ledger, last) = logs::split(newer.origin.as_str());
+
+    let is_same_history = older.origin == newer.origin || (ledger == other_ledger && first < last);
+    let is_pinned = |log: u32| policy.ended_logs(ledger).any(|ended| ended.number() == log);
+    is_same_history && policy.ended(&older.origin).is_some() && (first..last).all(is_pinned)
 }

@@ -210,11 +210,12 @@ impl Control {
             .decision
             .iter()
             .flat_map(|decision| &decision.findings)
-            .filter(|it| it.kind() != FindingKind::BuiltIn);
+            .filter(|finding| finding.kind() != FindingKind::BuiltIn);
         let (kinds, has_finding) = (
             kinds_of(entry),
-            findings
-                .any(|it| self.rules == ControlRules::EveryEntry || self.takes_rule(&it.rule_id)),
+            findings.any(|finding| {
+                self.rules == ControlRules::EveryEntry || self.takes_rule(&finding.rule_id)
+            }),
         );
         let is_about = |topic: Topic| {
             if topic == Topic::Findings {

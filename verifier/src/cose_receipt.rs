@@ -146,9 +146,11 @@ impl CoseReceipt {
         if bytes.len() > COSE_RECEIPT_BYTES_MAX {
             return Err(CoseReceiptError::TooLong { bytes: bytes.len() });
         }
+
         let outer = Sign1Envelope::read(bytes).ok_or(CoseReceiptError::Form)?;
         let signed = ProtectedHeader::read(outer.protected).ok_or(CoseReceiptError::Form)?;
         let proof = ReceiptProof::read(outer.proof).ok_or(CoseReceiptError::Form)?;
+
         let algorithm = ReceiptAlgorithm::of(signed.algorithm)?;
         if signed.structure != RFC9162_SHA256 {
             return Err(CoseReceiptError::Structure(signed.structure));
@@ -156,6 +158,7 @@ impl CoseReceipt {
         if proof.path.is_empty() {
             return Err(CoseReceiptError::EmptyPath);
         }
+
         let ProtectedHeader {
             key_id,
             origin,
@@ -173,6 +176,8 @@ impl CoseReceipt {
             path,
             signature: outer.signature,
         };
+
+        // Re-encoding rules out trailing bytes and every other encoding of the same items.
         if receipt.encode() == bytes {
             Ok(receipt)
         } else {
@@ -193,6 +198,7 @@ impl CoseReceipt {
             .iter()
             .fold(proof, |proof, hash| proof.bytes(hash.as_bytes()))
             .finish();
+
         CborWriter::default()
             .head(MajorType::Tag, TAG_SIGN1)
             .head(MajorType::Array, 4)
@@ -241,19 +247,21 @@ impl CoseReceipt {
 
     /// Returns the root that the path leads to from the exact bytes of an entry.
     pub(crate) fn root_over(&self, entry: &[u8]) -> Result<LogHash, CoseReceiptError> {
+        // Only the subject is signed. The index that shapes the path must be the same.
         if self.subject != self.index {
             return Err(CoseReceiptError::OtherSubject {
                 subject: self.subject,
                 index: self.index,
             });
         }
-        Ok(fold_path(
+
+        let roots = fold_path(
             LogHash::leaf(entry),
             self.index.into(),
             self.size,
             &self.path,
-        )?
-        .whole)
+        )?;
+        Ok(roots.whole)
     }
 
     /// Checks that a log key of the policy signed this root.
@@ -273,6 +281,7 @@ impl CoseReceipt {
                 }
             }));
         }
+
         let unknown = || TrustError::UnknownLogKey {
             origin: self.origin.clone(),
             id: self.key_id,
@@ -280,6 +289,7 @@ impl CoseReceipt {
         let key = keys
             .find(|key| key.id() == self.key_id)
             .ok_or_else(unknown)?;
+
         let forged = |_| TrustError::Forged {
             name: self.origin.clone(),
             id: self.key_id,

@@ -124,7 +124,8 @@ impl WatchCoverage {
         // By index, because time may fall at a repair.
         (self.newest_index, self.newest_unix_ns) =
             (self.newest_index, self.newest_unix_ns).max((entry.index.0, entry.committed_unix_ns));
-        let (Some(place), Some(event)) = (&entry.session, &entry.event) else {
+
+        let (Some(location), Some(event)) = (&entry.session, &entry.event) else {
             return;
         };
         let Some(Body::Annotation(annotation)) = &event.body else {
@@ -133,8 +134,9 @@ impl WatchCoverage {
         let Some(watch) = Watch::from_annotation(annotation) else {
             return;
         };
+
         let collector_id = match &entry.body {
-            v1::entry_core::Body::Event(it) => it
+            v1::entry_core::Body::Event(recorded) => recorded
                 .at
                 .as_ref()
                 .map(|at| at.collector_id.clone())
@@ -143,17 +145,20 @@ impl WatchCoverage {
         };
         let stretches = self
             .sessions
-            .entry((place.tenant_id.clone(), place.session_id.clone()))
+            .entry((location.tenant_id.clone(), location.session_id.clone()))
             .or_default();
+
         let new = WatchInterval {
             connector: (collector_id, watch.connector),
             from_unix_ns: watch.since_unix_ns.min(event.observed_unix_ns),
             to_unix_ns: event.observed_unix_ns,
             state: watch.state,
         };
+
+        // A report that overlaps the same connector's interval extends it.
         match stretches
             .iter_mut()
-            .rfind(|it| it.connector == new.connector && new.from_unix_ns <= it.to_unix_ns)
+            .rfind(|known| known.connector == new.connector && new.from_unix_ns <= known.to_unix_ns)
         {
             Some(known) if new.to_unix_ns >= known.to_unix_ns => {
                 *known = WatchInterval {
@@ -183,14 +188,15 @@ impl WatchCoverage {
     #[must_use]
     pub fn gaps(&self, session: &WatchedSession) -> Vec<CoverageGap> {
         let mut stretches: Vec<_> = self.sessions.get(session).into_iter().flatten().collect();
-        stretches.sort_by_key(|it| it.from_unix_ns);
+        stretches.sort_by_key(|stretch| stretch.from_unix_ns);
+
         let mut gaps = Vec::new();
         let mut newest: Option<&WatchInterval> = None;
         for stretch in stretches {
-            let is_behind = |known: &&WatchInterval| {
+            let leaves_gap = |known: &&WatchInterval| {
                 stretch.from_unix_ns > known.to_unix_ns && known.state != WatchState::Ended
             };
-            gaps.extend(newest.filter(is_behind).map(|known| CoverageGap {
+            gaps.extend(newest.filter(leaves_gap).map(|known| CoverageGap {
                 from_unix_ns: known.to_unix_ns,
                 to_unix_ns: Some(stretch.from_unix_ns),
             }));
@@ -198,6 +204,8 @@ impl WatchCoverage {
                 newest = Some(stretch);
             }
         }
+
+        // Coverage that was lost, or whose heartbeat is overdue, leaves a gap that is still open.
         let is_over = |coverage: &&WatchInterval| match coverage.state {
             WatchState::Ended => false,
             WatchState::Lost => true,
@@ -208,10 +216,11 @@ impl WatchCoverage {
                     < self.newest_unix_ns
             }
         };
-        gaps.extend(newest.filter(is_over).map(|it| CoverageGap {
-            from_unix_ns: it.to_unix_ns,
+        gaps.extend(newest.filter(is_over).map(|last| CoverageGap {
+            from_unix_ns: last.to_unix_ns,
             to_unix_ns: None,
         }));
+
         gaps
     }
 }

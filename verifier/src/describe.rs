@@ -24,11 +24,11 @@ pub fn entry(entry: &LogEntry) -> String {
         return of_event(body);
     }
     match &entry.body {
-        Body::Containment(of) => containment(of),
-        Body::Command(of) => command(of, entry),
-        Body::Rejection(of) => joined([
+        Body::Containment(change) => containment(change),
+        Body::Command(signed) => command(signed, entry),
+        Body::Rejection(rejection) => joined([
             "event rejected:",
-            &named(of.reason().as_str_name(), "REJECTION_REASON_"),
+            &named(rejection.reason().as_str_name(), "REJECTION_REASON_"),
         ]),
         other => entry_kind(other).to_owned(),
     }
@@ -43,31 +43,33 @@ pub fn event_summary(body: &EventBody) -> String {
         .map(|records| format!(", {records}"))
         .unwrap_or_default();
     match body {
-        EventBody::ActionIntent(it) => {
-            let tool = it
+        EventBody::ActionIntent(intent) => {
+            let tool = intent
                 .tool
                 .as_ref()
                 .map(|tool| tool.name.clone())
                 .filter(|name| !name.is_empty());
             phrase(
-                tool.unwrap_or_else(|| verb(it.verb())),
-                it.resources.iter(),
-                it.amount_minor,
+                tool.unwrap_or_else(|| verb(intent.verb())),
+                intent.resources.iter(),
+                intent.amount_minor,
             )
         }
-        EventBody::ActionOutcome(it) => {
-            let resources = it
+        EventBody::ActionOutcome(event) => {
+            let resources = event
                 .accesses
                 .iter()
                 .filter_map(|access| access.resource.as_ref());
             phrase(
-                format!("outcome: {}", outcome(it.status(), &it.error_type)),
+                format!("outcome: {}", outcome(event.status(), &event.error_type)),
                 resources,
-                it.amount_minor,
+                event.amount_minor,
             ) + &records
         }
-        EventBody::DataAccess(it) => phrase(verb(it.verb()), it.resource.iter(), 0) + &records,
-        EventBody::CredentialUsed(it) => phrase(kind_and_detail(), it.target.iter(), 0),
+        EventBody::DataAccess(access) => {
+            phrase(verb(access.verb()), access.resource.iter(), 0) + &records
+        }
+        EventBody::CredentialUsed(used) => phrase(kind_and_detail(), used.target.iter(), 0),
         _ => kind_and_detail().trim_end().to_owned(),
     }
 }
@@ -75,55 +77,65 @@ pub fn event_summary(body: &EventBody) -> String {
 /// Returns the most telling field of an event, to show next to its kind.
 #[must_use]
 pub fn event_detail(body: &EventBody) -> String {
-    let resource =
-        |of: &Option<v1::Resource>| of.as_ref().map_or_else(String::new, |it| it.uri.clone());
-    let subject = |of: &Option<v1::Principal>| {
-        of.as_ref()
-            .map_or_else(String::new, |it| it.subject.clone())
+    let resource = |field: &Option<v1::Resource>| {
+        field
+            .as_ref()
+            .map_or_else(String::new, |resource| resource.uri.clone())
     };
-    let credential = |of: &Option<v1::Credential>| {
-        of.as_ref()
-            .map_or_else(String::new, |it| it.credential_id.clone())
+    let subject = |field: &Option<v1::Principal>| {
+        field
+            .as_ref()
+            .map_or_else(String::new, |principal| principal.subject.clone())
     };
+    let credential = |field: &Option<v1::Credential>| {
+        field
+            .as_ref()
+            .map_or_else(String::new, |credential| credential.credential_id.clone())
+    };
+
     match body {
-        EventBody::RunStarted(it) => it.workflow.clone(),
-        EventBody::RunEnded(it) => outcome(it.status(), &it.error_type),
-        EventBody::IntentDeclared(it) => it.declared_purpose.clone(),
-        EventBody::ModelCall(it) => format!(
+        EventBody::RunStarted(event) => event.workflow.clone(),
+        EventBody::RunEnded(event) => outcome(event.status(), &event.error_type),
+        EventBody::IntentDeclared(event) => event.declared_purpose.clone(),
+        EventBody::ModelCall(event) => format!(
             "{} {}",
-            it.request_model,
-            outcome(it.status(), &it.error_type)
+            event.request_model,
+            outcome(event.status(), &event.error_type)
         ),
-        EventBody::ActionIntent(it) => it
+        EventBody::ActionIntent(event) => event
             .tool
             .as_ref()
             .map_or_else(String::new, |tool| tool.name.clone()),
-        EventBody::ActionOutcome(it) => outcome(it.status(), &it.error_type),
-        EventBody::DataAccess(it) => resource(&it.resource),
-        EventBody::McpConnected(it) => it.name.clone(),
-        EventBody::SubAgentSpawned(it) => it.child_agent_id.clone(),
-        EventBody::HandedOff(it) => subject(&it.to),
-        EventBody::CredentialIssued(it) => credential(&it.credential),
-        EventBody::CredentialUsed(it) => credential(&it.credential),
-        EventBody::CredentialRevoked(it) => it.credential_id.clone(),
-        EventBody::PolicyDecision(it) => {
-            format!("{} {}", it.policy_id, verdict_label(it.verdict()))
+        EventBody::ActionOutcome(event) => outcome(event.status(), &event.error_type),
+        EventBody::DataAccess(event) => resource(&event.resource),
+        EventBody::McpConnected(event) => event.name.clone(),
+        EventBody::SubAgentSpawned(event) => event.child_agent_id.clone(),
+        EventBody::HandedOff(event) => subject(&event.to),
+        EventBody::CredentialIssued(event) => credential(&event.credential),
+        EventBody::CredentialUsed(event) => credential(&event.credential),
+        EventBody::CredentialRevoked(event) => event.credential_id.clone(),
+        EventBody::PolicyDecision(event) => {
+            format!("{} {}", event.policy_id, verdict_label(event.verdict()))
         }
-        EventBody::ApprovalRequested(it) => subject(&it.requester),
-        EventBody::ApprovalResolved(it) => {
-            format!("{} {}", subject(&it.approver), verdict_label(it.verdict()))
+        EventBody::ApprovalRequested(event) => subject(&event.requester),
+        EventBody::ApprovalResolved(event) => {
+            format!(
+                "{} {}",
+                subject(&event.approver),
+                verdict_label(event.verdict())
+            )
         }
-        EventBody::StepUpCleared(it) => it.acr.clone(),
-        EventBody::MemoryAccess(it) => it.store_id.clone(),
-        EventBody::ToolDefined(it) => it.name.clone(),
-        EventBody::AgentSeen(it) => it.description.clone(),
-        EventBody::IdentityLinked(it) => subject(&it.linked),
-        EventBody::Heartbeat(it) => format!(
+        EventBody::StepUpCleared(event) => event.acr.clone(),
+        EventBody::MemoryAccess(event) => event.store_id.clone(),
+        EventBody::ToolDefined(event) => event.name.clone(),
+        EventBody::AgentSeen(event) => event.description.clone(),
+        EventBody::IdentityLinked(event) => subject(&event.linked),
+        EventBody::Heartbeat(event) => format!(
             "{} events, {} dropped",
-            it.events_since_last, it.dropped_since_last
+            event.events_since_last, event.dropped_since_last
         ),
-        EventBody::Annotation(it) => it.key.clone(),
-        EventBody::LossReport(it) => lost_batches(it),
+        EventBody::Annotation(event) => event.key.clone(),
+        EventBody::LossReport(event) => lost_batches(event),
     }
 }
 
@@ -227,47 +239,50 @@ fn joined<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
 fn of_event(body: &EventBody) -> String {
     let kind = event_kind(body);
     match body {
-        EventBody::ActionIntent(it) => {
-            let tool = it.tool.as_ref().map_or("", |tool| tool.name.as_str());
-            let verb = named(it.verb().as_str_name(), "ACTION_VERB_");
+        EventBody::ActionIntent(event) => {
+            let tool = event.tool.as_ref().map_or("", |tool| tool.name.as_str());
+            let verb = named(event.verb().as_str_name(), "ACTION_VERB_");
             let what = [tool, &verb, kind]
                 .into_iter()
                 .find(|name| !name.is_empty())
                 .unwrap_or_default();
-            joined([what, &uris(&it.resources), &amount(it.amount_minor)])
+            joined([what, &uris(&event.resources), &amount(event.amount_minor)])
         }
-        EventBody::ActionOutcome(it) => {
+        EventBody::ActionOutcome(event) => {
             let touched = uris(
-                it.accesses
+                event
+                    .accesses
                     .iter()
                     .filter_map(|access| access.resource.as_ref()),
             );
             joined([
                 "outcome:",
-                &named(it.status().as_str_name(), "OUTCOME_STATUS_"),
+                &named(event.status().as_str_name(), "OUTCOME_STATUS_"),
                 &touched,
-                &amount(it.amount_minor),
+                &amount(event.amount_minor),
             ])
         }
-        EventBody::DataAccess(it) => joined([
+        EventBody::DataAccess(event) => joined([
             kind,
-            &named(it.verb().as_str_name(), "ACTION_VERB_"),
-            &uris(&it.resource),
+            &named(event.verb().as_str_name(), "ACTION_VERB_"),
+            &uris(&event.resource),
         ]),
-        EventBody::CredentialUsed(it) => joined([kind, &uris(&it.target)]),
-        EventBody::ModelCall(it) => joined([kind, &it.request_model]),
-        EventBody::MemoryAccess(it) => joined([
+        EventBody::CredentialUsed(event) => joined([kind, &uris(&event.target)]),
+        EventBody::ModelCall(event) => joined([kind, &event.request_model]),
+        EventBody::MemoryAccess(event) => joined([
             kind,
-            &named(it.verb().as_str_name(), "MEMORY_VERB_"),
-            &it.store_id,
-            &it.record_id,
+            &named(event.verb().as_str_name(), "MEMORY_VERB_"),
+            &event.store_id,
+            &event.record_id,
         ]),
-        EventBody::SubAgentSpawned(it) => joined([kind, &it.child_agent_id, &it.child_session_id]),
-        EventBody::HandedOff(it) => joined([kind, &it.to_session_id]),
-        EventBody::McpConnected(it) => joined([kind, &it.server_id]),
-        EventBody::ToolDefined(it) => joined([kind, &it.server_id, &it.name]),
-        EventBody::AgentSeen(it) => joined([kind, &it.description]),
-        EventBody::Annotation(it) => joined([kind, &it.key, &it.value]),
+        EventBody::SubAgentSpawned(event) => {
+            joined([kind, &event.child_agent_id, &event.child_session_id])
+        }
+        EventBody::HandedOff(event) => joined([kind, &event.to_session_id]),
+        EventBody::McpConnected(event) => joined([kind, &event.server_id]),
+        EventBody::ToolDefined(event) => joined([kind, &event.server_id, &event.name]),
+        EventBody::AgentSeen(event) => joined([kind, &event.description]),
+        EventBody::Annotation(event) => joined([kind, &event.key, &event.value]),
         _ => kind.to_owned(),
     }
 }
@@ -275,7 +290,7 @@ fn of_event(body: &EventBody) -> String {
 fn uris<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> String {
     resources
         .into_iter()
-        .map(|it| it.uri.as_str())
+        .map(|resource| resource.uri.as_str())
         .collect::<Vec<_>>()
         .join(", ")
 }
@@ -290,13 +305,16 @@ fn amount(minor: u64) -> String {
 }
 
 fn containment(containment: &v1::Containment) -> String {
-    let target = |it: &v1::Target| {
-        let id = if it.id.is_empty() {
-            &it.tenant_id
+    let target = |target: &v1::Target| {
+        let id = if target.id.is_empty() {
+            &target.tenant_id
         } else {
-            &it.id
+            &target.id
         };
-        joined([named(it.kind().as_str_name(), "TARGET_KIND_").as_str(), id])
+        joined([
+            named(target.kind().as_str_name(), "TARGET_KIND_").as_str(),
+            id,
+        ])
     };
     let targets: Vec<_> = containment.targets.iter().map(target).collect();
     let change = named(containment.change().as_str_name(), "CONTAINMENT_CHANGE_");
@@ -316,31 +334,33 @@ fn containment(containment: &v1::Containment) -> String {
 fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
     let action = v1::Command::decode(&signed.command[..])
         .ok()
-        .and_then(|it| it.action);
+        .and_then(|command| command.action);
     let keys = EntryKeys::of(entry).carried;
     let about: Vec<_> = keys.iter().map(|key| key.value.as_str()).collect();
     let signers: Vec<_> = signed
         .signatures
         .iter()
-        .map(|it| it.operator_id.as_str())
+        .map(|signature| signature.operator_id.as_str())
         .collect();
+
     let how = if signed.is_signed_by_passkeys_only() {
         "with a passkey"
     } else {
         ""
     };
     let what = match &action {
-        Some(Action::ResolveApproval(it)) if it.verdict() == v1::Verdict::Allow => {
-            format!("approval of entry {} granted in", it.intent_index)
+        Some(Action::ResolveApproval(resolution)) if resolution.verdict() == v1::Verdict::Allow => {
+            format!("approval of entry {} granted in", resolution.intent_index)
         }
-        Some(Action::ResolveApproval(it)) => {
-            format!("approval of entry {} refused in", it.intent_index)
+        Some(Action::ResolveApproval(resolution)) => {
+            format!("approval of entry {} refused in", resolution.intent_index)
         }
         _ => action
             .as_ref()
             .map_or("command", command_in_words)
             .to_owned(),
     };
+
     let signed_by = joined([
         what.as_str(),
         &about.join(", "),

@@ -96,6 +96,10 @@ impl LogEntry {
         if bytes.len() > ENTRY_BYTES_MAX {
             return Err(EntryError::TooLong { bytes: bytes.len() });
         }
+
+        // Protobuf decoders skip unknown fields and accept several encodings of one value.
+        // Requiring the canonical one at every layer rules out hashed bytes that this parser
+        // ignores, or that another parser reads differently.
         let entry: v1::Entry = decode_canonical("Entry", bytes)?;
         let core: v1::EntryCore = decode_canonical("EntryCore", &entry.core)?;
         let body = core.body.ok_or(EntryError::NoBody)?;
@@ -116,10 +120,13 @@ impl LogEntry {
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => None,
         };
+
         Ok(Self {
             index: EntryIndex(core.index),
             committed_unix_ns: core.committed_unix_ns,
             session: parse_session(core.session, &entry.session_root)?,
+            // The leaf covers only the core, because the rest of the entry is the session root,
+            // which is computed from this leaf.
             session_leaf: ContentHash::leaf(&entry.core),
             decision: core.decision,
             body,
@@ -132,15 +139,15 @@ impl LogEntry {
     pub fn same_call_as(&self) -> Option<EntryIndex> {
         self.decision
             .as_ref()
-            .map(|it| EntryIndex(it.same_call_as))
-            .filter(|it| it.0 != 0)
+            .map(|decision| EntryIndex(decision.same_call_as))
+            .filter(|index| index.0 != 0)
     }
 
     /// Returns the agent that an event names; empty if it names none.
     #[must_use]
     pub fn agent_id(&self) -> &str {
         self.attribution()
-            .and_then(|by| by.agent.as_ref())
+            .and_then(|attribution| attribution.agent.as_ref())
             .map_or("", |agent| &agent.agent_id)
     }
 
@@ -149,19 +156,25 @@ impl LogEntry {
     pub fn credential_id(&self) -> Option<&str> {
         let own = self
             .attribution()
-            .and_then(|by| by.credential.as_ref())
-            .map(|it| it.credential_id.as_str());
+            .and_then(|attribution| attribution.credential.as_ref())
+            .map(|credential| credential.credential_id.as_str());
         own.into_iter()
-            .chain(self.decision.as_ref().map(|it| it.credential_id.as_str()))
+            .chain(
+                self.decision
+                    .as_ref()
+                    .map(|decision| decision.credential_id.as_str()),
+            )
             .find(|id| !id.is_empty())
     }
 
     /// Returns the purposes of an event: its session's, and the one that it names.
     pub fn purpose_ids(&self) -> impl Iterator<Item = &str> {
-        let own = self.attribution().map(|by| by.purpose_id.as_str());
+        let own = self
+            .attribution()
+            .map(|attribution| attribution.purpose_id.as_str());
         self.decision
             .as_ref()
-            .map(|it| it.purpose_id.as_str())
+            .map(|decision| decision.purpose_id.as_str())
             .into_iter()
             .chain(own)
             .filter(|id| !id.is_empty())
@@ -171,7 +184,8 @@ impl LogEntry {
         self.event.as_ref()?.attribution.as_ref()
     }
 
-    /// Parses an entry and checks its index.
+    /// Parses an entry and checks that it names the index at which it was found, so that later
+    /// checks can rely on [`Self::index`].
     ///
     /// # Errors
     /// [`EntryError`].

@@ -93,7 +93,9 @@ pub(crate) fn verify_with_entries(
         Some(EvidenceKind::InheritedRows) => inherited_rows::verify(file, policy, held),
         Some(EvidenceKind::Evidence) => {
             return verify_answer(file, policy, held, &mut |page| {
-                page.found.iter().for_each(|one| on_entry(&one.entry))
+                page.found
+                    .iter()
+                    .for_each(|answer_entry| on_entry(&answer_entry.entry))
             });
         }
         None => {
@@ -106,6 +108,7 @@ pub(crate) fn verify_with_entries(
             report
         }
     };
+
     if report.integrity() == Integrity::Verified {
         entries_of(file, report.kind).iter().for_each(on_entry);
     }
@@ -135,11 +138,11 @@ fn entries_of(file: &[u8], kind: Option<EvidenceKind>) -> Vec<LogEntry> {
     let entries: Vec<Vec<u8>> = match kind {
         Some(EvidenceKind::TlogProof) => TlogProof::parse(file)
             .ok()
-            .and_then(|it| it.entry)
+            .and_then(|proof| proof.entry)
             .into_iter()
             .collect(),
         Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file)
-            .map(|it| it.entry)
+            .map(|proof| proof.entry)
             .into_iter()
             .collect(),
         Some(EvidenceKind::SessionEvidence) => {
@@ -147,7 +150,7 @@ fn entries_of(file: &[u8], kind: Option<EvidenceKind>) -> Vec<LogEntry> {
                 .into_iter()
                 .flat_map(session_evidence::parts);
             parts
-                .flat_map(|it| it.members)
+                .flat_map(|part| part.members)
                 .map(|member| member.entry)
                 .collect()
         }
@@ -155,6 +158,7 @@ fn entries_of(file: &[u8], kind: Option<EvidenceKind>) -> Vec<LogEntry> {
         Some(EvidenceKind::CoseReceipt | EvidenceKind::Evidence | EvidenceKind::InheritedRows)
         | None => Vec::new(),
     };
+
     entries
         .iter()
         .filter_map(|bytes| LogEntry::parse(bytes).ok())
@@ -179,6 +183,7 @@ fn recognise(file: &[u8]) -> Option<EvidenceKind> {
     if file.starts_with(ARCHIVE_PREFIX) {
         return Some(EvidenceKind::Evidence);
     }
+
     // Field 1 of both messages has wire type 2: a format name without any newline, or a signed
     // note.
     let mut rest = file.strip_prefix(&[0x0A])?;
@@ -202,6 +207,7 @@ fn begin(kind: EvidenceKind, own: &[CheckName], held: Option<&HeldCheckpoint>) -
     ];
     names.extend(held.map(|_| CheckName::Consistency));
     names.extend_from_slice(own);
+
     let mut report = Report::new(Some(kind), &names);
     if held.is_none() {
         report.not_proven.push(NotProven::SingleView);
@@ -209,7 +215,8 @@ fn begin(kind: EvidenceKind, own: &[CheckName], held: Option<&HeldCheckpoint>) -
     report
 }
 
-/// Runs the checkpoint checks, and returns the checkpoint if all pass.
+/// Runs the checkpoint checks, and returns the checkpoint if all pass. Every later check leads back
+/// to its root.
 fn trust(
     report: &mut Report,
     note: &[u8],
@@ -221,9 +228,13 @@ fn trust(
     {
         report.not_proven.push(NotProven::NoQuorumAsked);
     }
+
+    // The log's signature rules out a tree that the ledger never published.
     let parsed = UnverifiedCheckpoint::parse(note).map_err(TrustError::from);
-    let log =
-        parsed.and_then(|unverified| Ok((unverified.verify_log(policy)?.clone(), unverified)));
+    let log = parsed.and_then(|unverified| {
+        let log_key = unverified.verify_log(policy)?.clone();
+        Ok((log_key, unverified))
+    });
     let describe = |(key, _): &(VerifierKey, _)| match policy.ended(key.name()) {
         Some(_) => format!(
             "{} has ended, so its key {} no longer decides",
@@ -233,16 +244,23 @@ fn trust(
         None => format!("{} signed with key {}", key.name(), key.id()),
     };
     let (log_key, unverified) = report.record_check(CheckName::LogSignature, describe, log)?;
+
+    // The quorum rules out a tree that only the holder of the log key vouches for.
     let cosigners = unverified.verify_quorum(policy);
-    let describe = |met: &Vec<Cosigner>| {
+    let describe = |cosigners: &Vec<Cosigner>| {
         if policy.ended(log_key.name()).is_some() {
             "the policy names the last checkpoint of this log, and this is that one or a proven \
              prefix"
                 .to_owned()
-        } else if policy.is_met_by(&met.iter().map(|it| it.name.as_str()).collect()) {
+        } else if policy.is_met_by(
+            &cosigners
+                .iter()
+                .map(|cosigner| cosigner.name.as_str())
+                .collect(),
+        ) {
             let counted = format!(
                 "{} of {} witnesses of the policy cosigned",
-                met.len(),
+                cosigners.len(),
                 policy.witnesses().count()
             );
             policy
@@ -255,11 +273,15 @@ fn trust(
     };
     let cosigners = report.record_check(CheckName::Quorum, describe, cosigners)?;
     let checkpoint = unverified.verified(policy, log_key, cosigners);
+
+    // Consistency with a checkpoint that the reader saved rules out a history that was rewritten
+    // since, even by a whole quorum.
     if let Some(held) = held {
         let consistent = held.verify_with(&checkpoint, policy);
         let describe = |size: &_| format!("one log with the held checkpoint of size {size}");
         report.record_check(CheckName::Consistency, describe, consistent)?;
     }
+
     Some(checkpoint)
 }
 

@@ -98,17 +98,22 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
     let selected = events
         .iter()
         .copied()
-        .find(|it| it.entry.index == at)
+        .find(|event| event.entry.index == at)
         .ok_or(NotAnAction(at))?;
+
     let (action, outcome) = match selected.body {
         Body::ActionIntent(_) => (Some(selected), outcome_of(&events, selected)),
-        Body::ActionOutcome(it) => (intent_named(&events, &it.intent_event_id), Some(selected)),
+        Body::ActionOutcome(outcome) => (
+            intent_named(&events, &outcome.intent_event_id),
+            Some(selected),
+        ),
         // An event that only a target or a provider reports is both action and outcome.
         Body::DataAccess(_) | Body::ModelCall(_) | Body::MemoryAccess(_) => {
             (Some(selected), Some(selected))
         }
         _ => return Err(NotAnAction(at)),
     };
+
     let decided = action.unwrap_or(selected);
     let links = vec![
         (LinkName::Intent, prompt(&events, decided)),
@@ -118,16 +123,18 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
             LinkName::Session,
             entries
                 .iter()
-                .find(|it| session_id(it) == session_id(decided.entry))
+                .find(|entry| session_id(entry) == session_id(decided.entry))
                 .and_then(session),
         ),
         (
             LinkName::Action,
-            action.map(|it| it.found(describe_action(it.body) + &seen_by(&events, it))),
+            action.map(|action| {
+                action.found(describe_action(action.body) + &seen_by(&events, action))
+            }),
         ),
         (
             LinkName::Outcome,
-            outcome.map(|it| it.found(describe_outcome(it.body))),
+            outcome.map(|outcome| outcome.found(describe_outcome(outcome.body))),
         ),
     ];
     Ok(Explanation { links })
@@ -160,23 +167,23 @@ impl<'a> EventEntry<'a> {
 }
 
 fn intent_named<'a>(events: &[EventEntry<'a>], id: &[u8]) -> Option<EventEntry<'a>> {
-    events
-        .iter()
-        .copied()
-        .find(|it| matches!(it.body, Body::ActionIntent(_)) && it.event.event_id == id)
+    events.iter().copied().find(|candidate| {
+        matches!(candidate.body, Body::ActionIntent(_)) && candidate.event.event_id == id
+    })
 }
 
 /// Returns the first outcome that any report of the call has. `unknown` counts only if there is no
 /// other.
 fn outcome_of<'a>(events: &[EventEntry<'a>], intent: EventEntry<'_>) -> Option<EventEntry<'a>> {
-    let first = |of: &EventEntry<'_>| of.entry.same_call_as().unwrap_or(of.entry.index);
-    let reports = events
-        .iter()
-        .filter(|it| matches!(it.body, Body::ActionIntent(_)) && first(it) == first(&intent));
-    let ids: Vec<_> = reports.map(|it| &it.event.event_id).collect();
-    let outcomes = events.iter().filter_map(|it| match it.body {
+    let first = |report: &EventEntry<'_>| report.entry.same_call_as().unwrap_or(report.entry.index);
+    let reports = events.iter().filter(|candidate| {
+        matches!(candidate.body, Body::ActionIntent(_)) && first(candidate) == first(&intent)
+    });
+
+    let ids: Vec<_> = reports.map(|candidate| &candidate.event.event_id).collect();
+    let outcomes = events.iter().filter_map(|candidate| match candidate.body {
         Body::ActionOutcome(outcome) if ids.contains(&&outcome.intent_event_id) => {
-            Some((outcome.status(), *it))
+            Some((outcome.status(), *candidate))
         }
         _ => None,
     });
@@ -188,37 +195,41 @@ fn outcome_of<'a>(events: &[EventEntry<'a>], intent: EventEntry<'_>) -> Option<E
 /// Returns the intent that the action names as its cause, or else the last that was declared before
 /// it.
 fn prompt(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink> {
-    let declared = |it: &&EventEntry<'_>| {
-        matches!(it.body, Body::IntentDeclared(_)) && it.entry.index < action.entry.index
+    let declared = |candidate: &&EventEntry<'_>| {
+        matches!(candidate.body, Body::IntentDeclared(_))
+            && candidate.entry.index < action.entry.index
     };
+
     let cause = action
         .event
         .session
         .as_ref()
-        .map(|it| it.parent_event_id.as_slice())
-        .filter(|it| !it.is_empty());
+        .map(|session| session.parent_event_id.as_slice())
+        .filter(|id| !id.is_empty());
     let named = events
         .iter()
         .filter(declared)
-        .find(|it| Some(it.event.event_id.as_slice()) == cause);
+        .find(|candidate| Some(candidate.event.event_id.as_slice()) == cause);
     let found = named.or_else(|| events.iter().rev().find(declared))?;
-    let Body::IntentDeclared(it) = found.body else {
+
+    let Body::IntentDeclared(intent) = found.body else {
         return None;
     };
-    let said = if it.summary_ref.is_empty() {
-        &it.template
+    let summary = if intent.summary_ref.is_empty() {
+        &intent.template
     } else {
-        &it.summary_ref
+        &intent.summary_ref
     };
+
     let purpose = action
         .entry
         .purpose_ids()
         .next()
-        .unwrap_or(&it.declared_purpose);
+        .unwrap_or(&intent.declared_purpose);
     Some(found.found(if purpose.is_empty() {
-        said.clone()
+        summary.clone()
     } else {
-        format!("{said} for {purpose}").trim_start().to_owned()
+        format!("{summary} for {purpose}").trim_start().to_owned()
     }))
 }
 
@@ -229,12 +240,12 @@ fn policy_decision(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<
         .entry
         .decision
         .as_ref()
-        .filter(|it| !it.rule_set_digest.is_empty())
+        .filter(|decision| !decision.rule_set_digest.is_empty())
         .map(|decision| {
             let rules: Vec<&str> = decision
                 .findings
                 .iter()
-                .map(|it| it.rule_id.as_str())
+                .map(|finding| finding.rule_id.as_str())
                 .collect();
             let verdict = if action.event.history {
                 "none, since it is history"
@@ -247,11 +258,15 @@ fn policy_decision(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<
                 format!("{verdict}: {}", rules.join(", "))
             })
         });
+
     by_rules.or_else(|| {
-        events.iter().find_map(|it| match it.body {
-            Body::PolicyDecision(said) if said.intent_event_id == action.event.event_id => {
-                let verdict = said.verdict().label();
-                Some(it.found(format!("{verdict} by {} {}", said.engine, said.policy_id)))
+        events.iter().find_map(|candidate| match candidate.body {
+            Body::PolicyDecision(decision) if decision.intent_event_id == action.event.event_id => {
+                let verdict = decision.verdict().label();
+                Some(candidate.found(format!(
+                    "{verdict} by {} {}",
+                    decision.engine, decision.policy_id
+                )))
             }
             _ => None,
         })
@@ -261,36 +276,37 @@ fn policy_decision(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<
 /// Returns where the credential of the action was issued, or else where the session showed it
 /// first.
 fn credential(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink> {
-    let of = |it: &EventEntry<'_>| {
-        it.event
+    let credential_of = |candidate: &EventEntry<'_>| {
+        candidate
+            .event
             .attribution
             .as_ref()
-            .and_then(|it| it.credential.clone())
-            .filter(|it| !it.credential_id.is_empty())
+            .and_then(|attribution| attribution.credential.clone())
+            .filter(|credential| !credential.credential_id.is_empty())
     };
+
     let id = action.entry.credential_id()?;
-    let issued = events.iter().find_map(|it| match it.body {
+    let issued = events.iter().find_map(|candidate| match candidate.body {
         Body::CredentialIssued(issued) => issued
             .credential
             .as_ref()
-            .filter(|it| it.credential_id == id)
-            .map(|_| it.found(format!("{id}, issued"))),
+            .filter(|credential| credential.credential_id == id)
+            .map(|_| candidate.found(format!("{id}, issued"))),
         _ => None,
     });
+
     issued.or_else(|| {
-        Some(
-            match events
-                .iter()
-                .find(|it| of(it).is_some_and(|it| it.credential_id == id))
-            {
-                Some(first) => first.found(format!(
-                    "{id}, first shown; no record of its issue in the session"
-                )),
-                None => action.found(format!(
-                    "{id}, inherited from the session that spawned this one"
-                )),
-            },
-        )
+        let first_use = events.iter().find(|candidate| {
+            credential_of(candidate).is_some_and(|credential| credential.credential_id == id)
+        });
+        Some(match first_use {
+            Some(first) => first.found(format!(
+                "{id}, first shown; no record of its issue in the session"
+            )),
+            None => action.found(format!(
+                "{id}, inherited from the session that spawned this one"
+            )),
+        })
     })
 }
 
@@ -298,40 +314,51 @@ fn session_id(entry: &LogEntry) -> Option<&str> {
     entry
         .session
         .as_ref()
-        .map(|place| place.session_id.as_str())
+        .map(|location| location.session_id.as_str())
 }
 
 fn session(first: &LogEntry) -> Option<ChainLink> {
-    let place = first.session.as_ref()?;
-    let attribution = first.event.as_ref().and_then(|it| it.attribution.as_ref());
-    let by = attribution
-        .and_then(|it| it.agent.as_ref())
-        .map_or("an unnamed agent", |it| it.agent_id.as_str());
-    let of = attribution
-        .and_then(|it| it.initiator.as_ref())
-        .map_or("nobody named", |it| it.subject.as_str());
+    let location = first.session.as_ref()?;
+    let attribution = first
+        .event
+        .as_ref()
+        .and_then(|event| event.attribution.as_ref());
+    let agent = attribution
+        .and_then(|attribution| attribution.agent.as_ref())
+        .map_or("an unnamed agent", |agent| agent.agent_id.as_str());
+    let subject = attribution
+        .and_then(|attribution| attribution.initiator.as_ref())
+        .map_or("nobody named", |initiator| initiator.subject.as_str());
+
     Some(ChainLink {
         index: first.index,
-        detail: format!("{} by {by} for {of}", place.session_id),
+        detail: format!("{} by {agent} for {subject}", location.session_id),
     })
 }
 
 fn describe_action(body: &Body) -> String {
     match body {
-        Body::ActionIntent(it) => {
-            let verb = it.verb().label();
-            let tool = it.tool.as_ref().map_or("", |tool| tool.name.as_str());
-            let resources: Vec<&str> = it.resources.iter().map(|it| it.uri.as_str()).collect();
+        Body::ActionIntent(intent) => {
+            let verb = intent.verb().label();
+            let tool = intent.tool.as_ref().map_or("", |tool| tool.name.as_str());
+            let resources: Vec<&str> = intent
+                .resources
+                .iter()
+                .map(|resource| resource.uri.as_str())
+                .collect();
             format!("{verb} {tool} {}", resources.join(" "))
                 .trim_end()
                 .to_owned()
         }
-        Body::DataAccess(it) => format!(
+        Body::DataAccess(access) => format!(
             "access to {}",
-            it.resource.as_ref().map_or("", |it| it.uri.as_str())
+            access
+                .resource
+                .as_ref()
+                .map_or("", |resource| resource.uri.as_str())
         ),
-        Body::ModelCall(it) => format!("model call to {}", it.request_model),
-        Body::MemoryAccess(it) => format!("memory {} {}", it.store_id, it.record_id),
+        Body::ModelCall(call) => format!("model call to {}", call.request_model),
+        Body::MemoryAccess(access) => format!("memory {} {}", access.store_id, access.record_id),
         _ => String::new(),
     }
 }
@@ -339,15 +366,16 @@ fn describe_action(body: &Body) -> String {
 /// Lists the vantages that reported a call, if there are several.
 fn seen_by(events: &[EventEntry<'_>], action: EventEntry<'_>) -> String {
     let first = action.entry.same_call_as().unwrap_or(action.entry.index);
-    let is_report = |it: &&EventEntry<'_>| {
-        matches!(it.body, Body::ActionIntent(_))
-            && (it.entry.index == first || it.entry.same_call_as() == Some(first))
+    let is_report = |report: &&EventEntry<'_>| {
+        matches!(report.body, Body::ActionIntent(_))
+            && (report.entry.index == first || report.entry.same_call_as() == Some(first))
     };
-    let vantage = |it: &EventEntry<'_>| it.event.vantage().label().to_owned();
+    let vantage = |report: &EventEntry<'_>| report.event.vantage().label().to_owned();
+
     let reports: Vec<_> = events
         .iter()
         .filter(is_report)
-        .map(|it| format!("{} in entry {}", vantage(it), it.entry.index))
+        .map(|report| format!("{} in entry {}", vantage(report), report.entry.index))
         .collect();
     if reports.len() < 2 {
         String::new()
@@ -357,19 +385,23 @@ fn seen_by(events: &[EventEntry<'_>], action: EventEntry<'_>) -> String {
 }
 
 fn describe_outcome(body: &Body) -> String {
-    let status = |it: v1::OutcomeStatus| it.label().to_owned();
+    let status = |status: v1::OutcomeStatus| status.label().to_owned();
     match body {
-        Body::ActionOutcome(it) if it.error_type.is_empty() => {
-            format!("{}, {} records", status(it.status()), it.records)
+        Body::ActionOutcome(outcome) if outcome.error_type.is_empty() => {
+            format!("{}, {} records", status(outcome.status()), outcome.records)
         }
-        Body::ActionOutcome(it) => format!("{}: {}", status(it.status()), it.error_type),
-        Body::DataAccess(it) => format!("{}, {} records", status(it.status()), it.records),
-        Body::ModelCall(it) => format!(
+        Body::ActionOutcome(outcome) => {
+            format!("{}: {}", status(outcome.status()), outcome.error_type)
+        }
+        Body::DataAccess(access) => {
+            format!("{}, {} records", status(access.status()), access.records)
+        }
+        Body::ModelCall(call) => format!(
             "{}, {} tokens",
-            status(it.status()),
-            it.input_tokens.saturating_add(it.output_tokens)
+            status(call.status()),
+            call.input_tokens.saturating_add(call.output_tokens)
         ),
-        Body::MemoryAccess(it) => format!("{} records", it.records),
+        Body::MemoryAccess(access) => format!("{} records", access.records),
         _ => String::new(),
     }
 }

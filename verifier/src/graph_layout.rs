@@ -64,12 +64,14 @@ impl<K: Clone + Ord> GraphLayout<K> {
                 y: MARGIN + row * size.row_step,
             }));
         }
+
         let anchors: BTreeMap<_, _> = boxes
             .iter()
-            .flat_map(|it| {
-                it.keys
+            .flat_map(|graph_box| {
+                graph_box
+                    .keys
                     .iter()
-                    .map(|key| (key, (it.x, it.y + size.height / 2)))
+                    .map(|key| (key, (graph_box.x, graph_box.y + size.height / 2)))
             })
             .collect();
         let ends = edges
@@ -79,6 +81,7 @@ impl<K: Clone + Ord> GraphLayout<K> {
             .filter(|(from, to)| from != to)
             .map(|(from, to)| (from.min(to), from.max(to)))
             .collect();
+
         let path = |((left, y1), (right, y2))| {
             let x1 = left + size.width;
             // An edge within one column leaves and arrives on the right.
@@ -90,14 +93,15 @@ impl<K: Clone + Ord> GraphLayout<K> {
             format!("M{x1} {y1}C{} {y1} {bend} {y2} {x2} {y2}", x1 + BEND)
         };
         let paths = pairs.into_iter().map(path).collect();
+
         let width = boxes
             .iter()
-            .map(|it| it.x + size.width + BEND)
+            .map(|graph_box| graph_box.x + size.width + BEND)
             .max()
             .unwrap_or(0);
         let height = boxes
             .iter()
-            .map(|it| it.y + size.height + MARGIN)
+            .map(|graph_box| graph_box.y + size.height + MARGIN)
             .max()
             .unwrap_or(0);
         Self {

@@ -71,7 +71,8 @@ impl HtmlReport {
         let mut content = ReportContent::default();
         let (report, subject) =
             verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
-        let (name, payloads) = (file_name(name), DisclosedPayloads::open(file));
+        let name = file_name(name);
+        let payloads = DisclosedPayloads::open(file);
         self.articles.push(match (report.integrity(), &subject) {
             (Integrity::Verified, Some(Subject::Audit(audit))) => {
                 content.audit_article(name, &report, audit, payloads.as_ref())
@@ -178,8 +179,9 @@ impl ReportContent {
         let warnings: String = report
             .warnings
             .iter()
-            .map(|it| format!("<p class=\"deny\">{}</p>", safe(it)))
+            .map(|warning| format!("<p class=\"deny\">{}</p>", safe(warning)))
             .collect();
+
         [
             format!(
                 "<article><h1>{}</h1><p class=\"note\">{} ({kind})</p>",
@@ -214,7 +216,10 @@ impl ReportContent {
         let timeline = has_timeline.then(|| {
             timeline::timeline(&self.rows, self.omitted, self.display_options(), payloads)
         });
-        let (own, unproven) = (audit.caveats(), audit.unproven());
+
+        // The audit's own article already shows its caveats and what it leaves unproven.
+        let own = audit.caveats();
+        let unproven = audit.unproven();
         let warnings = report
             .warnings
             .iter()
@@ -225,11 +230,12 @@ impl ReportContent {
                 .iter()
                 .filter(|fact| fact.name == UNPROVEN)
                 .map(|fact| &fact.value)
-                .filter(|it| !unproven.contains(it)),
+                .filter(|reason| !unproven.contains(reason)),
         );
         let warnings: String = warnings
-            .map(|it| format!("<p class=\"deny\">{}</p>", safe(it)))
+            .map(|warning| format!("<p class=\"deny\">{}</p>", safe(warning)))
             .collect();
+
         format!(
             "<article><p class=\"note\"><span class=\"verdict good\">Integrity: \
              verified</span>Rebuilt from the entries of {}</p>{warnings}{}{}{}</article>\n",
@@ -245,7 +251,7 @@ impl ReportContent {
             .rows
             .iter()
             .map(|row| row.session.as_str())
-            .filter(|it| !it.is_empty())
+            .filter(|session| !session.is_empty())
             .collect();
         DisplayOptions {
             sessions: sessions.len() > 1,

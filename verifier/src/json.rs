@@ -23,9 +23,10 @@ impl FileReport {
     #[must_use]
     pub fn to_json(&self) -> Value {
         let of = &self.report;
-        let check = |it: &Check| json!({ "name": it.name.as_str(), "outcome": outcome(it.outcome), "detail": it.detail });
-        let fact = |it: &Fact| json!({ "name": it.name, "value": it.value });
-        let open = |it: &NotProven| json!({ "name": it.as_str(), "sentence": it.sentence() });
+        let check = |check: &Check| json!({ "name": check.name.as_str(), "outcome": outcome(check.outcome), "detail": check.detail });
+        let fact = |fact: &Fact| json!({ "name": fact.name, "value": fact.value });
+        let open =
+            |claim: &NotProven| json!({ "name": claim.as_str(), "sentence": claim.sentence() });
         json!({
             "file": self.file,
             "kind": of.kind.map(EvidenceKind::as_str),

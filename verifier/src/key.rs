@@ -56,7 +56,9 @@ impl KeyName {
     /// # Errors
     /// [`KeyError::Name`].
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        let is_forbidden = |it: char| it.is_whitespace() || it.is_control() || it == '+';
+        let is_forbidden = |character: char| {
+            character.is_whitespace() || character.is_control() || character == '+'
+        };
         if text.is_empty() || text.len() > NAME_BYTES_MAX || text.contains(is_forbidden) {
             return Err(KeyError::Name(text.chars().take(NAME_BYTES_MAX).collect()));
         }

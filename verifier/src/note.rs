@@ -106,6 +106,7 @@ impl NoteSignature {
         let rest = line.strip_prefix(SIGNATURE_PREFIX).ok_or_else(malformed)?;
         let (name, encoded) = rest.split_once(' ').ok_or_else(malformed)?;
         let blob = STANDARD.decode(encoded).map_err(|_| malformed())?;
+
         let (id, signature) = blob
             .split_first_chunk::<4>()
             .filter(|(_, signature)| !signature.is_empty())
@@ -114,6 +115,7 @@ impl NoteSignature {
             line: number,
             source,
         })?;
+
         Ok(Self {
             name,
             id: KeyId(*id),
@@ -152,15 +154,18 @@ impl SignedNote {
         if bytes.len() > NOTE_BYTES_MAX {
             return Err(NoteError::TooLong { bytes: bytes.len() });
         }
+
         let note = std::str::from_utf8(bytes).map_err(|_| NoteError::NotText)?;
-        if note.contains(|it: char| it < ' ' && it != '\n') {
+        if note.contains(|character: char| character < ' ' && character != '\n') {
             return Err(NoteError::NotText);
         }
+
+        // The text may have empty lines of its own, so the signatures begin after the last one.
         let (text, lines) = note.rsplit_once("\n\n").ok_or(NoteError::Form)?;
-        let lines = lines
-            .strip_suffix('\n')
-            .filter(|_| !text.is_empty())
-            .ok_or(NoteError::Form)?;
+        let lines = lines.strip_suffix('\n').ok_or(NoteError::Form)?;
+        if text.is_empty() {
+            return Err(NoteError::Form);
+        }
         Ok(Self {
             text: format!("{text}\n"),
             signatures: parse_signatures(lines)?,
@@ -171,9 +176,9 @@ impl SignedNote {
     #[must_use]
     pub fn encode(&self) -> String {
         let mut note = format!("{}\n", self.text);
-        for one in &self.signatures {
-            let encoded = STANDARD.encode([&one.id.0[..], &one.signature].concat());
-            note.push_str(&format!("{SIGNATURE_PREFIX}{} {encoded}\n", one.name));
+        for line in &self.signatures {
+            let encoded = STANDARD.encode([&line.id.0[..], &line.signature].concat());
+            note.push_str(&format!("{SIGNATURE_PREFIX}{} {encoded}\n", line.name));
         }
         note
     }
@@ -198,14 +203,17 @@ fn parse_signatures(lines: &str) -> Result<Vec<NoteSignature>, NoteError> {
         if number > NOTE_SIGNATURES_MAX {
             return Err(NoteError::TooManySignatures);
         }
-        let one = NoteSignature::parse(line, number)?;
-        if !seen.insert((one.name.clone(), one.id)) {
+
+        let signature = NoteSignature::parse(line, number)?;
+        // Verification reads one line for each key, so a second line by that key would go
+        // unchecked.
+        if !seen.insert((signature.name.clone(), signature.id)) {
             return Err(NoteError::SignedTwice {
-                name: one.name,
-                id: one.id,
+                name: signature.name,
+                id: signature.id,
             });
         }
-        signatures.push(one);
+        signatures.push(signature);
     }
     Ok(signatures)
 }

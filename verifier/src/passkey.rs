@@ -34,11 +34,12 @@ pub(crate) fn may_sign(
         }) => tenant_id,
         _ => return false,
     };
+
     tenant != "*"
         && registration
             .tenants
             .iter()
-            .any(|it| it.tenant_id == *tenant)
+            .any(|allowed| allowed.tenant_id == *tenant)
         && command.signatures.len() == 1
         && command.expires_unix_ns.saturating_sub(committed_unix_ns) <= COMMAND_LIFE_MAX_NS
 }
@@ -50,7 +51,11 @@ pub(crate) fn verify_assertion(
     by: &v1::CommandSignature,
     assertion: &v1::PasskeyAssertion,
 ) -> Result<(), SignedError> {
-    let (data, client_data) = (&assertion.authenticator_data, &assertion.client_data_json);
+    let data = &assertion.authenticator_data;
+    let client_data = &assertion.client_data_json;
+
+    // The challenge ties the assertion to this command, and the origin to the registered page. That
+    // rules out an assertion made for another command or on another site.
     let challenge = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(command_signed_bytes(command)?));
     let start = format!(
         r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"{}""#,
@@ -60,6 +65,7 @@ pub(crate) fn verify_assertion(
         && (client_data.starts_with(format!(r#"{start},"crossOrigin":false"#).as_bytes())
             || *client_data == format!("{start}}}").as_bytes());
 
+    // The authenticator must have signed for the page's host, with the user present and verified.
     let host = passkey
         .page_origin
         .split_once("://")
@@ -70,6 +76,8 @@ pub(crate) fn verify_assertion(
             .get(32)
             .is_some_and(|flags| flags & USER_PRESENT != 0 && flags & USER_VERIFIED != 0);
 
+    // Only a compressed key and a signature with a low `s` are accepted, so that neither has a
+    // second valid form.
     let key = Some(&passkey.public_key)
         .filter(|key| matches!(key.first(), Some(2 | 3)))
         .and_then(|key| VerifyingKey::from_sec1_bytes(key).ok());

@@ -89,10 +89,13 @@ pub fn verify_payload(
     if commitment.algorithm() != v1::CommitmentAlgorithm::Blake3Keyed {
         return Err(PayloadMismatch::Algorithm);
     }
-    let (actual, committed) = (content.len() as u64, content::content_bytes(commitment));
+
+    let actual = content.len() as u64;
+    let committed = content::content_bytes(commitment);
     if actual != committed {
         return Err(PayloadMismatch::Size { actual, committed });
     }
+
     let salt: &[u8; 32] = salt.try_into().map_err(|_| PayloadMismatch::Salt)?;
     let computed = blake3::keyed_hash(salt, content);
     if computed.as_bytes()[..] == commitment.digest[..] {

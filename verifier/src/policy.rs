@@ -211,6 +211,7 @@ impl PolicyDraft {
         {
             return Err(PolicyLineError::DuplicateKey(key.name().to_string()));
         }
+
         self.logs.push(PolicyKey {
             key,
             url: url.map(word).transpose()?,
@@ -234,6 +235,7 @@ impl PolicyDraft {
                 role: "witness",
             });
         }
+        // One key under two names would count twice towards a quorum.
         if self
             .witnesses
             .values()
@@ -241,6 +243,7 @@ impl PolicyDraft {
         {
             return Err(PolicyLineError::DuplicateKey(key.name().to_string()));
         }
+
         let name = self.new_name(name)?;
         self.witnesses.insert(
             name.clone(),
@@ -264,6 +267,7 @@ impl PolicyDraft {
         members: &[&str],
     ) -> Result<(), PolicyLineError> {
         let name = self.new_name(name)?;
+
         let mut taken: BTreeSet<&str> = self
             .groups
             .iter()
@@ -274,10 +278,12 @@ impl PolicyDraft {
             if !self.is_defined(member) {
                 return Err(PolicyLineError::Undefined(member.to_owned()));
             }
+            // A witness in two groups could count twice towards one quorum.
             if !taken.insert(member) {
                 return Err(PolicyLineError::MemberTwice(member.to_owned()));
             }
         }
+
         let group = Group {
             name,
             threshold,
@@ -355,12 +361,14 @@ impl PolicyDraft {
             .split([' ', '\t'])
             .filter(|item| !item.is_empty())
             .collect();
+
         match items.as_slice() {
             [] => Ok(()),
             [FORMER, ..] if !self.ended.is_empty() => Err(PolicyLineError::EndedForm),
             [FORMER, items @ ..] => FormerSet::parse(items).map(|set| self.former.push(set)),
             [ENDED, items @ ..] => self.add_ended(EndedLog::parse(items)?),
             [PREFIX, items @ ..] => {
+                // A prefix line belongs to the ended log or former set above it.
                 let above = self
                     .ended
                     .last_mut()
@@ -406,12 +414,16 @@ impl Policy {
         if bytes.len() > POLICY_BYTES_MAX {
             return Err(PolicyError::TooLong { bytes: bytes.len() });
         }
+
         let text = std::str::from_utf8(bytes).map_err(|_| PolicyError::NotText)?;
-        let is_forbidden = |it: char| it.is_ascii_control() && it != '\n' && it != '\t';
+        let is_forbidden = |character: char| {
+            character.is_ascii_control() && character != '\n' && character != '\t'
+        };
         let lines = text
             .strip_suffix('\n')
-            .filter(|it| !it.contains(is_forbidden) && !it.starts_with('\u{feff}'))
+            .filter(|lines| !lines.contains(is_forbidden) && !lines.starts_with('\u{feff}'))
             .ok_or(PolicyError::NotText)?;
+
         let mut draft = PolicyDraft::default();
         for (text, line) in lines.split('\n').zip(1..) {
             draft
@@ -479,6 +491,7 @@ impl Policy {
                 .values()
                 .map(|line| format!("{line}\n")),
         );
+
         for group in &self.lines.groups {
             text.push_str(&format!(
                 "group {} {} {}\n",
@@ -487,6 +500,7 @@ impl Policy {
                 group.members.join(" ")
             ));
         }
+
         let quorum = match &self.quorum {
             Quorum::NotAsked => NO_QUORUM,
             Quorum::Of(name) => name,
@@ -560,7 +574,7 @@ fn tail(url: Option<&str>) -> String {
 
 fn word(text: &str) -> Result<String, PolicyLineError> {
     let is_word = !text.is_empty()
-        && !text.contains(|it: char| it == ' ' || it.is_ascii_control())
+        && !text.contains(|character: char| character == ' ' || character.is_ascii_control())
         && !text.starts_with('#');
     if is_word {
         Ok(text.to_owned())

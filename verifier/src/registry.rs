@@ -149,6 +149,8 @@ impl<T> RegistrationHistory<T> {
         self.0.entry(name).or_default().push((by, to));
     }
 
+    /// Returns the status that applied to the entry at `index`. A change takes effect only after
+    /// its own entry, so a command cannot authorize itself.
     fn before(&self, name: &str, index: EntryIndex) -> RegistrationStatus<'_, T> {
         let latest = self
             .0
@@ -196,6 +198,7 @@ impl Registry {
                 .collect(),
             retired: Vec::new(),
         };
+
         let index = EntryIndex(logs::first(logs::number(&genesis.origin)));
         for operator in &genesis.operators {
             registry
@@ -252,10 +255,11 @@ impl Registry {
             .0
             .get(operator)
             .and_then(|changes| changes.last()?.1.as_ref());
+
         let others = latest
             .into_iter()
             .flatten()
-            .filter(|it| credential_id(it) != id)
+            .filter(|registration| credential_id(registration) != id)
             .cloned();
         let all = others.chain(to).collect();
         self.passkeys.change(operator.to_owned(), by, Some(all));
@@ -284,13 +288,16 @@ impl Registry {
         self.signed(entry.index, Some(entry.committed_unix_ns), command)
     }
 
-    /// Like [`Self::authorised`]. Without a commit time, expiry is not checked.
+    /// Like [`Self::authorised`]. Without a commit time, expiry is not checked, and no passkey may
+    /// sign.
     fn signed(
         &self,
         index: EntryIndex,
         committed_unix_ns: Option<u64>,
         command: &v1::SignedCommand,
     ) -> Result<Action, CommandError> {
+        // The signatures cover the origin and the expiry. That rules out a command that was signed
+        // for another log, or held back and committed late.
         if command.origin != self.origin {
             return Err(CommandError::OtherOrigin {
                 index,
@@ -300,18 +307,23 @@ impl Registry {
         if committed_unix_ns.is_some_and(|committed| command.expires_unix_ns <= committed) {
             return Err(CommandError::Expired { index });
         }
+
         let decoded: v1::Command = decode_canonical("Command", &command.command)
             .map_err(|source| CommandError::Canonical { index, source })?;
         let action = decoded.action.ok_or(CommandError::NoAction { index })?;
         let (role, needed) = command_authority(&action);
+
+        // Every signature must be valid and by a key that was authorized at this index. One that is
+        // not rejects the command, even if the others would be enough.
         let mut signers = BTreeSet::new();
         for signature in &command.signatures {
             let verified = match &signature.passkey {
                 Some(assertion) => {
                     let (registration, passkey) = self.enrolled(index, signature, assertion)?;
-                    if !committed_unix_ns.is_some_and(|committed| {
+                    let may_sign = committed_unix_ns.is_some_and(|committed| {
                         passkey::may_sign(registration, &action, command, committed)
-                    }) {
+                    });
+                    if !may_sign {
                         return Err(CommandError::RoleMissing {
                             index,
                             operator: signature.operator_id.clone(),
@@ -327,6 +339,9 @@ impl Registry {
             verified.map_err(|source| CommandError::Signature { index, source })?;
             signers.insert(&signature.public_key);
         }
+
+        // Distinct keys are counted, so that one signer cannot meet a two-person rule by signing
+        // twice.
         if signers.len() < needed {
             return Err(CommandError::TooFewSigners {
                 index,
@@ -334,9 +349,12 @@ impl Registry {
                 needed,
             });
         }
+
         Ok(action)
     }
 
+    /// Checks that the signer was a registered operator at this index, with this key and this role.
+    /// A signature names its own key, so without this check anyone could sign.
     fn check_signer(
         &self,
         index: EntryIndex,
@@ -379,9 +397,9 @@ impl Registry {
             RegistrationStatus::Current(all) => {
                 let found = all
                     .iter()
-                    .find(|it| credential_id(it) == assertion.credential_id);
+                    .find(|registration| credential_id(registration) == assertion.credential_id);
                 found
-                    .and_then(|it| Some((it, it.passkey.as_ref()?)))
+                    .and_then(|registration| Some((registration, registration.passkey.as_ref()?)))
                     .ok_or(CommandError::OtherKey { index, operator })
             }
         }

@@ -39,7 +39,7 @@ impl FileReports {
     pub fn integrity(&self) -> Integrity {
         self.files
             .iter()
-            .map(|it| it.report.integrity())
+            .map(|file| file.report.integrity())
             .max()
             .unwrap_or(Integrity::Undecided)
     }
@@ -52,7 +52,7 @@ impl FileReports {
             Integrity::Verified => self
                 .files
                 .iter()
-                .map(|it| it.report.exit_code())
+                .map(|file| file.report.exit_code())
                 .max()
                 .unwrap_or(0),
             other => other.exit_code(),
@@ -68,7 +68,7 @@ impl FileReports {
         let count = |verdict| {
             self.files
                 .iter()
-                .filter(|it| it.report.integrity() == verdict)
+                .filter(|file| file.report.integrity() == verdict)
                 .count()
         };
         let (verified, wrong, undecided) = (
@@ -94,7 +94,7 @@ impl fmt::Display for FileReport {
 /// All text reports, and the summary line.
 impl fmt::Display for FileReports {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.files.iter().try_for_each(|it| it.fmt(out))?;
+        self.files.iter().try_for_each(|file| file.fmt(out))?;
         out.write_str(&self.summary())
     }
 }

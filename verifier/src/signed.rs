@@ -60,6 +60,8 @@ impl Refusal for SignedError {
 struct SignedBytesBuilder(Vec<u8>);
 
 impl SignedBytesBuilder {
+    /// Begins a message. The label keeps a signature from being reused for another kind of message,
+    /// and the origin from being replayed to another log.
     fn new(label: &str, origin: &str) -> Result<Self, SignedError> {
         Self(Vec::with_capacity(256))
             .text("label", label)?
@@ -152,6 +154,7 @@ pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, Sign
         expected: "at most 4294967295",
     };
     let length = u32::try_from(command.command.len()).map_err(wrong)?;
+
     let mut layout = SignedBytesBuilder::new(COMMAND_LABEL, &command.origin)?
         .exactly::<16>("nonce", &command.nonce)?
         .u64(command.expires_unix_ns)
@@ -270,6 +273,7 @@ fn verify_signature(
     let key = parse_public_key(public_key).ok_or_else(|| SignedError::Key {
         signer: signer.to_owned(),
     })?;
+
     let forged = || SignedError::Forged {
         signer: signer.to_owned(),
     };

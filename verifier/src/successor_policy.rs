@@ -20,18 +20,23 @@ impl Policy {
         let last = self
             .verify_checkpoint(proof.checkpoint.as_bytes())
             .ok()
-            .filter(|it| it.end.is_none())?;
+            .filter(|checkpoint| checkpoint.end.is_none())?;
         let exact = proof.entry.as_ref()?;
         last.verify_inclusion(exact, proof.index, &proof.path)
             .ok()?;
+
         let Body::LogEnded(next) = LogEntry::parse_at(exact, proof.index).ok()?.body else {
             return None;
         };
+
+        // The log must end with this entry, and the successor's origin must follow from the key
+        // that it names.
         if proof.index.0 + 1 != last.size.0
             || next.successor_origin != logs::successor(last.origin.as_str(), &next.log_public_key)
         {
             return None;
         }
+
         let key = VerifierKey::new(
             KeyName::parse(&next.successor_origin).ok()?,
             SignatureType::Ed25519,

@@ -78,6 +78,7 @@ impl TlogProof {
         if bytes.len() > TLOG_PROOF_BYTES_MAX {
             return Err(TlogProofError::TooLong { bytes: bytes.len() });
         }
+
         let text = std::str::from_utf8(bytes).map_err(|_| TlogProofError::Header)?;
         let body = text
             .strip_prefix(TLOG_PROOF_HEADER)
@@ -86,6 +87,7 @@ impl TlogProof {
         let (head, checkpoint) = body
             .split_once("\n\n")
             .ok_or(TlogProofError::NoCheckpoint)?;
+
         let mut lines = head.split('\n').peekable();
         let extra = lines.next_if(|line| line.starts_with("extra "));
         let index = lines
@@ -93,6 +95,7 @@ impl TlogProof {
             .and_then(|line| line.strip_prefix("index "))
             .and_then(parse_decimal)
             .ok_or(TlogProofError::Index)?;
+
         Ok(Self {
             entry: extra.map(parse_extra).transpose()?,
             index: EntryIndex(index.wrapping_add(first_index(checkpoint))),
@@ -123,6 +126,8 @@ impl TlogProof {
     }
 }
 
+/// Returns the index at which the checkpoint's log begins. Its origin, the first line, says which
+/// log of the ledger it is.
 fn first_index(checkpoint: &str) -> u64 {
     logs::first(logs::number(
         checkpoint.split('\n').next().unwrap_or_default(),
@@ -138,7 +143,8 @@ fn parse_extra(line: &str) -> Result<Vec<u8>, TlogProofError> {
 }
 
 fn parse_path_line((line, number): (&str, usize)) -> Result<LogHash, TlogProofError> {
-    parse_base64_hash(line)
-        .filter(|_| number <= PATH_HASHES_MAX)
-        .ok_or(TlogProofError::Path(number))
+    if number > PATH_HASHES_MAX {
+        return Err(TlogProofError::Path(number));
+    }
+    parse_base64_hash(line).ok_or(TlogProofError::Path(number))
 }

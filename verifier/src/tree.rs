@@ -1,5 +1,10 @@
 //! Proofs about Merkle trees: the verification algorithms of RFC 9162, for both hashes.
 //!
+//! An inclusion proof shows that a leaf is at an index of a tree. A consistency proof shows that a
+//! tree only grew. Each is a path of sibling hashes. The verifier derives the side of every sibling
+//! from the index and the sizes, so a prover chooses only the hashes, and wrong ones reach a
+//! trusted root only through a hash collision.
+//!
 //! The size of a tree always comes from something signed: a path that verifies at one size may
 //! verify at another too.
 
@@ -109,6 +114,7 @@ pub fn fold_path<H: TreeHash>(
     if index.0 >= size.0 {
         return Err(TreeError::IndexBeyondSize { index, size });
     }
+
     let mut cursor = Cursor {
         node: index.0,
         last: size.0 - 1,
@@ -117,6 +123,9 @@ pub fn fold_path<H: TreeHash>(
         whole: leaf,
         through_leaf: leaf,
     };
+
+    // A sibling on the right covers only later leaves, so it is no part of the tree that ends with
+    // this leaf.
     for sibling in path {
         match cursor.climb() {
             None => return Err(TreeError::PathTooLong { hashes: path.len() }),
@@ -127,6 +136,8 @@ pub fn fold_path<H: TreeHash>(
             Some(Side::Right) => roots.whole = H::node(&roots.whole, sibling),
         }
     }
+
+    // A path that stops early yields the root of a subtree, which must not pass for the whole tree.
     if cursor.is_at_root() {
         Ok(roots)
     } else {
@@ -174,19 +185,24 @@ pub fn verify_consistency<H: TreeHash>(
             newer: newer.size,
         });
     }
+
+    // Every tree extends the empty tree and itself, so only the roots are left to compare. Two
+    // roots at one size are a fork.
     if older.size.0 == 0 || older.size == newer.size {
         if !path.is_empty() {
             return Err(TreeError::PathTooLong { hashes: path.len() });
         }
-        return expect_root(
-            older.root,
-            if older.size.0 == 0 {
-                H::empty()
-            } else {
-                newer.root
-            },
-        );
+        let expected = if older.size.0 == 0 {
+            H::empty()
+        } else {
+            newer.root
+        };
+        return expect_root(older.root, expected);
     }
+
+    // One path must yield both roots. The first comparison shows that its hashes cover exactly the
+    // older tree's leaves, and the second that the newer tree begins with those hashes. Together
+    // they rule out that an old leaf was changed, removed or moved.
     let (computed_older, computed_newer) = fold_consistency(older, newer.size, path)?;
     expect_root(computed_older, older.root)?;
     expect_root(computed_newer, newer.root)
@@ -200,18 +216,25 @@ fn fold_consistency<H: TreeHash>(
 ) -> Result<(H, H), TreeError> {
     let mut siblings = path.iter();
     let too_short = TreeError::PathTooShort { hashes: path.len() };
-    // A complete older tree is a node of the newer one: the path leaves it out.
+
+    // The walk starts at the largest complete subtree that ends with the older tree's last leaf. If
+    // that is the whole older tree, its root is known and the path leaves it out.
     let start = if older.size.0.is_power_of_two() {
         older.root
     } else {
         *siblings.next().ok_or(too_short.clone())?
     };
+
     let mut cursor = Cursor {
         node: older.size.0 - 1,
         last: newer.0 - 1,
     };
+    // Each trailing one bit of the last leaf's index is one level inside that subtree.
     cursor.skip(cursor.node.trailing_ones());
-    let (mut older_root, mut newer_root) = (start, start);
+
+    // Siblings on the left are in both trees. Those on the right were appended later.
+    let mut older_root = start;
+    let mut newer_root = start;
     for sibling in siblings {
         match cursor.climb() {
             None => return Err(TreeError::PathTooLong { hashes: path.len() }),
@@ -222,6 +245,7 @@ fn fold_consistency<H: TreeHash>(
             Some(Side::Right) => newer_root = H::node(&newer_root, sibling),
         }
     }
+
     if cursor.is_at_root() {
         Ok((older_root, newer_root))
     } else {
@@ -240,6 +264,7 @@ fn expect_root<H: TreeHash>(computed: H, expected: H) -> Result<(), TreeError> {
     }
 }
 
+/// The side on which a sibling is, seen from the node that the walk has reached.
 enum Side {
     Left,
     Right,
@@ -247,7 +272,9 @@ enum Side {
 
 /// The position of a walk: `fn` and `sn` of RFC 9162.
 struct Cursor {
+    /// The index of the current node within its level.
     node: u64,
+    /// The index of the last node of that level.
     last: u64,
 }
 
@@ -261,15 +288,20 @@ impl Cursor {
         if self.is_at_root() {
             return None;
         }
+
         let is_lone = self.node == self.last && self.node.is_multiple_of(2);
+        // The last node of a level may lack a right sibling. It then moves up unchanged, and uses
+        // no hash of the path, until it is a right child.
         if is_lone {
             self.skip(self.node.trailing_zeros());
         }
+
         let side = if self.node % 2 == 1 {
             Side::Left
         } else {
             Side::Right
         };
+
         self.skip(1);
         Some(side)
     }
@@ -304,7 +336,9 @@ impl<H: TreeHash> Frontier<H> {
     /// # Errors
     /// [`TreeError`] when the path has the wrong length.
     pub fn before(index: LeafIndex, size: TreeSize, path: &[H]) -> Result<Self, TreeError> {
+        // Only the length of the path matters here, so any leaf will do.
         fold_path(H::empty(), index, size, path)?;
+
         let mut cursor = Cursor {
             node: index.0,
             last: size.0 - 1,
@@ -323,12 +357,15 @@ impl<H: TreeHash> Frontier<H> {
 
     /// Adds a leaf hash.
     pub fn push(&mut self, leaf: H) {
+        // As with the carry of a binary counter, the new leaf merges with one peak for each
+        // trailing one bit of the size.
         let mut node = leaf;
         for _ in 0..self.size.0.trailing_ones() {
             if let Some(left) = self.peaks.pop() {
                 node = H::node(&left, &node);
             }
         }
+
         self.peaks.push(node);
         self.size.0 += 1;
     }

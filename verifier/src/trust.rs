@@ -255,6 +255,7 @@ impl UnverifiedCheckpoint {
             .log_keys()
             .filter(|key| key.name() == origin)
             .collect();
+
         let mut signed_by = None;
         for &key in &keys {
             if let Some(line) = self.line_of(key) {
@@ -262,22 +263,26 @@ impl UnverifiedCheckpoint {
                 signed_by = Some(key);
             }
         }
-        let other_key = self
-            .note
-            .signatures()
-            .iter()
-            .find(|line| &line.name == origin);
+
         // After a loss the old key signs nothing: the policy names the last checkpoint itself.
         let pinned = policy
             .ended(origin)
             .filter(|ended| ended.last() == &self.checkpoint)
             .map(EndedLog::key);
+        let other_key = self
+            .note
+            .signatures()
+            .iter()
+            .find(|line| &line.name == origin);
         let successor = || {
             self.note
                 .signatures()
                 .iter()
                 .find_map(|line| policy.unknown_successor(&line.name))
         };
+
+        // Without a signature of a known key, the error tells a policy that may be out of date,
+        // which leaves the evidence undecided, from a note that the log did not sign.
         match (signed_by.or(pinned), other_key) {
             (Some(key), _) => Ok(key),
             (None, _) if let Some(error) = successor() => Err(error),
@@ -307,10 +312,17 @@ impl UnverifiedCheckpoint {
                 });
             }
         }
+
+        // The keys of an ended log may have leaked since, so cosignatures prove nothing here. Only
+        // the end that the policy pins counts.
         if policy.ended(&self.checkpoint.origin).is_some() {
             return policy.check_end(&self.checkpoint).map(|()| cosigners);
         }
-        let cosigned: BTreeSet<&str> = cosigners.iter().map(|it| it.name.as_str()).collect();
+
+        let cosigned: BTreeSet<&str> = cosigners
+            .iter()
+            .map(|cosigner| cosigner.name.as_str())
+            .collect();
         match policy.quorum() {
             Quorum::Of(quorum) if !policy.is_met_by(&cosigned) => self
                 .verify_former(policy)?
@@ -339,9 +351,13 @@ impl UnverifiedCheckpoint {
                     unix_s: self.verify_cosignature(key, line)?,
                 });
             }
+
             if cosigners.len() <= set.nodes().len() / 2 {
                 continue;
             }
+
+            // Retired keys can still sign a new tree of an old size. So a majority counts only for
+            // a tree that is proven to be a prefix of the set's last checkpoint.
             if set.proves(&self.checkpoint) {
                 return Ok(Some(cosigners));
             }
@@ -366,6 +382,7 @@ impl UnverifiedCheckpoint {
         let unix_s = u64::from_be_bytes(*time);
         // C2SP: the time must fit a signed 64-bit number.
         i64::try_from(unix_s).map_err(|_| forged())?;
+
         verify(
             key,
             &cosignature_signed_bytes(unix_s, self.note.text()),
@@ -375,6 +392,8 @@ impl UnverifiedCheckpoint {
         Ok(unix_s)
     }
 
+    /// Tells a quorum that was missed from one that this policy cannot judge: unknown signers may
+    /// be nodes that joined after it was written.
     fn quorum_error(&self, policy: &Policy, quorum: &str, cosigned: &BTreeSet<&str>) -> TrustError {
         let cosigned = cosigned.iter().map(ToString::to_string).collect();
         let is_known = |line: &NoteSignature| {
@@ -382,7 +401,7 @@ impl UnverifiedCheckpoint {
                 .logs()
                 .iter()
                 .chain(policy.witnesses().map(|(_, witness)| witness));
-            keys.any(|it| line.is_by(&it.key)) || line.name == self.checkpoint.origin
+            keys.any(|known| line.is_by(&known.key)) || line.name == self.checkpoint.origin
         };
         let unknown: Vec<_> = self
             .note
@@ -391,6 +410,7 @@ impl UnverifiedCheckpoint {
             .filter(|line| !is_known(line))
             .map(|line| format!("{}+{}", line.name, line.id))
             .collect();
+
         if unknown.is_empty() {
             TrustError::QuorumNotMet {
                 quorum: quorum.to_owned(),
@@ -468,7 +488,9 @@ impl Policy {
         else {
             return Ok(());
         };
-        let (size, last) = (checkpoint.size, ended.last().size);
+
+        let size = checkpoint.size;
+        let last = ended.last().size;
         if size > last && ended.end().is_loss() {
             Err(TrustError::Lost { size, last })
         } else if size >= last {
@@ -478,6 +500,8 @@ impl Policy {
             .iter()
             .any(|set| set.last().size <= last && set.proves(checkpoint))
         {
+            // It is a prefix of a former set's last checkpoint, which the policy places before the
+            // end.
             Ok(())
         } else {
             Err(TrustError::EndedLog { size, last })

@@ -57,6 +57,7 @@ fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
     let mut take = |number| slots.remove(&number);
     let policy = Policy::parse(&take(POLICY).unwrap_or_default())
         .map_err(|error| format!("The policy cannot be read: {error}"))?;
+
     let proof = take(CONSISTENCY_PROOF)
         .map(|text| ConsistencyProof::parse(&text))
         .transpose();
@@ -70,15 +71,16 @@ fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
             proof,
         }),
     };
-    let (file, evidence) = (
-        String::from_utf8_lossy(&take(NAME).unwrap_or_default()).into_owned(),
-        take(EVIDENCE).unwrap_or_default(),
-    );
+
+    let file = String::from_utf8_lossy(&take(NAME).unwrap_or_default()).into_owned();
+    let evidence = take(EVIDENCE).unwrap_or_default();
+
     let mut page = HtmlReport::default();
     let report = match take(ENTRY) {
         Some(entry) => verify_cose_receipt(&evidence, Some(&entry), &policy, held.as_ref()),
         None => page.verify(&file, &evidence, &policy, held.as_ref()),
     };
+
     let verdict = match report.integrity() {
         Integrity::Verified => "Verified",
         Integrity::ProvenWrong => "Proven wrong",

@@ -1,4 +1,9 @@
 //! Streaming verification of the paginated answer to a lineage query.
+//!
+//! The proof is a chain. The checkpoint proves the entries of each page, among them a state
+//! commitment. The commitment holds the root of a map, the map holds the root of each key's list,
+//! and a list names every entry that carries the key. The verifier works out from the entries which
+//! lists the query needs, so a node can leave out neither an entry nor a list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,7 +159,9 @@ impl AnswerVerifier {
         let has_ended = self.has_ended;
         let mut answer = self.answer?;
         let extent = answer.extent(has_ended);
-        let commitment = answer.commitment.map(|it| (it.index, it.size));
+        let commitment = answer
+            .commitment
+            .map(|commitment| (commitment.index, commitment.size));
         Some(AnswerSummary {
             question: answer.question,
             commitment,
@@ -166,13 +173,26 @@ impl AnswerVerifier {
 
     fn verify(&mut self, page: &v1::LineagePage) -> Result<VerifiedPage, AnswerFault> {
         self.check_order(page)?;
+
+        // The state is put back only if the page passes, so no later page can build on a rejected
+        // one.
         let is_first = self.answer.is_none();
         let mut answer = match self.answer.take() {
             Some(answer) => answer,
             None => AnswerState::begin(page)?,
         };
-        let shown = verify_included_entries(page, &self.checkpoint)?;
-        answer.check_commitment(page, &shown, &self.checkpoint, self.expected_query.as_ref())?;
+
+        // Inclusion rules out entries that are not in the log. The commitment is one of them.
+        let included = verify_included_entries(page, &self.checkpoint)?;
+        answer.check_commitment(
+            page,
+            &included,
+            &self.checkpoint,
+            self.expected_query.as_ref(),
+        )?;
+
+        // The first page has the entries on both sides of each time bound, which rules out a window
+        // that is narrower than the query's times.
         let bounds: BTreeSet<EntryIndex> = if is_first {
             window::bounds(&answer.question, self.checkpoint.size.0)
                 .into_iter()
@@ -181,24 +201,40 @@ impl AnswerVerifier {
             BTreeSet::new()
         };
         if is_first {
-            let most = limit(
+            let window_limit = limit(
                 answer.commitment.as_ref(),
                 &answer.question,
                 self.checkpoint.size,
             );
-            window::verify(&answer.question, self.checkpoint.size.0, most, &shown)?;
-            answer.shows_end = window::shows_end(&answer.question, most, &shown);
+            window::verify(
+                &answer.question,
+                self.checkpoint.size.0,
+                window_limit,
+                &included,
+            )?;
+            answer.shows_end = window::shows_end(&answer.question, window_limit, &included);
             answer.omits_misdated =
-                window::omits_misdated(&answer.question, &self.checkpoint, &shown);
+                window::omits_misdated(&answer.question, &self.checkpoint, &included);
         }
-        let listed = answer.take(page, &shown, &bounds)?;
-        answer.check_nothing_else(&shown, &listed, &bounds)?;
-        batch_parts::verify(shown.values().map(|it| &it.entry), page, &self.checkpoint)?;
-        let verified = answer.split_entries(page, shown, &listed);
+
+        // The page must have every entry that its lists name, and no others.
+        let listed = answer.take(page, &included, &bounds)?;
+        answer.check_nothing_else(&included, &listed, &bounds)?;
+
+        // The collectors' signatures rule out events that the ledger made up.
+        batch_parts::verify(
+            included.values().map(|included| &included.entry),
+            page,
+            &self.checkpoint,
+        )?;
+
+        let verified = answer.split_entries(page, included, &listed);
         self.answer = Some(answer);
         Ok(verified)
     }
 
+    /// Rules out a page that is skipped, repeated, added after the last one, or taken from another
+    /// answer.
     fn check_order(&self, page: &v1::LineagePage) -> Result<(), AnswerFault> {
         if self.has_ended {
             return Err(AnswerFault::BehindLast);
@@ -249,6 +285,8 @@ impl AnswerState {
         checkpoint: &VerifiedCheckpoint,
         request: Option<&v1::LineageQuestion>,
     ) -> Result<(), AnswerFault> {
+        // A log that ended in a loss may have no commitment that covers its last entries. The
+        // policy then pins the root of its map.
         let map_of_loss = checkpoint
             .end
             .filter(|end| end.size() == checkpoint.size)
@@ -260,24 +298,31 @@ impl AnswerState {
                 map_root,
             });
         } else if self.commitment_index != 0 {
-            let entry = included.get(&self.commitment_index).map(|it| &it.entry);
+            let entry = included
+                .get(&self.commitment_index)
+                .map(|included| &included.entry);
             self.commitment = Some(Commitment::read(EntryIndex(self.commitment_index), entry)?);
         } else if !(page.ranges.is_empty() && self.question.starts.is_empty()) {
             return Err(CommitmentError::NoneNamed.into());
         }
-        let most = limit(self.commitment.as_ref(), &self.question, checkpoint.size);
-        if self.question.to.0 > most {
+
+        // The lists say nothing about entries after the commitment, and one log nothing about
+        // another. The window must stay within both.
+        let window_limit = limit(self.commitment.as_ref(), &self.question, checkpoint.size);
+        if self.question.to.0 > window_limit {
             return Err(CommitmentError::Window {
                 to: self.question.to,
-                limit: most,
+                limit: window_limit,
             }
             .into());
         }
         if self.question.from.0 < logs::start(checkpoint.size.0) {
             return Err(AnswerFault::LogMissing(logs::log_of(self.question.from.0)));
         }
+
+        // A valid answer to another query could leave out anything.
         request.map_or(Ok(()), |request| {
-            Ok(self.question.check_matches_request(request, most)?)
+            Ok(self.question.check_matches_request(request, window_limit)?)
         })
     }
 
@@ -307,6 +352,7 @@ impl AnswerState {
                 WalkError::StrayList(key).into()
             }));
         }
+
         let mut listed = BTreeSet::new();
         for index in self.in_window(included) {
             if index == self.next {
@@ -319,11 +365,13 @@ impl AnswerState {
                 .into());
             }
         }
+
         // The window's last entry may have been on the first page, as a boundary.
         if page.last && self.boundary_entries.contains_key(&self.next.0) {
             listed.insert(self.next);
             self.next.0 += 1;
         }
+        // Stopping before the end of the window would hide its last entries.
         if page.last && self.next < self.question.to {
             return Err(PageEntryError::NotDense {
                 expected: self.next,
@@ -333,6 +381,8 @@ impl AnswerState {
         Ok(listed)
     }
 
+    /// For a query by keys: proves each range against the commitment, and feeds its entries to the
+    /// traversal.
     fn take_lists(
         &mut self,
         page: &v1::LineagePage,
@@ -345,17 +395,21 @@ impl AnswerState {
             .iter()
             .map(parse)
             .collect::<Result<Vec<_>, _>>()?;
-        for (range, of) in ranges.iter().zip(&page.ranges) {
-            range.verify_list(&of.range_path, commitment.size.0)?;
+        for (range, message) in ranges.iter().zip(&page.ranges) {
+            range.verify_list(&message.range_path, commitment.size.0)?;
         }
+
+        // The traversal learns keys and edges from the proven entries, never from the node.
         for index in self.in_window(included) {
             if self.walk.has_entry(index) {
                 return Err(PageEntryError::Repeated(index).into());
             }
-            if let Some(one) = included.get(&index.0) {
-                self.walk.record_entry(index, &EntryKeys::of(&one.entry));
+            if let Some(answer_entry) = included.get(&index.0) {
+                self.walk
+                    .record_entry(index, &EntryKeys::of(&answer_entry.entry));
             }
         }
+
         let mut listed = BTreeSet::new();
         for range in &ranges {
             self.take_range(range, &mut listed)?;
@@ -366,6 +420,8 @@ impl AnswerState {
         Ok(listed)
     }
 
+    /// Adds one range. It must continue the open list, or begin the list that the traversal needs
+    /// next.
     fn take_range(
         &mut self,
         range: &ListRange<'_>,
@@ -392,6 +448,8 @@ impl AnswerState {
                 OpenList::begin(range, &self.question)?
             }
         };
+
+        // Every listed entry must have been delivered, and must really carry the key.
         for index in OpenList::in_window(range, &self.question) {
             if !self.walk.has_entry(index) {
                 return Err(PageEntryError::Missing(index).into());
@@ -399,6 +457,7 @@ impl AnswerState {
             self.walk.take(index)?;
             listed.insert(index);
         }
+
         if list.is_finished(&self.question) {
             self.walk.close_list();
         } else {
@@ -444,23 +503,28 @@ impl AnswerState {
         included: BTreeMap<u64, AnswerEntry>,
         listed: &BTreeSet<EntryIndex>,
     ) -> VerifiedPage {
-        let (mut found, mut beside) = (Vec::new(), Vec::new());
-        for (index, one) in included {
+        let mut found = Vec::new();
+        let mut beside = Vec::new();
+        for (index, answer_entry) in included {
             if listed.contains(&EntryIndex(index)) {
                 self.boundary_entries.remove(&index);
-                found.push(one);
+                found.push(answer_entry);
             } else {
                 if self.question.contains(EntryIndex(index)) {
-                    self.boundary_entries.insert(index, one.clone());
+                    self.boundary_entries.insert(index, answer_entry.clone());
                 }
-                beside.push(one);
+                beside.push(answer_entry);
             }
         }
+
+        // A boundary entry comes on the first page, but becomes a result only on the page that
+        // lists it.
         found.extend(
             listed
                 .iter()
                 .filter_map(|index| self.boundary_entries.remove(&index.0)),
         );
+
         self.entries += found.len() as u64;
         let (nodes, edges) = self.walk.drain_found();
         VerifiedPage {
@@ -488,6 +552,7 @@ impl AnswerState {
                 from: self.question.to.0,
             };
         }
+
         if self.question.starts.is_empty() {
             return if has_ended {
                 AnswerExtent::Complete
@@ -498,6 +563,9 @@ impl AnswerState {
                 }
             };
         }
+
+        // Lists that reach the end of the commitment are still incomplete if the query's time goes
+        // on after it.
         if has_ended {
             return if self.shows_end {
                 AnswerExtent::Complete
@@ -508,6 +576,7 @@ impl AnswerState {
                 }
             };
         }
+
         match &self.open {
             Some(list) => AnswerExtent::CutShort {
                 list: Some(list.key.clone()),
@@ -529,13 +598,14 @@ pub(super) fn verify_included_entries(
     let leaves: Vec<_> = page
         .entries
         .iter()
-        .map(|one| {
+        .map(|indexed| {
             (
-                checkpoint.size.leaf_of(one.index),
-                LogHash::leaf(&one.entry),
+                checkpoint.size.leaf_of(indexed.index),
+                LogHash::leaf(&indexed.entry),
             )
         })
         .collect();
+
     let path = parse_path::<LogHash>(&page.log_path)
         .map_err(|error| AnswerFault::NotIncluded(error.into()))?;
     if !(leaves.is_empty() && path.is_empty()) {
@@ -549,11 +619,13 @@ pub(super) fn verify_included_entries(
             return Err(AnswerFault::NotIncluded(SetProofError::Tree(mismatch)));
         }
     }
+
+    // A window is proven by its edges only because commit times never decrease.
     let mut entries = BTreeMap::new();
     let mut newest = 0;
-    for (one, (_, leaf)) in page.entries.iter().zip(leaves) {
-        let index = EntryIndex(one.index);
-        let entry = LogEntry::parse_at(&one.entry, index)
+    for (indexed, (_, leaf)) in page.entries.iter().zip(leaves) {
+        let index = EntryIndex(indexed.index);
+        let entry = LogEntry::parse_at(&indexed.entry, index)
             .map_err(|source| AnswerFault::Entry { index, source })?;
         if entry.committed_unix_ns < newest {
             return Err(AnswerFault::TimeFalls(index));

@@ -124,38 +124,43 @@ pub(super) fn verify<'a>(
                 });
         }
     }
+
+    // Batches and statements must match one to one: no event goes without a statement, and no
+    // statement goes unchecked.
     let statements = in_order(&page.statements)?;
     if let Some(unused) = statements
         .keys()
-        .find(|place| !batches.contains_key(*place))
+        .find(|batch_id| !batches.contains_key(*batch_id))
     {
         return Err(BatchPartError::Unused(unused.to_string()));
     }
     if let Some((_, events)) = batches
         .iter()
-        .find(|(place, _)| !statements.contains_key(*place))
+        .find(|(batch_id, _)| !statements.contains_key(*batch_id))
     {
         return Err(BatchPartError::Missing(
             events.first().map_or(EntryIndex(0), |event| event.index),
         ));
     }
+
+    // The signature rules out a batch that the ledger made up. Whether its key was registered is
+    // checked elsewhere, against the registrations of an evidence file.
     if page.unsigned {
-        check_unsigned(statements.values().map(|of| of.statement), checkpoint)?;
+        check_unsigned(statements.values().map(|proof| proof.statement), checkpoint)?;
+    } else {
+        for (batch_id, proof) in &statements {
+            verify_statement(checkpoint.origin.as_str(), proof.statement).map_err(|source| {
+                BatchPartError::Signature {
+                    place: batch_id.to_string(),
+                    source,
+                }
+            })?;
+        }
     }
-    for (place, of) in statements.iter().filter(|_| !page.unsigned) {
-        verify_statement(checkpoint.origin.as_str(), of.statement).map_err(|source| {
-            BatchPartError::Signature {
-                place: place.to_string(),
-                source,
-            }
-        })?;
-    }
-    statements.iter().try_for_each(|(place, of)| {
-        verify_events(
-            place,
-            of,
-            batches.get(place).map(Vec::as_slice).unwrap_or_default(),
-        )
+
+    statements.iter().try_for_each(|(batch_id, proof)| {
+        let events = batches.get(batch_id).map(Vec::as_slice).unwrap_or_default();
+        verify_events(batch_id, proof, events)
     })
 }
 
@@ -171,7 +176,8 @@ pub(crate) fn check_unsigned<'a>(
              writes a new one",
         ));
     }
-    if statements.all(|it| it.signature.is_empty()) {
+
+    if statements.all(|statement| statement.signature.is_empty()) {
         Ok(())
     } else {
         Err(BatchPartError::Unsigned("a statement has one"))
@@ -184,21 +190,22 @@ struct StatementProof<'a> {
     path: &'a [Vec<u8>],
 }
 
+/// Indexes the statements by batch. They must be strictly ascending, so no batch has two.
 fn in_order(
     parts: &[v1::StatementPart],
 ) -> Result<BTreeMap<BatchId, StatementProof<'_>>, BatchPartError> {
     let mut statements = BTreeMap::<BatchId, StatementProof<'_>>::new();
     for part in parts {
         let statement = part.statement.as_ref().ok_or(BatchPartError::NoStatement)?;
-        let place = batch_id_of_statement(statement);
+        let batch_id = batch_id_of_statement(statement);
         if statements
             .last_key_value()
-            .is_some_and(|(last, _)| *last >= place)
+            .is_some_and(|(last, _)| *last >= batch_id)
         {
-            return Err(BatchPartError::Order(place.to_string()));
+            return Err(BatchPartError::Order(batch_id.to_string()));
         }
         statements.insert(
-            place,
+            batch_id,
             StatementProof {
                 statement,
                 path: &part.batch_path,
@@ -214,18 +221,22 @@ fn verify_events(
     events: &[PageEvent<'_>],
 ) -> Result<(), BatchPartError> {
     let StatementProof { statement, path } = proof;
+
     let mut first = None;
     for event in events {
         // A batch's entries are contiguous, so each must imply the same index for the batch's first
         // event.
-        let begins = event.index.0.checked_sub(u64::from(event.at.offset));
-        if begins.is_none()
+        let implied_first = event.index.0.checked_sub(u64::from(event.at.offset));
+        if implied_first.is_none()
             || event.at.count != statement.event_count
-            || *first.get_or_insert(begins) != begins
+            || *first.get_or_insert(implied_first) != implied_first
         {
             return Err(BatchPartError::OtherBatch(event.index));
         }
     }
+
+    // The statement's root covers the exact bytes and the offset of each event, which rules out one
+    // that the ledger altered, added or moved.
     let leaf = |event: &PageEvent<'_>| {
         (
             LeafIndex(event.at.offset.into()),
@@ -248,6 +259,7 @@ fn verify_events(
             expected: root.to_string(),
         }))
     };
+
     included().map_err(|source| BatchPartError::NotIncluded {
         place: batch_id.to_string(),
         source,

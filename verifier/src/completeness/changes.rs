@@ -50,7 +50,8 @@ impl ChangeList {
         checkpoint: &VerifiedCheckpoint,
         note: &[u8],
     ) -> Result<Self, ChangeListError> {
-        let (query, mut entries) = (Self::query(checkpoint.log()), Vec::new());
+        let query = Self::query(checkpoint.log());
+        let mut entries = Vec::new();
         let mut record = RecordVerifier::new(&query);
         for page in pages {
             entries.extend(
@@ -58,12 +59,15 @@ impl ChangeList {
                     .push(page, Vec::new(), checkpoint, note)
                     .map_err(ChangeListError)?
                     .into_iter()
-                    .map(|it| it.entry),
+                    .map(|included| included.entry),
             );
         }
         let proof = record
             .finish(checkpoint.log(), None)
             .map_err(ChangeListError)?;
+
+        // The list is complete only after the last unproven stretch, and up to what the commitment
+        // covers.
         let end = proof
             .commitment
             .map_or(query.from_index, |(_, size)| size.0);
@@ -71,6 +75,7 @@ impl ChangeList {
             Unproven::Unkeyed { indexes, .. } => indexes.end,
             Unproven::Log(log) => logs::first(log + 1),
         };
+
         entries.sort_by_key(|entry| entry.index);
         entries.dedup_by_key(|entry| entry.index);
         Ok(Self {

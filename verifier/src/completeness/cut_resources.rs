@@ -34,10 +34,12 @@ impl CutResources {
             && query.depth > 0
             && !query.starts.is_empty();
         let reaches = goes_down && (query.kinds.is_empty() || query.kinds.iter().any(is_affected));
+
         let first = self
             .0
             .first()
             .filter(|_| reaches || query.starts.iter().any(|key| is_affected(&key.dimension)))?;
+
         Some(match self.0.len() {
             1 => format!("entry {first} lists only some of its resources"),
             entries => format!(

@@ -29,27 +29,42 @@ impl EntryKeys {
     #[must_use]
     pub fn of(entry: &LogEntry) -> Self {
         let mut keys = KeyCollector::default();
-        if let Some(place) = &entry.session {
-            keys.add(Dimension::Session, &place.tenant_id, &place.session_id);
+        if let Some(location) = &entry.session {
+            keys.add(
+                Dimension::Session,
+                &location.tenant_id,
+                &location.session_id,
+            );
         }
+
         match (&entry.body, &entry.event) {
             (Body::Event(recorded), Some(event)) => {
                 keys.collector(recorded.at.as_ref().map(|at| &at.collector_id));
                 keys.event(event, entry.decision.as_ref());
             }
-            (Body::Rejection(of), _) => keys.collector(of.at.as_ref().map(|at| &at.collector_id)),
-            (Body::LaneClosed(of), _) => keys.collector(of.at.as_ref().map(|at| &at.collector_id)),
-            (Body::LaneOpened(of), _) => {
-                keys.collector(of.request.as_ref().map(|it| &it.collector_id))
+            (Body::Rejection(rejection), _) => {
+                keys.collector(rejection.at.as_ref().map(|at| &at.collector_id))
             }
-            (Body::Equivocation(of), _) => {
-                keys.collector(of.second.as_ref().map(|it| &it.collector_id))
+            (Body::LaneClosed(closed), _) => {
+                keys.collector(closed.at.as_ref().map(|at| &at.collector_id))
             }
-            (Body::Containment(of), _) => of.targets.iter().for_each(|target| keys.target(target)),
-            (Body::Command(of), _) => {
-                if let Some(action) = v1::Command::decode(&of.command[..])
+            (Body::LaneOpened(opened), _) => {
+                keys.collector(opened.request.as_ref().map(|request| &request.collector_id))
+            }
+            (Body::Equivocation(equivocation), _) => keys.collector(
+                equivocation
+                    .second
+                    .as_ref()
+                    .map(|statement| &statement.collector_id),
+            ),
+            (Body::Containment(containment), _) => containment
+                .targets
+                .iter()
+                .for_each(|target| keys.target(target)),
+            (Body::Command(signed), _) => {
+                if let Some(action) = v1::Command::decode(&signed.command[..])
                     .ok()
-                    .and_then(|it| it.action)
+                    .and_then(|command| command.action)
                 {
                     keys.command(&action);
                 }
@@ -67,6 +82,7 @@ impl EntryKeys {
                 _,
             ) => {}
         }
+
         keys.0
     }
 }
@@ -128,18 +144,20 @@ impl KeyCollector {
                 .up
                 .extend(key(Dimension::Session, tenant, &session.parent_session_id));
         }
+
         if let Some(attribution) = &event.attribution {
             self.attribution(tenant, attribution);
         }
-        for finding in decision.into_iter().flat_map(|it| &it.findings) {
+        for finding in decision.into_iter().flat_map(|decision| &decision.findings) {
             self.add(Dimension::Rule, tenant, &finding.rule_id);
         }
         if let Some(body) = &event.body {
             self.body(tenant, body);
         }
-        let is_touched = |it: &&EntryKey| {
+
+        let is_touched = |key: &&EntryKey| {
             matches!(
-                it.dimension,
+                key.dimension,
                 Dimension::Tool | Dimension::Server | Dimension::Resource | Dimension::System
             )
         };
@@ -161,6 +179,7 @@ impl KeyCollector {
             self.add(Dimension::Credential, tenant, credential),
         ];
         self.0.up.extend(above.into_iter().flatten());
+
         let hops = attribution
             .delegation
             .iter()
@@ -172,7 +191,7 @@ impl KeyCollector {
     }
 
     fn principal(&mut self, tenant: &str, candidate: Option<&v1::Principal>) -> Option<EntryKey> {
-        let principal = candidate.filter(|it| !it.subject.is_empty())?;
+        let principal = candidate.filter(|principal| !principal.subject.is_empty())?;
         let value = match principal.issuer.as_str() {
             "" => principal.subject.clone(),
             issuer => format!("{issuer} {}", principal.subject),
@@ -197,77 +216,86 @@ impl KeyCollector {
         let found = self.add(
             Dimension::Credential,
             tenant,
-            credential.map_or("", |it| &it.credential_id),
+            credential.map_or("", |credential| &credential.credential_id),
         );
         self.0.down.extend(found);
     }
 
     fn body(&mut self, tenant: &str, body: &EventBody) {
         match body {
-            EventBody::ActionIntent(it) => {
-                it.tool
+            EventBody::ActionIntent(intent) => {
+                intent
+                    .tool
                     .iter()
                     .for_each(|tool| self.tool(tenant, &tool.server_id, &tool.name));
-                it.resources
+                intent
+                    .resources
                     .iter()
                     .for_each(|resource| self.resource(tenant, resource));
             }
-            EventBody::ActionOutcome(it) => {
-                it.accesses
+            EventBody::ActionOutcome(outcome) => {
+                outcome
+                    .accesses
                     .iter()
                     .filter_map(|access| access.resource.as_ref())
                     .for_each(|resource| self.resource(tenant, resource));
             }
-            EventBody::DataAccess(it) => it
+            EventBody::DataAccess(access) => access
                 .resource
                 .iter()
                 .for_each(|resource| self.resource(tenant, resource)),
-            EventBody::McpConnected(it) => drop(self.add(Dimension::Server, tenant, &it.server_id)),
-            EventBody::ToolDefined(it) => self.tool(tenant, &it.server_id, &it.name),
-            EventBody::SubAgentSpawned(it) => {
-                self.add(Dimension::Agent, tenant, &it.child_agent_id);
-                let child = self.add(Dimension::Session, tenant, &it.child_session_id);
-                self.0.down.extend(child);
-                self.given_credential(tenant, it.child_credential.as_ref());
+            EventBody::McpConnected(connected) => {
+                drop(self.add(Dimension::Server, tenant, &connected.server_id))
             }
-            EventBody::HandedOff(it) => {
-                self.principal(tenant, it.to.as_ref());
-                let to = self.add(Dimension::Session, tenant, &it.to_session_id);
+            EventBody::ToolDefined(tool) => self.tool(tenant, &tool.server_id, &tool.name),
+            EventBody::SubAgentSpawned(spawned) => {
+                self.add(Dimension::Agent, tenant, &spawned.child_agent_id);
+                let child = self.add(Dimension::Session, tenant, &spawned.child_session_id);
+                self.0.down.extend(child);
+                self.given_credential(tenant, spawned.child_credential.as_ref());
+            }
+            EventBody::HandedOff(handoff) => {
+                self.principal(tenant, handoff.to.as_ref());
+                let to = self.add(Dimension::Session, tenant, &handoff.to_session_id);
                 self.0.down.extend(to);
             }
-            EventBody::CredentialIssued(it) => {
-                self.given_credential(tenant, it.credential.as_ref())
+            EventBody::CredentialIssued(issued) => {
+                self.given_credential(tenant, issued.credential.as_ref())
             }
-            EventBody::CredentialUsed(it) => {
+            EventBody::CredentialUsed(used) => {
                 self.add(
                     Dimension::Credential,
                     tenant,
-                    it.credential
+                    used.credential
                         .as_ref()
-                        .map_or("", |body| &body.credential_id),
+                        .map_or("", |credential| &credential.credential_id),
                 );
-                it.target
+                used.target
                     .iter()
                     .for_each(|target| self.resource(tenant, target));
             }
-            EventBody::CredentialRevoked(it) => {
-                drop(self.add(Dimension::Credential, tenant, &it.credential_id))
+            EventBody::CredentialRevoked(revoked) => {
+                drop(self.add(Dimension::Credential, tenant, &revoked.credential_id))
             }
-            EventBody::ApprovalRequested(it) => drop(self.principal(tenant, it.requester.as_ref())),
-            EventBody::ApprovalResolved(it) => drop(self.principal(tenant, it.approver.as_ref())),
-            EventBody::IdentityLinked(it) => {
-                self.principal(tenant, it.principal.as_ref());
-                self.principal(tenant, it.linked.as_ref());
+            EventBody::ApprovalRequested(requested) => {
+                drop(self.principal(tenant, requested.requester.as_ref()))
             }
-            EventBody::MemoryAccess(it) => {
-                if !it.record_id.is_empty() {
+            EventBody::ApprovalResolved(resolved) => {
+                drop(self.principal(tenant, resolved.approver.as_ref()))
+            }
+            EventBody::IdentityLinked(link) => {
+                self.principal(tenant, link.principal.as_ref());
+                self.principal(tenant, link.linked.as_ref());
+            }
+            EventBody::MemoryAccess(access) => {
+                if !access.record_id.is_empty() {
                     self.add(
                         Dimension::Resource,
                         tenant,
-                        &format!("memory:{}", joined(&it.store_id, &it.record_id)),
+                        &format!("memory:{}", joined(&access.store_id, &access.record_id)),
                     );
                 }
-                self.add(Dimension::System, tenant, &it.store_id);
+                self.add(Dimension::System, tenant, &access.store_id);
             }
             EventBody::RunStarted(_)
             | EventBody::RunEnded(_)

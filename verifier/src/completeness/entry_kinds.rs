@@ -78,7 +78,7 @@ fn named_tenant(entry: &LogEntry) -> Option<String> {
         Body::Command(_) | Body::ErasureDeferred(_) => match action_of(entry)? {
             Action::GrantRole(v1::GrantRole { grant })
             | Action::RevokeRole(v1::RevokeRole { grant }) => Some(grant?.tenant_id),
-            Action::RegisterOutlet(it) => Some(it.outlet?.tenant_id),
+            Action::RegisterOutlet(register) => Some(register.outlet?.tenant_id),
             Action::Release(_) | Action::ReleaseHold(_) | Action::RevokeCollector(_) => None,
             Action::RemoveOutlet(_) | Action::ResumeOutlet(_) | Action::VerifyOutlet(_) => None,
             other => Some(
@@ -110,6 +110,7 @@ pub(crate) fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
     ) {
         return kinds_of_event(body, decision);
     }
+
     let kind = match (&entry.body, action_of(entry)) {
         (_, Some(Action::ResolveApproval(_) | Action::WithdrawApproval(_))) => EntryKind::Approval,
         (Body::Containment(_), _) | (_, Some(Action::Contain(_) | Action::Release(_))) => {
@@ -129,17 +130,18 @@ pub(crate) fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
 }
 
 fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
-    let of_rules: Vec<_> = decision
+    let rule_findings: Vec<_> = decision
         .findings
         .iter()
         .filter(|finding| finding.kind() != FindingKind::BuiltIn)
         .collect();
+
     let is_call = matches!(body, EventBody::ActionIntent(_));
     let is_reported_approval = matches!(
         body,
         EventBody::ApprovalRequested(_) | EventBody::ApprovalResolved(_)
     );
-    let uses_approval = of_rules
+    let uses_approval = rule_findings
         .iter()
         .any(|finding| finding.kind() == FindingKind::Approved);
     let is_gap = match body {
@@ -154,10 +156,11 @@ fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
         }
         _ => false,
     };
+
     let kinds = [
         (EntryKind::Event, true),
         (EntryKind::Action, is_call && decision.same_call_as == 0),
-        (EntryKind::Finding, !of_rules.is_empty()),
+        (EntryKind::Finding, !rule_findings.is_empty()),
         (
             EntryKind::Refusal,
             is_call
@@ -172,7 +175,9 @@ fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
         ),
         (
             EntryKind::Containment,
-            of_rules.iter().any(|finding| finding.containment_id != 0),
+            rule_findings
+                .iter()
+                .any(|finding| finding.containment_id != 0),
         ),
         (EntryKind::Gap, is_gap),
     ];
@@ -235,13 +240,15 @@ pub(crate) fn is_unasked(event: &v1::Event) -> bool {
 
 /// Returns the activity of an event.
 pub(crate) fn activity_of(entry: &LogEntry) -> Option<String> {
-    let (event, decision) = (entry.event.as_ref()?, entry.decision.as_ref()?);
+    let event = entry.event.as_ref()?;
+    let decision = entry.decision.as_ref()?;
     let agent = entry.agent_id();
     let Some(EventBody::ActionIntent(call)) =
         event.body.as_ref().filter(|_| decision.same_call_as == 0)
     else {
         return Some(format!("OTHER\n{agent}\n\n"));
     };
+
     let class = if is_unasked(event) {
         "UNASKED"
     } else {

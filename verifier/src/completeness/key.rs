@@ -29,13 +29,15 @@ impl EntryKey {
     pub fn parse(message: &v1::Key) -> Option<Self> {
         let dimension = Dimension::try_from(message.dimension)
             .ok()
-            .filter(|it| *it != Dimension::Unspecified)?;
+            .filter(|dimension| *dimension != Dimension::Unspecified)?;
+
         let fits = |text: &str| u16::try_from(text.len()).is_ok();
-        let is_anybodys = dimension == Dimension::Collector;
+        let is_global = dimension == Dimension::Collector;
         let is_key = !message.value.is_empty()
             && fits(&message.value)
             && fits(&message.tenant_id)
-            && message.tenant_id.is_empty() == is_anybodys;
+            && message.tenant_id.is_empty() == is_global;
+
         is_key.then(|| Self {
             dimension,
             tenant_id: message.tenant_id.clone(),
@@ -57,6 +59,7 @@ impl EntryKey {
     #[must_use]
     pub fn hash(&self) -> KeyHash {
         let mut bytes = vec![u8::try_from(i32::from(self.dimension)).unwrap_or(0)];
+        // The lengths keep bytes from moving between the tenant and the value.
         for text in [&self.tenant_id, &self.value] {
             bytes.extend_from_slice(&u16::try_from(text.len()).unwrap_or(u16::MAX).to_be_bytes());
             bytes.extend_from_slice(text.as_bytes());

@@ -1,4 +1,9 @@
 //! Ranges of a key's list, and the checks that they are contiguous.
+//!
+//! A key's list has the index of every entry that carries the key, in ascending order. The map
+//! proves the list's length and root, and a set proof ties each range to its positions. The ranges
+//! are complete for a window if they have no gap, begin at position 0 or before the window, and end
+//! at the last position or after the window.
 
 use proofline_proto::v1;
 use thiserror::Error;
@@ -100,6 +105,7 @@ impl<'a> ListRange<'a> {
             .as_ref()
             .and_then(EntryKey::parse)
             .ok_or(RangeError::NoKey)?;
+
         let path = range
             .map_path
             .iter()
@@ -107,6 +113,7 @@ impl<'a> ListRange<'a> {
             .collect::<Result<Vec<_>, _>>()?;
         let value = parse_value(range)?;
         map::verify(&key.hash(), &value, &path, map_root)?;
+
         Ok(Self {
             key,
             value,
@@ -118,6 +125,7 @@ impl<'a> ListRange<'a> {
 
     /// Verifies that the indexes are in the list at their positions.
     pub(super) fn verify_list(&self, path: &[Vec<u8>], size: u64) -> Result<(), RangeError> {
+        // An absent key has no list, so its range must be empty.
         let MapValue::Listed { count, root } = self.value else {
             let is_plain = self.indexes.is_empty() && path.is_empty() && self.from == 0;
             return if is_plain {
@@ -126,9 +134,12 @@ impl<'a> ListRange<'a> {
                 Err(RangeError::Shape(self.key.clone()))
             };
         };
+
         if self.indexes.is_empty() {
             return Err(RangeError::Shape(self.key.clone()));
         }
+
+        // The commitment knows only the first `size` entries of the log.
         let rises = self
             .indexes
             .iter()
@@ -140,6 +151,9 @@ impl<'a> ListRange<'a> {
                 size,
             });
         }
+
+        // The indexes are placed at consecutive positions from `from` on, which rules out skipping
+        // one.
         let not_listed = |source| RangeError::NotListed {
             key: self.key.clone(),
             source,
@@ -147,9 +161,11 @@ impl<'a> ListRange<'a> {
         let leaf = |(position, index): (u64, &u64)| (LeafIndex(position), list_leaf(*index));
         let leaves: Vec<_> = (self.from..=u64::MAX).zip(self.indexes).map(leaf).collect();
         let path = parse_path::<ContentHash>(path).map_err(|error| not_listed(error.into()))?;
+        // The positions would run past `u64::MAX`.
         if leaves.len() != self.indexes.len() {
             return Err(RangeError::Shape(self.key.clone()));
         }
+
         let computed = fold_set(TreeSize(count), &leaves, &path).map_err(not_listed)?;
         let expected = ContentHash::from_bytes(root);
         if computed == expected {
@@ -209,6 +225,8 @@ pub(super) struct OpenList {
 impl OpenList {
     /// Starts a list from its first range.
     pub(super) fn begin(range: &ListRange<'_>, window: &LineageQuery) -> Result<Self, RangeError> {
+        // A range that starts in the middle of the list must start with an entry from before the
+        // window. Otherwise the positions before it could be in the window too.
         let is_head_missing = range.from > 0
             && range
                 .indexes
@@ -220,6 +238,7 @@ impl OpenList {
                 from: range.from,
             });
         }
+
         let mut list = Self {
             key: range.key.clone(),
             count: range.count,
@@ -236,6 +255,8 @@ impl OpenList {
         range: &ListRange<'_>,
         window: &LineageQuery,
     ) -> Result<(), RangeError> {
+        // A range must start where the previous one ended, or the entries between them would be
+        // left out.
         if (range.from, range.count) != (self.position, self.count) {
             return Err(RangeError::Gap {
                 key: self.key.clone(),
@@ -243,14 +264,18 @@ impl OpenList {
                 expected: self.position,
             });
         }
-        let behind = range
+
+        // One index after the window proves that the list has no more in it. A second one proves
+        // nothing.
+        let after_window = range
             .indexes
             .iter()
             .filter(|index| **index >= window.to.0)
             .count();
-        if behind > 1 {
+        if after_window > 1 {
             return Err(RangeError::Beyond(self.key.clone()));
         }
+
         self.position += range.indexes.len() as u64;
         self.last = range.indexes.last().copied().or(self.last);
         Ok(())

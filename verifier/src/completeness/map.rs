@@ -59,6 +59,9 @@ pub(super) enum MapValue {
 }
 
 /// Verifies the path from a key's lookup result to the map's root.
+///
+/// The key's hash fixes every turn of the path, so a key has one place in the map and one provable
+/// result. That rules out a shortened list, and a key with entries that is passed off as absent.
 pub(super) fn verify(
     key_hash: &KeyHash,
     value: &MapValue,
@@ -68,11 +71,14 @@ pub(super) fn verify(
     if path.len() > BITS {
         return Err(MapError::TooLong(path.len()));
     }
-    let begin = match value {
+
+    let start = match value {
         MapValue::Listed { count, root } => {
             leaf(key_hash, &[&count.to_be_bytes()[..], root].concat())
         }
         MapValue::Nothing => EMPTY,
+        // Another leaf proves absence only if it is a different key, and sits where this key would
+        // be.
         MapValue::Other { key, .. }
             if key == key_hash || !key.shares_prefix(key_hash, path.len()) =>
         {
@@ -80,14 +86,17 @@ pub(super) fn verify(
         }
         MapValue::Other { key, value } => leaf(key, value),
     };
+
     // The path starts at the leaf: its last hash is the sibling of a child of the root.
-    let folded = path
-        .iter()
-        .zip((0..path.len()).rev())
-        .fold(begin, |folded, (beside, depth)| match key_hash.bit(depth) {
-            0 => node(&folded, beside),
-            _ => node(beside, &folded),
-        });
+    let folded =
+        path.iter().zip((0..path.len()).rev()).fold(
+            start,
+            |folded, (sibling, depth)| match key_hash.bit(depth) {
+                0 => node(&folded, sibling),
+                _ => node(sibling, &folded),
+            },
+        );
+
     if folded == *root {
         Ok(())
     } else {

@@ -91,19 +91,22 @@ impl Commitment {
         entry: Option<&LogEntry>,
     ) -> Result<Self, CommitmentError> {
         let entry = entry.ok_or(CommitmentError::Missing(index))?;
-        let Body::StateCommitment(of) = &entry.body else {
+        let Body::StateCommitment(commitment) = &entry.body else {
             return Err(CommitmentError::Another(index));
         };
-        if of.size > index.0 {
+
+        // A commitment can speak only for entries that came before it.
+        if commitment.size > index.0 {
             return Err(CommitmentError::Size {
                 index,
-                size: of.size,
+                size: commitment.size,
             });
         }
-        let map_root = exactly("root", &of.map_root).map_err(CommitmentError::Root)?;
+
+        let map_root = exactly("root", &commitment.map_root).map_err(CommitmentError::Root)?;
         Ok(Self {
             index,
-            size: TreeSize(of.size),
+            size: TreeSize(commitment.size),
             map_root,
         })
     }

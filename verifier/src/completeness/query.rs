@@ -100,22 +100,26 @@ impl LineageQuery {
             .map(EntryKey::parse)
             .collect::<Option<Vec<_>>>()
             .ok_or(LineageQueryError::Unknown("start"))?;
-        if starts.iter().any(|it| !is_node(it.dimension)) {
+        if starts.iter().any(|key| !is_node(key.dimension)) {
             return Err(LineageQueryError::Unknown("start"));
         }
         let different: BTreeSet<_> = starts.iter().collect();
         if starts.len() > STARTS_MAX || different.len() != starts.len() {
             return Err(LineageQueryError::Starts(starts.len()));
         }
+
         if message.depth > DEPTH_MAX {
             return Err(LineageQueryError::Depth(message.depth));
         }
-        let (from, to) = (EntryIndex(message.from_index), EntryIndex(message.to_index));
+
+        let from = EntryIndex(message.from_index);
+        let to = EntryIndex(message.to_index);
         if from > to {
             return Err(LineageQueryError::Window { from, to });
         }
+
         let direction = parse_direction(message.direction)?;
-        let (from_unix_ns, to_unix_ns) = (message.from_unix_ns, message.to_unix_ns);
+
         Ok(Self {
             starts,
             direction,
@@ -123,8 +127,8 @@ impl LineageQuery {
             kinds: parse_kinds(&message.kinds)?,
             from,
             to,
-            from_unix_ns,
-            to_unix_ns,
+            from_unix_ns: message.from_unix_ns,
+            to_unix_ns: message.to_unix_ns,
         })
     }
 
@@ -179,6 +183,7 @@ impl LineageQuery {
         } else {
             request.to_index
         };
+
         let differences = [
             ("starts", starts.as_ref() != Some(&self.starts)),
             (
@@ -204,6 +209,7 @@ impl LineageQuery {
                 self.to_unix_ns == 0 && self.to.0 != to.max(self.from.0),
             ),
         ];
+
         let first = differences.into_iter().find(|(_, differs)| *differs);
         first.map_or(Ok(()), |(what, _)| Err(LineageQueryError::Another(what)))
     }
@@ -227,7 +233,11 @@ fn is_node(dimension: Dimension) -> bool {
 }
 
 fn parse_kinds(values: &[i32]) -> Result<BTreeSet<Dimension>, LineageQueryError> {
-    let parse = |kind: &i32| Dimension::try_from(*kind).ok().filter(|it| is_node(*it));
+    let parse = |kind: &i32| {
+        Dimension::try_from(*kind)
+            .ok()
+            .filter(|dimension| is_node(*dimension))
+    };
     values
         .iter()
         .map(parse)

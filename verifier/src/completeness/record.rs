@@ -159,28 +159,32 @@ impl<'a> RecordVerifier<'a> {
         if sample.is_some_and(|sample| sample.seed.is_empty() || !self.query.activity) {
             return Err(RecordError::SampleUncounted);
         }
+
         let period = self.period();
         let sample_end = sample
             .map(|sample| sample.before_index)
             .filter(|index| *index != 0)
             .unwrap_or(u64::MAX);
-        let (mut proof, mut strata) = (
-            RecordProof {
-                pages: self.pages,
-                misdated: self.repairs.clone(),
-                ..RecordProof::default()
-            },
-            Vec::new(),
-        );
+        let mut proof = RecordProof {
+            pages: self.pages,
+            misdated: self.repairs.clone(),
+            ..RecordProof::default()
+        };
+        let mut strata = Vec::new();
+
         for number in 0..=newest {
             let Some(log) = self.logs.iter().find(|log| log.checkpoint.log() == number) else {
                 proof.add_missing_log(number, &period);
                 continue;
             };
+
+            // From apply version 3 on, entries carry their kinds as keys, and the lists prove that
+            // none is missing. Before that, only an unbroken run of entries proves it.
             let covered = self.covered(log, newest)?;
             let keyed = log.kinds_from.unwrap_or(covered.end).min(covered.end)..covered.end;
             self.check_kinds(log, &period, &keyed)?;
             let unkeyed = proof.add_unkeyed(log, &period, covered.start..keyed.start);
+
             if self.query.activity {
                 let window = overlap(&period, &keyed);
                 self.add_activity(&mut proof, log, &window)?;
@@ -203,6 +207,7 @@ impl<'a> RecordVerifier<'a> {
             }
             proof.add_log(log, &period, &covered);
         }
+
         if let Some(sample) = sample {
             self.draw(&mut proof, sample, &strata)?;
         }
@@ -211,6 +216,8 @@ impl<'a> RecordVerifier<'a> {
 
     /// Returns the narrowest window that the entries in the file prove to hold the period.
     fn period(&self) -> Range<u64> {
+        // Commit times never decrease within a log, so an entry from before the period proves the
+        // same of all earlier ones, and an entry from after it of all later ones.
         let entries = || self.logs.iter().flat_map(|log| &log.entries);
         let from = entries()
             .rfind(|entry| entry.placement == Placement::Before)
@@ -219,6 +226,7 @@ impl<'a> RecordVerifier<'a> {
         let after = entries()
             .find(|entry| entry.placement == Placement::After)
             .map(|entry| entry.index);
+
         let to = after
             .into_iter()
             .chain(Some(self.query.to_index).filter(|index| *index != 0))
@@ -237,9 +245,12 @@ impl<'a> RecordVerifier<'a> {
                 fault,
             })
         };
+
+        // Without its last page, a log could lack any of its lists.
         if !log.has_ended {
             return Err(RecordError::CutShort(number));
         }
+        // The genesis names the first apply version, which decides whether the entries have lists.
         if log
             .entries
             .first()
@@ -247,13 +258,18 @@ impl<'a> RecordVerifier<'a> {
         {
             return Err(RecordError::NoGenesis(number));
         }
+
         let reach = log.kinds_from.map_or(size.0, |first| {
             log.commitment
                 .map_or(first, |commitment| commitment.size.0.max(first))
         });
+
         if number == newest {
             return Ok(logs::first(number)..reach);
         }
+
+        // An earlier log must reach the end that the policy pins. An older checkpoint or commitment
+        // would hide its last entries.
         let end = log
             .checkpoint
             .end
@@ -272,16 +288,19 @@ impl<'a> RecordVerifier<'a> {
         keyed: &Range<u64>,
     ) -> Result<(), RecordError> {
         for kind in self.query.kinds() {
+            // Changes and incidents are needed from the start of the log, and reviews up to its
+            // end.
             let window = match kind {
                 EntryKind::Change | EntryKind::Incident => 0..period.end,
                 EntryKind::Review => period.start..u64::MAX,
                 _ => period.clone(),
             };
             let window = overlap(&window, keyed);
-            for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS]
-                .into_iter()
-                .filter(|_| !window.is_empty())
-            {
+            if window.is_empty() {
+                continue;
+            }
+
+            for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS] {
                 let key = kind_key(tenant, kind);
                 log.positions(&key, &window)?
                     .try_for_each(|position| log.listed(&key, position).map(drop))?;
@@ -290,6 +309,8 @@ impl<'a> RecordVerifier<'a> {
         Ok(())
     }
 
+    /// Returns the positions in the tenant's list of a kind that fall in a window. Their number is
+    /// proven without the entries themselves.
     fn count(
         &self,
         log: &LogRecord,
@@ -318,13 +339,17 @@ impl<'a> RecordVerifier<'a> {
         {
             log.listed(&kind_key(&self.query.tenant_id, EntryKind::Event), edge)?;
         }
+
+        // Every event has exactly one activity. What the activities in the file do not account for
+        // is reported as other events, so leaving one out cannot lower the total.
         let mut left = events.end - events.start;
         for key in log.activities() {
             let positions = log.positions(key, window)?;
             let Some(last) = positions.clone().next_back() else {
                 continue;
             };
-            let (last, events) = (log.listed(key, last)?, positions.end - positions.start);
+            let last = log.listed(key, last)?;
+            let events = positions.end - positions.start;
             left = left
                 .checked_sub(events)
                 .ok_or(RecordError::TooManyEvents(log.checkpoint.log()))?;
@@ -342,6 +367,8 @@ impl<'a> RecordVerifier<'a> {
         Ok(())
     }
 
+    /// Draws the sample again from the proven population. Every chosen action must be in the file,
+    /// which rules out an exporter picking its own.
     fn draw(
         &self,
         proof: &mut RecordProof,
@@ -353,6 +380,7 @@ impl<'a> RecordVerifier<'a> {
             Stratum::Listed(_, positions) => positions.end - positions.start,
         };
         proof.population = strata.iter().map(size).sum();
+
         let key = kind_key(&self.query.tenant_id, EntryKind::Action);
         let mut chosen = sample_positions(
             &self.query.tenant_id,
@@ -362,6 +390,7 @@ impl<'a> RecordVerifier<'a> {
         )
         .into_iter()
         .peekable();
+
         let mut first = 0;
         for stratum in strata {
             while let Some(position) = chosen.next_if(|position| *position < first + size(stratum))
@@ -410,6 +439,7 @@ impl RecordProof {
                 .entries_in(&(window.end..u64::MAX))
                 .first()
                 .map(|next| next.unix_ns);
+            // Indexes are distinct, so the count shows whether every entry of the window is there.
             let is_whole = log.entries_in(window).len() as u64 == window.end - window.start;
             (!is_whole).then(|| Unproven::Unkeyed {
                 indexes: window.clone(),
@@ -418,6 +448,7 @@ impl RecordProof {
         };
         self.unproven_before
             .extend(unproven(&overlap(&(0..period.start), &unkeyed)));
+
         let window = overlap(period, &unkeyed);
         let Some(gap) = unproven(&window) else {
             log.counted_activity.iter().for_each(|(name, tally)| {
@@ -425,6 +456,8 @@ impl RecordProof {
             });
             return Some(window);
         };
+
+        // With entries missing, only the node's own counts are left, and they are unproven.
         self.unproven.push(gap);
         for &v1::ActivityCount {
             ref activity,
@@ -457,6 +490,7 @@ impl RecordProof {
                     since_unix_ns,
                 }),
         );
+
         let window = overlap(period, covered);
         self.segments.push(LogSegment {
             is_unsigned: log.is_unsigned,
@@ -470,6 +504,7 @@ impl RecordProof {
                 EntryIndex(window.end),
             )
         });
+
         self.commitment = log
             .commitment
             .map(|commitment| (commitment.index, commitment.size));

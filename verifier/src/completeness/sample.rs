@@ -13,6 +13,7 @@ pub fn sample_positions(tenant: &str, seed: &str, population: u64, size: u32) ->
     if population <= u64::from(size) {
         return (0..population).collect();
     }
+
     let mut common = blake3::Hasher::new_derive_key(SAMPLE_CONTEXT);
     for text in [tenant, seed] {
         common
@@ -20,6 +21,9 @@ pub fn sample_positions(tenant: &str, seed: &str, population: u64, size: u32) ->
             .update(text.as_bytes());
     }
     common.update(&population.to_be_bytes());
+
+    // Drawing from 128 bits makes the bias of the remainder negligible. A position that is drawn
+    // twice counts once.
     let mut chosen = BTreeSet::new();
     for draw in 0_u64.. {
         if chosen.len() as u64 == u64::from(size) {

@@ -55,6 +55,8 @@ pub fn fold_set<H: TreeHash>(
     path: &[H],
 ) -> Result<H, SetProofError> {
     let (last, _) = leaves.last().ok_or(SetProofError::NoLeaf)?;
+    // `subtree` splits the leaves by position. One that is repeated, out of order or beyond the
+    // tree could go unhashed, and still pass as proven.
     if let Some((_, (index, _))) = leaves
         .iter()
         .zip(leaves.iter().skip(1))
@@ -65,10 +67,12 @@ pub fn fold_set<H: TreeHash>(
     if last.0 >= size.0 {
         return Err(SetProofError::BeyondSize { index: *last, size });
     }
-    let mut beside = path.iter();
+
+    let mut siblings = path.iter();
     let root =
-        subtree(0, size.0, leaves, &mut beside).ok_or(SetProofError::TooShort(path.len()))?;
-    if beside.next().is_some() {
+        subtree(0, size.0, leaves, &mut siblings).ok_or(SetProofError::TooShort(path.len()))?;
+    // Every hash must be used, so that a set has only one valid proof.
+    if siblings.next().is_some() {
         Err(SetProofError::TooLong(path.len()))
     } else {
         Ok(root)
@@ -89,6 +93,7 @@ fn subtree<'a, H: TreeHash + 'a>(
     if leaves_count == 1 {
         return Some(*leaf);
     }
+
     // The largest power of two that is smaller than the number of leaves.
     let left_count = 1 << (u64::BITS - 1 - (leaves_count - 1).leading_zeros());
     let middle = first + left_count;

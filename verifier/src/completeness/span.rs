@@ -146,15 +146,18 @@ impl SpanVerifier {
             .map(|part| part.extent.clone())
             .or_else(|| self.first_gap());
         let newest = self.newest.or(unfinished)?;
+
         let mut question = LineageQuery {
             from: self.stretches.first()?.from,
             to: self.stretches.last()?.to,
             ..newest.question
         };
-        if let Some(asked) = &self.expected_query {
-            (question.from_unix_ns, question.to_unix_ns) = (asked.from_unix_ns, asked.to_unix_ns);
+        if let Some(request) = &self.expected_query {
+            (question.from_unix_ns, question.to_unix_ns) =
+                (request.from_unix_ns, request.to_unix_ns);
         }
-        let entries = self.stretches.iter().map(|it| it.entries).sum();
+
+        let entries = self.stretches.iter().map(|segment| segment.entries).sum();
         Some(AnswerSummary {
             question,
             commitment: newest.commitment,
@@ -183,11 +186,12 @@ impl SpanVerifier {
         if let Some(stretch) = self.too_narrow.and_then(|log| self.stretch(log)) {
             return Some(at(stretch.to.0));
         }
+
         let answered = &self.newest.as_ref()?.question;
         let times = self
             .expected_query
             .as_ref()
-            .map(|asked| (asked.from_unix_ns, asked.to_unix_ns));
+            .map(|request| (request.from_unix_ns, request.to_unix_ns));
         let (from_unix_ns, to_unix_ns) =
             times.unwrap_or((answered.from_unix_ns, answered.to_unix_ns));
 
@@ -198,6 +202,7 @@ impl SpanVerifier {
         {
             return Some(at(logs::first(self.first - 1)));
         }
+
         // The log ends before the time does, and its successor has not answered.
         let last = self.stretches.last()?;
         let is_passed = |end: LogEnd| {
@@ -209,6 +214,7 @@ impl SpanVerifier {
         if to_unix_ns != 0 && last.end.is_some_and(is_passed) {
             return Some(at(last.to.0));
         }
+
         self.stretches
             .iter()
             .filter_map(LogSegment::passed_end)
@@ -224,7 +230,11 @@ impl SpanVerifier {
     ) -> Result<VerifiedPage, AnswerFault> {
         self.allow_times_before_repair(page);
         let (log, question) = self.wanted.as_ref().ok_or(AnswerFault::BehindLast)?;
-        let (log, is_open) = (*log, question.to_index == 0);
+        let log = *log;
+        let is_open = question.to_index == 0;
+
+        // The verifier decides which log and query come next, so a node cannot skip a log or answer
+        // something else.
         let mut part = match self.part.take() {
             Some(part) => part,
             None if checkpoint.log() != log => return Err(AnswerFault::LogMissing(log)),
@@ -234,10 +244,12 @@ impl SpanVerifier {
             None => AnswerVerifier::new(checkpoint.clone(), note),
         };
         let mut verified = part.push(page).map_err(|error| error.fault)?;
+
         if self.stretch(log).is_none() {
             self.begin_log(page, part.checkpoint())?;
         }
         self.keep(log, page, &mut verified);
+
         if page.last {
             let size = part.checkpoint().size.0;
             let is_first = self
@@ -251,6 +263,7 @@ impl SpanVerifier {
         } else {
             self.part = Some(part);
         }
+
         if let Some(walk) = &mut self.walk {
             (verified.nodes, verified.edges) = walk.drain_found();
         }
@@ -328,12 +341,12 @@ impl SpanVerifier {
             verified.beside.extend(
                 verified
                     .found
-                    .extract_if(.., |one| walk.has_entry(one.entry.index)),
+                    .extract_if(.., |found| walk.has_entry(found.entry.index)),
             );
-            verified
-                .found
-                .iter()
-                .for_each(|one| walk.record_entry(one.entry.index, &EntryKeys::of(&one.entry)));
+            verified.found.iter().for_each(|found| {
+                walk.record_entry(found.entry.index, &EntryKeys::of(&found.entry))
+            });
+
             for (key, range) in page
                 .ranges
                 .iter()
@@ -344,6 +357,7 @@ impl SpanVerifier {
                 list.extend(range.indexes.iter().filter(|index| new.contains(index)));
             }
         }
+
         stretch.entries += verified.found.len() as u64;
         stretch.is_unsigned |= page.unsigned;
     }
@@ -357,12 +371,15 @@ impl SpanVerifier {
         is_open: bool,
         summary: AnswerSummary,
     ) -> Result<(), AnswerFault> {
-        let (question, is_by_key) = (&summary.question, !summary.question.starts.is_empty());
-        let vouched = summary
+        let question = &summary.question;
+        let is_by_key = !question.starts.is_empty();
+        let covered = summary
             .commitment
             .filter(|_| is_by_key)
             .map_or(size, |(_, size)| size.0);
-        if question.to_unix_ns != 0 && question.to.0 < vouched {
+
+        // If the time range ends inside this log, no later log is needed.
+        if question.to_unix_ns != 0 && question.to.0 < covered {
             self.last = log;
         } else if let Some((end, stretch)) = self
             .ends
@@ -378,28 +395,32 @@ impl SpanVerifier {
         } else if log < self.last {
             return Err(AnswerFault::EndUnknown(log));
         }
+
         self.newest = Some(summary);
         Ok(())
     }
 
     fn next_part(&mut self) -> Result<Option<(u32, v1::LineageQuestion)>, AnswerFault> {
+        // Every log answers the original query first.
         if let Some(next) = self
             .stretches
             .last()
-            .map(|it| it.log() + 1)
+            .map(|segment| segment.log() + 1)
             .filter(|next| *next <= self.last)
         {
             return Ok(Some((next, self.query_for(next))));
         }
+
         let Some(walk) = &mut self.walk else {
             return Ok(None);
         };
+        // The traversal then advances as far as all logs have supplied its lists.
         while let Some(key) = walk.expected() {
-            let list = |of: &LogSegment| self.lists.get(&of.log())?.get(&key);
+            let list = |segment: &LogSegment| self.lists.get(&segment.log())?.get(&key);
             if let Some(lacking) = self
                 .stretches
                 .iter()
-                .find(|it| it.from < it.to && list(it).is_none())
+                .find(|segment| segment.from < segment.to && list(segment).is_none())
             {
                 return Ok(Some((lacking.log(), self.follow_up_query(lacking))));
             }
@@ -416,12 +437,13 @@ impl SpanVerifier {
     /// Builds a follow-up query for the lists of as many pending nodes as fit.
     fn follow_up_query(&self, segment: &LogSegment) -> v1::LineageQuestion {
         // Only a downward query returns the lists of child sessions.
-        let goes_down = self.expected_query.as_ref().is_some_and(|it| {
+        let goes_down = self.expected_query.as_ref().is_some_and(|query| {
             matches!(
-                it.direction(),
+                query.direction(),
                 LineageDirection::Down | LineageDirection::Both
             )
         });
+
         let has = |key: &EntryKey| {
             self.lists
                 .get(&segment.log())
@@ -436,7 +458,9 @@ impl SpanVerifier {
         let lacks = |key: &&EntryKey| {
             !has(key) || (goes_down && key.dimension == Dimension::Session && !has_children(key))
         };
-        let (mut starts, mut bytes) = (Vec::new(), 0);
+
+        let mut starts = Vec::new();
+        let mut bytes = 0;
         for key in self
             .walk
             .iter()
@@ -453,6 +477,7 @@ impl SpanVerifier {
             }
             starts.push(key);
         }
+
         let direction = if goes_down {
             LineageDirection::Down
         } else {

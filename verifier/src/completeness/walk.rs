@@ -148,6 +148,7 @@ impl Walk {
             nodes: Vec::new(),
             edges: Vec::new(),
         };
+
         let ways: &[StepDirection] = match question.direction {
             Direction::None => &[StepDirection::Nowhere],
             Direction::Up => &[StepDirection::Up],
@@ -163,8 +164,9 @@ impl Walk {
 
     /// Records an entry's keys and edges.
     pub(super) fn record_entry(&mut self, index: EntryIndex, keys: &EntryKeys) {
-        let mut numbers = |of: &BTreeSet<EntryKey>| of.iter().map(|key| self.number(key)).collect();
-        let leads = EntryLinks {
+        let mut numbers =
+            |keys: &BTreeSet<EntryKey>| keys.iter().map(|key| self.number(key)).collect();
+        let links = EntryLinks {
             carried: numbers(&keys.carried),
             own_session: None,
             up: numbers(&keys.up),
@@ -175,7 +177,7 @@ impl Walk {
             index.0,
             EntryLinks {
                 own_session,
-                ..leads
+                ..links
             },
         );
     }
@@ -191,14 +193,17 @@ impl Walk {
             if let Some(list) = self
                 .cursor
                 .as_ref()
-                .and_then(|reading| reading.lists.get(reading.at).copied())
+                .and_then(|cursor| cursor.lists.get(cursor.at).copied())
             {
+                // A list is sent only once, even if the traversal reaches its key in both
+                // directions.
                 if !self.received.contains_key(&list) {
                     return self.keys.get(list.index()).cloned();
                 }
                 self.follow_given(list);
                 continue;
             }
+
             let state = *self.states.get(self.next_state)?;
             self.next_state += 1;
             let lists = if self.is_read(state) {
@@ -225,34 +230,39 @@ impl Walk {
 
     /// Processes the next entry of the expected list.
     pub(super) fn take(&mut self, index: EntryIndex) -> Result<(), WalkError> {
-        let Some(reading) = &mut self.cursor else {
+        let Some(cursor) = &mut self.cursor else {
             return Ok(());
         };
-        let Some(list) = reading.lists.get(reading.at).copied() else {
+        let Some(list) = cursor.lists.get(cursor.at).copied() else {
             return Ok(());
         };
-        reading.taken.push(index.0);
-        let state = reading.state;
+
+        cursor.taken.push(index.0);
+        let state = cursor.state;
+
+        // The keys were derived from the entry itself, which rules out a list that is padded with
+        // other entries.
         if !self
             .links
             .get(&index.0)
-            .is_some_and(|leads| leads.carried.contains(&list))
+            .is_some_and(|links| links.carried.contains(&list))
         {
             let key = self.keys.get(list.index()).cloned();
             return key.map_or(Ok(()), |key| Err(WalkError::NotCarried { index, key }));
         }
+
         self.follow(state, list, index.0);
         Ok(())
     }
 
     /// Ends the expected list.
     pub(super) fn close_list(&mut self) {
-        if let Some(reading) = &mut self.cursor {
-            if let Some(list) = reading.lists.get(reading.at) {
+        if let Some(cursor) = &mut self.cursor {
+            if let Some(list) = cursor.lists.get(cursor.at) {
                 self.received
-                    .insert(*list, std::mem::take(&mut reading.taken));
+                    .insert(*list, std::mem::take(&mut cursor.taken));
             }
-            reading.at += 1;
+            cursor.at += 1;
         }
     }
 
@@ -281,11 +291,14 @@ impl Walk {
             .map_or(Dimension::Unspecified, |key| key.dimension)
     }
 
+    /// Returns whether the answer must have the lists of a state. A start always needs them, and
+    /// any other node only if the traversal can continue from it.
     fn is_read(&self, state: WalkState) -> bool {
         state.distance == 0
             || (state.distance < self.depth && has_edges(self.dimension(state.node), state.way))
     }
 
+    /// Returns the lists of a state. Going down from a session also needs the list of its children.
     fn lists_of(&mut self, state: WalkState) -> Vec<NodeId> {
         let parents = self
             .keys
@@ -301,26 +314,27 @@ impl Walk {
 
     /// Traverses a list again that was received for another state.
     fn follow_given(&mut self, list: NodeId) {
-        let Some(state) = self.cursor.as_ref().map(|reading| reading.state) else {
+        let Some(state) = self.cursor.as_ref().map(|cursor| cursor.state) else {
             return;
         };
+
         let indexes = self.received.remove(&list).unwrap_or_default();
         for index in &indexes {
             self.follow(state, list, *index);
         }
         self.received.insert(list, indexes);
-        if let Some(reading) = &mut self.cursor {
-            reading.at += 1;
+        if let Some(cursor) = &mut self.cursor {
+            cursor.at += 1;
         }
     }
 
     /// Follows the edges of one entry in a state's list.
     fn follow(&mut self, state: WalkState, list: NodeId, index: u64) {
-        let Some(leads) = self.links.get(&index) else {
+        let Some(links) = self.links.get(&index) else {
             return;
         };
         let next = next_nodes(
-            leads,
+            links,
             state,
             self.dimension(state.node),
             self.dimension(list),
@@ -336,6 +350,7 @@ impl Walk {
         if distance > self.depth || !(self.kinds.is_empty() || self.kinds.contains(&dimension)) {
             return;
         }
+
         if from.node != to && self.steps.insert((from.node, to)) {
             let ends = (
                 self.keys.get(from.node.index()).cloned(),
@@ -349,6 +364,7 @@ impl Walk {
                 });
             }
         }
+
         self.reach(to, from.way, distance);
         if self.direction == Direction::Both
             && from.way == StepDirection::Up
@@ -366,6 +382,7 @@ impl Walk {
         ]
         .iter()
         .all(|way| !self.reached.contains(&(node, *way)));
+
         if self.reached.insert((node, way)) {
             self.states.push(WalkState {
                 node,

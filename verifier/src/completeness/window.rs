@@ -1,5 +1,6 @@
 //! Verifies the window of a query with time bounds: its boundary entries prove that the indexes
-//! match the times.
+//! match the times. Commit times never decrease within a log, so the two entries around an edge
+//! decide for all others.
 
 use std::collections::BTreeMap;
 
@@ -73,8 +74,10 @@ pub(super) fn shows_end(
     limit: u64,
     entries: &BTreeMap<u64, AnswerEntry>,
 ) -> bool {
-    let is_behind = |it: &AnswerEntry| it.entry.committed_unix_ns >= query.to_unix_ns;
-    query.to_unix_ns == 0 || query.to.0 < limit || entries.get(&query.to.0).is_some_and(is_behind)
+    let is_after_end = |next: &AnswerEntry| next.entry.committed_unix_ns >= query.to_unix_ns;
+    query.to_unix_ns == 0
+        || query.to.0 < limit
+        || entries.get(&query.to.0).is_some_and(is_after_end)
 }
 
 /// Returns whether an edge of the window rests on a commit time that is known to be wrong.
@@ -105,13 +108,17 @@ pub(super) fn verify(
     {
         return Err(WindowError::NoBound(missing));
     }
+
     let time = |index: Option<u64>| {
         index
             .and_then(|index| entries.get(&index))
-            .map(|it| (it.entry.index, it.entry.committed_unix_ns))
+            .map(|included| (included.entry.index, included.entry.committed_unix_ns))
     };
-    let (from, to) = (query.from, query.to);
+    let from = query.from;
+    let to = query.to;
     if query.from_unix_ns != 0 {
+        // If the entry before the window is in the time range, the window starts too late and hides
+        // it.
         if let Some((index, _)) =
             time(from.0.checked_sub(1)).filter(|(_, time)| *time >= query.from_unix_ns)
         {
@@ -121,6 +128,9 @@ pub(super) fn verify(
                 side: "at or after its time",
             });
         }
+
+        // If the first entry is before the time range, the window starts too early. A window at the
+        // limit is empty, and cannot start later.
         if let Some((index, _)) =
             time(Some(from.0)).filter(|(_, time)| *time < query.from_unix_ns && from.0 < limit)
         {
@@ -131,7 +141,9 @@ pub(super) fn verify(
             });
         }
     }
+
     if query.to_unix_ns != 0 {
+        // If the last entry is after the time range, the window ends too late.
         if let Some((index, _)) =
             time(to.0.checked_sub(1)).filter(|(_, time)| *time >= query.to_unix_ns && to > from)
         {
@@ -141,6 +153,9 @@ pub(super) fn verify(
                 side: "at or after its time",
             });
         }
+
+        // If the entry after the window is in the time range, the window ends too early and hides
+        // it. At the limit it cannot go further, and `shows_end` reports that.
         if let Some((index, _)) =
             time(Some(to.0)).filter(|(_, time)| *time < query.to_unix_ns && to.0 < limit)
         {
@@ -151,5 +166,6 @@ pub(super) fn verify(
             });
         }
     }
+
     Ok(())
 }

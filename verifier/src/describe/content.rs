@@ -192,7 +192,7 @@ fn quoted(word: &str) -> String {
     let is_plain = !word.is_empty()
         && word
             .chars()
-            .all(|it| it.is_alphanumeric() || "-_./=:,@%+".contains(it));
+            .all(|character| character.is_alphanumeric() || "-_./=:,@%+".contains(character));
     if is_plain {
         word.to_owned()
     } else {

@@ -83,8 +83,8 @@ impl QuantityTally {
             return;
         };
         let is_refused = match body {
-            Body::ActionOutcome(it) => it.status() == OutcomeStatus::Denied,
-            Body::DataAccess(it) => it.status() == OutcomeStatus::Denied,
+            Body::ActionOutcome(outcome) => outcome.status() == OutcomeStatus::Denied,
+            Body::DataAccess(access) => access.status() == OutcomeStatus::Denied,
             _ => return,
         };
         if !is_refused && entry.same_call_as().is_none() {
@@ -94,7 +94,7 @@ impl QuantityTally {
                     entry
                         .session
                         .as_ref()
-                        .map(|it| it.session_id.clone())
+                        .map(|session| session.session_id.clone())
                         .unwrap_or_default(),
                 )
                 .or_default();
@@ -111,13 +111,15 @@ impl QuantityTally {
         let most = |reporters: &BTreeMap<_, Quantities>| {
             reporters
                 .values()
-                .fold(Quantities::default(), |most, it| most.merge(*it, u64::max))
+                .fold(Quantities::default(), |most, next| {
+                    most.merge(*next, u64::max)
+                })
         };
         self.sessions
             .values()
             .map(most)
-            .fold(Quantities::default(), |sum, it| {
-                sum.merge(it, u64::saturating_add)
+            .fold(Quantities::default(), |sum, next| {
+                sum.merge(next, u64::saturating_add)
             })
     }
 }

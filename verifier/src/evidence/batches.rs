@@ -123,12 +123,14 @@ impl<'a> SessionBatches<'a> {
         let statements = &evidence.statements[..];
         let mut used = BTreeSet::new();
         let mut events = Vec::new();
+
         for (entry, proof) in members.iter().zip(&evidence.members) {
             let index = entry.index;
             let (Body::Event(recorded), Some(event)) = (&entry.body, &entry.event) else {
                 check_no_proof(index, proof)?;
                 continue;
             };
+
             let number = usize::try_from(proof.statement).unwrap_or(usize::MAX);
             let missing = BatchError::NoStatement {
                 index,
@@ -137,6 +139,7 @@ impl<'a> SessionBatches<'a> {
             };
             let statement = statements.get(number).ok_or(missing)?;
             used.insert(number);
+
             let at = recorded.at.clone().unwrap_or_default();
             events.push(SignedEvent {
                 index,
@@ -147,6 +150,7 @@ impl<'a> SessionBatches<'a> {
                 path: &proof.batch_path,
             });
         }
+
         check_each_once(statements, &used)?;
         Ok(Self { events, statements })
     }
@@ -156,7 +160,8 @@ impl<'a> SessionBatches<'a> {
         self.statements.len()
     }
 
-    /// Checks every collector's signature.
+    /// Checks every collector's signature, which rules out a batch that the ledger made up. Whether
+    /// the key was the collector's is left to [`Self::check_keys`].
     pub(super) fn check_signatures(
         &self,
         checkpoint: &VerifiedCheckpoint,
@@ -165,6 +170,7 @@ impl<'a> SessionBatches<'a> {
         if is_unsigned {
             return Ok(check_unsigned(self.statements.iter(), checkpoint)?);
         }
+
         for (statement, signed) in self.statements.iter().enumerate() {
             verify_statement(checkpoint.origin.as_str(), signed)
                 .map_err(|source| BatchError::Signature { statement, source })?;
@@ -173,84 +179,86 @@ impl<'a> SessionBatches<'a> {
     }
 
     /// Checks that every event is in its batch at the recorded offset, and that a batch's entries
-    /// are in order.
+    /// are in order. This rules out an event that the ledger altered, added or moved.
     pub(super) fn check_inclusion(&self) -> Result<(), BatchError> {
         let mut first_entries = BTreeMap::new();
-        for one in &self.events {
-            if !one.names_its_statement() {
-                return Err(BatchError::OtherBatch { index: one.index });
+        for signed in &self.events {
+            if !signed.names_its_statement() {
+                return Err(BatchError::OtherBatch {
+                    index: signed.index,
+                });
             }
-            one.verify_path()
+            signed
+                .verify_path()
                 .map_err(|source| BatchError::NotIncluded {
-                    index: one.index,
+                    index: signed.index,
                     source,
                 })?;
+
             // A batch's entries are contiguous, so each must imply the same index for the batch's
             // first event.
-            let first = one.index.0.checked_sub(u64::from(one.at.offset));
+            let first = signed.index.0.checked_sub(u64::from(signed.at.offset));
             if first.is_none()
                 || *first_entries
-                    .entry(position(one.statement))
+                    .entry(position(signed.statement))
                     .or_insert(first)
                     != first
             {
-                return Err(BatchError::Apart { index: one.index });
+                return Err(BatchError::Apart {
+                    index: signed.index,
+                });
             }
         }
         Ok(())
     }
 
     /// Checks that every key was the registered one of its collector when the event was committed.
+    /// A statement names its own key, so without this check anyone could sign one.
     pub(super) fn check_keys(&self, registry: &Registry) -> Result<(), BatchError> {
         self.events
             .iter()
-            .try_for_each(|one| verify_key(one.index, one.statement, registry))
+            .try_for_each(|signed| verify_key(signed.index, signed.statement, registry))
     }
 
-    /// Checks that every event is within its collector's registered scope. An event without an
-    /// agent inherits the session's agent: the first that any event of the session names, including
-    /// its `earlier` entries in other logs.
+    /// Checks that every event is within its collector's registered scope, so that a collector
+    /// cannot report for another tenant or agent. An event without an agent inherits the session's
+    /// agent: the first that any event of the session names, including its `earlier` entries in
+    /// other logs.
     pub(super) fn check_scope(
         &self,
         registry: &Registry,
         earlier: &[LogEntry],
     ) -> Result<(), BatchError> {
-        let mut agents = earlier.iter().filter_map(|it| {
-            Some(
-                it.event
-                    .as_ref()?
-                    .attribution
-                    .as_ref()?
-                    .agent
-                    .as_ref()?
-                    .agent_id
-                    .as_str(),
-            )
-        });
-        let mut of_session = agents.find(|agent| !agent.is_empty()).unwrap_or_default();
-        for one in &self.events {
-            let named = one
+        let mut agents = earlier.iter().map(LogEntry::agent_id);
+        let mut session_agent = agents.find(|agent| !agent.is_empty()).unwrap_or_default();
+
+        for signed in &self.events {
+            let named = signed
                 .event
                 .attribution
                 .as_ref()
-                .and_then(|it| it.agent.as_ref())
+                .and_then(|attribution| attribution.agent.as_ref())
                 .map_or("", |agent| &agent.agent_id);
-            if of_session.is_empty() {
-                of_session = named;
+            if session_agent.is_empty() {
+                session_agent = named;
             }
-            let agent = if named.is_empty() { of_session } else { named };
+            let agent = if named.is_empty() {
+                session_agent
+            } else {
+                named
+            };
+
+            // `check_keys` has already rejected a collector that is not registered.
             if let RegistrationStatus::Current(registered) =
-                registry.collector(&one.statement.collector_id, one.index)
+                registry.collector(&signed.statement.collector_id, signed.index)
             {
-                let collector = || one.statement.collector_id.clone();
-                let outside = outside_scope(registered, one.event, Some(agent));
-                outside.map_or(Ok(()), |what| {
-                    Err(BatchError::OutOfScope {
-                        index: one.index,
-                        collector: collector(),
+                if let Some(what) = outside_scope(registered, signed.event, Some(agent)) {
+                    return Err(BatchError::OutOfScope {
+                        index: signed.index,
+                        collector: signed.statement.collector_id.clone(),
                         what,
-                    })
-                })?;
+                    });
+                }
             }
         }
         Ok(())
@@ -258,14 +266,17 @@ impl<'a> SessionBatches<'a> {
 
     /// Checks that every event names the session that the ledger put it into.
     pub(super) fn check_session(&self, evidence: &v1::SessionEvidence) -> Result<(), BatchError> {
-        for one in &self.events {
-            let session = one
+        for signed in &self.events {
+            let session = signed
                 .event
                 .session
                 .as_ref()
                 .map(|session| &session.session_id);
-            if one.event.tenant_id != evidence.tenant_id || session != Some(&evidence.session_id) {
-                return Err(BatchError::OtherSession { index: one.index });
+            if signed.event.tenant_id != evidence.tenant_id || session != Some(&evidence.session_id)
+            {
+                return Err(BatchError::OtherSession {
+                    index: signed.index,
+                });
             }
         }
         Ok(())
@@ -274,18 +285,22 @@ impl<'a> SessionBatches<'a> {
 
 impl SignedEvent<'_> {
     fn names_its_statement(&self) -> bool {
-        let (at, of) = (&self.at, self.statement);
-        at.collector_id == of.collector_id
+        let at = &self.at;
+        let statement = self.statement;
+        at.collector_id == statement.collector_id
             && (at.lane, at.epoch, at.sequence, at.count)
-                == (of.lane, of.epoch, of.sequence, of.event_count)
+                == (
+                    statement.lane,
+                    statement.epoch,
+                    statement.sequence,
+                    statement.event_count,
+                )
     }
 
     fn verify_path(&self) -> Result<(), TreeError> {
         let root: ContentHash = parse_hash(&self.statement.events_root)?;
-        let (index, size) = (
-            LeafIndex(self.at.offset.into()),
-            TreeSize(self.statement.event_count.into()),
-        );
+        let index = LeafIndex(self.at.offset.into());
+        let size = TreeSize(self.statement.event_count.into());
         tree::verify_inclusion(
             ContentHash::leaf(self.exact),
             index,
@@ -304,16 +319,17 @@ fn check_no_proof(index: EntryIndex, member: &v1::SessionMember) -> Result<(), B
     }
 }
 
+/// Checks that every statement is used, and that no batch has two of them.
 fn check_each_once(
     statements: &[v1::BatchStatement],
     used: &BTreeSet<usize>,
 ) -> Result<(), BatchError> {
-    let mut places = BTreeSet::new();
-    for (statement, of) in statements.iter().enumerate() {
+    let mut seen = BTreeSet::new();
+    for (statement, candidate) in statements.iter().enumerate() {
         if !used.contains(&statement) {
             return Err(BatchError::UnusedStatement { statement });
         }
-        if !places.insert(position(of)) {
+        if !seen.insert(position(candidate)) {
             return Err(BatchError::RepeatedStatement { statement });
         }
     }
@@ -363,23 +379,21 @@ pub(super) fn verify_scope(
     let named = event
         .attribution
         .as_ref()
-        .and_then(|it| it.agent.as_ref())
+        .and_then(|attribution| attribution.agent.as_ref())
         .map_or("", |agent| &agent.agent_id);
     let RegistrationStatus::Current(registered) = registry.collector(collector, index) else {
         return Ok(());
     };
-    let outside = outside_scope(
-        registered,
-        event,
-        Some(named).filter(|agent| !agent.is_empty()),
-    );
-    outside.map_or(Ok(()), |what| {
-        Err(BatchError::OutOfScope {
+
+    let agent = (!named.is_empty()).then_some(named);
+    match outside_scope(registered, event, agent) {
+        Some(what) => Err(BatchError::OutOfScope {
             index,
             collector: collector.to_owned(),
             what,
-        })
-    })
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Returns the field of an event that is outside its collector's scope. `agent` is empty if neither

@@ -120,8 +120,8 @@ pub(super) fn verify_answer(
     report.completeness = Completeness::Unknown;
     report.not_proven.extend(NOT_PROVEN);
     // A check that does not pass ends the walk early.
-    let question = walk(&mut report, file, policy, held, on_page);
-    (report.conclude(), question)
+    let subject = walk(&mut report, file, policy, held, on_page);
+    (report.conclude(), subject)
 }
 
 fn walk(
@@ -131,29 +131,33 @@ fn walk(
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> Option<Subject> {
-    let describe = |it: &BundleMembers<'_>| {
-        let format = if it.is_audit {
+    let describe = |members: &BundleMembers<'_>| {
+        let format = if members.is_audit {
             AUDIT_FORMAT
         } else {
             EVIDENCE_FORMAT
         };
         format!(
             "{format}, {} members, {} bytes",
-            it.manifest.members.len(),
+            members.manifest.members.len(),
             file.len()
         )
     };
+
     let members = report.record_check(CheckName::Format, describe, BundleMembers::open(file))?;
     let (note, own_proof) = report.record_check(
         CheckName::Format,
         |_| describe(&members),
         beginning(&members),
     )?;
+
+    // A consistency proof that the reader gives takes precedence over the one in the file.
     let held = held.map(|held| HeldCheckpoint {
         checkpoint: held.checkpoint.clone(),
         proof: held.proof.clone().or(own_proof),
     });
     let checkpoint = trust(report, &note, policy, held.as_ref())?;
+
     report.record_check(
         CheckName::Members,
         |()| "every member is the one that the manifest names".to_owned(),
@@ -164,6 +168,7 @@ fn walk(
         |()| checkpoint.origin.to_string(),
         check_origin(&members, &checkpoint),
     )?;
+
     let logs = BundleLog::all(report, &members, &checkpoint, policy)?;
     let disclosed = match PayloadVerifier::open(&members, logs.iter().flat_map(|log| &log.commands))
     {
@@ -178,6 +183,7 @@ fn walk(
             return report.record_check(check, |_: &Subject| String::new(), Err(error));
         }
     };
+
     let entries = EntryVerifier::new(&members, disclosed);
     if members.is_audit {
         let file = AuditFile {
@@ -194,17 +200,22 @@ fn walk(
 
     let answer = logs::expected(report, &members, &checkpoint, policy)?;
     let reported = logs::readable(report, members.loss_reports())?;
-    let (mut watched, mut tenants) = (WatchCoverage::default(), BTreeSet::new());
+
+    let mut watched = WatchCoverage::default();
+    let mut tenants = BTreeSet::new();
     let mut on_page = |page: &VerifiedPage| {
-        page.found.iter().for_each(|one| watched.add(&one.entry));
+        page.found
+            .iter()
+            .for_each(|found| watched.add(&found.entry));
         tenants.extend(
             page.found
                 .iter()
-                .filter_map(|one| Some(one.entry.event.as_ref()?.tenant_id.clone())),
+                .filter_map(|found| Some(found.entry.event.as_ref()?.tenant_id.clone())),
         );
         on_page(page);
     };
     let pages = PageVerifier::new(&members, &logs, answer, entries).verify(report, &mut on_page)?;
+
     let counted = check_counts(&members, &checkpoint, &pages.summary);
     report.record_check(
         CheckName::Manifest,
@@ -218,6 +229,7 @@ fn walk(
         .extend(facts_of(&members.manifest, &pages.summary));
     facts::add_segments(report, &pages.stretches);
     report.facts.extend(pages.entries.payloads.facts());
+
     watched.read_at(members.manifest.exported_unix_ns);
     let is_of_session = pages
         .summary
@@ -228,6 +240,7 @@ fn walk(
     report
         .facts
         .extend(facts::of_watch(&watched, is_of_session));
+
     report.warnings.extend(
         logs.iter()
             .flat_map(|log| log.registry.retired_keys_in(policy)),
@@ -241,6 +254,7 @@ fn walk(
         &tenants,
     ));
     report.not_proven.extend(pages.entries.not_proven());
+
     report.completeness = match &pages.summary.extent {
         AnswerExtent::Complete => Completeness::Complete,
         AnswerExtent::CutShort { .. } => Completeness::Incomplete,
@@ -253,6 +267,8 @@ fn walk(
         });
         report.completeness = Completeness::Incomplete;
     }
+
+    // Even a complete answer cannot include entries that a log lost.
     pages
         .stretches
         .iter()
@@ -296,7 +312,8 @@ fn check_origin(
 
 /// Returns a warning about the ledger's logs that the answer does not cover.
 fn logs_outside(stretches: &[LogSegment], policy: &Policy) -> Option<String> {
-    let (first, last) = (stretches.first()?, stretches.last()?);
+    let first = stretches.first()?;
+    let last = stretches.last()?;
     let outside = (0..first.log()).chain(last.log() + 1..=policy.newest_log(last.origin.as_str())?);
     let outside: Vec<_> = outside.map(|log| format!("log {log}")).collect();
     (!outside.is_empty()).then(|| format!("the answer says nothing about {}", outside.join(", ")))
@@ -323,7 +340,7 @@ fn check_counts(
 
 fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
     let fact = |name, value: String| Fact { name, value };
-    let question = &summary.question;
+    let query = &summary.question;
     let mut facts = vec![
         fact("asked", manifest.asked.clone()),
         fact(
@@ -333,9 +350,10 @@ fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
                 rfc3339::of_nanoseconds(manifest.exported_unix_ns)
             ),
         ),
-        fact("question", describe_query(question)),
-        fact("window", describe_window(question)),
+        fact("question", describe_query(query)),
+        fact("window", describe_window(query)),
     ];
+
     facts.extend(summary.commitment.map(|(index, size)| {
         fact(
             "commitment",
@@ -344,12 +362,13 @@ fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
     }));
     facts.push(fact("pages", summary.pages.to_string()));
     facts.push(fact("entries", summary.entries.to_string()));
+
     facts.push(match &summary.extent {
         AnswerExtent::Complete => fact(
             "complete",
             format!(
                 "all of the window, up to entry {}",
-                question.to.0.saturating_sub(1)
+                query.to.0.saturating_sub(1)
             ),
         ),
         AnswerExtent::CutShort {

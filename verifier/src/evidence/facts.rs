@@ -36,7 +36,13 @@ pub(super) fn of_checkpoint(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
     let cosigners: Vec<_> = checkpoint
         .cosigners
         .iter()
-        .map(|it| format!("{} at {}", it.name, rfc3339::of_seconds(it.unix_s)))
+        .map(|cosigner| {
+            format!(
+                "{} at {}",
+                cosigner.name,
+                rfc3339::of_seconds(cosigner.unix_s)
+            )
+        })
         .collect();
     vec![
         fact("origin", &checkpoint.origin),
@@ -59,13 +65,17 @@ pub(super) fn add_segments(report: &mut Report, stretches: &[LogSegment]) {
     report.facts.extend(
         stretches
             .iter()
-            .filter(|it| it.is_one_of_several())
-            .map(|it| fact(STRETCH, it)),
+            .filter(|segment| segment.is_one_of_several())
+            .map(|segment| fact(STRETCH, segment)),
     );
     report
         .warnings
         .extend(stretches.iter().filter_map(misdated_warning));
-    let unsigned: Vec<_> = stretches.iter().filter(|it| it.is_unsigned).collect();
+
+    let unsigned: Vec<_> = stretches
+        .iter()
+        .filter(|segment| segment.is_unsigned)
+        .collect();
     if !unsigned.is_empty() {
         // These checks did not run for every event, so they must not be listed as passed.
         report.checks.retain(|check| {
@@ -76,10 +86,11 @@ pub(super) fn add_segments(report: &mut Report, stretches: &[LogSegment]) {
         });
         report.not_proven.push(NotProven::SignaturesMissing);
     }
-    let missing = |it: &LogSegment| {
+
+    let missing = |segment: &LogSegment| {
         format!(
             "log {} was served from tiles: the collectors' signatures are missing",
-            it.log()
+            segment.log()
         )
     };
     report.warnings.extend(unsigned.into_iter().map(missing));
@@ -90,10 +101,8 @@ fn misdated_warning(segment: &LogSegment) -> Option<String> {
         .end?
         .misdated()
         .filter(|_| segment.from < segment.to)?;
-    let (after, until) = (
-        rfc3339::of_nanoseconds(stretch.after_unix_ns),
-        rfc3339::of_nanoseconds(stretch.until_unix_ns),
-    );
+    let after = rfc3339::of_nanoseconds(stretch.after_unix_ns);
+    let until = rfc3339::of_nanoseconds(stretch.until_unix_ns);
     Some(format!(
         "in log {}, commit times after {after} are wrong: those entries were written between then \
          and {until}",
@@ -106,7 +115,7 @@ fn misdated_warning(segment: &LogSegment) -> Option<String> {
 pub(super) fn add_loss(report: &mut Report, end: &LogEnd, reported: &[v1::RecordedLossReport]) {
     let reported = reported
         .iter()
-        .filter(|it| end.is_loss() && it.log == logs::log_of(end.size().0))
+        .filter(|report| end.is_loss() && report.log == logs::log_of(end.size().0))
         .map(reported_loss);
     let losses: Vec<_> = end.lost_in_words().into_iter().chain(reported).collect();
     if losses.is_empty() && end.is_loss() {
@@ -116,6 +125,7 @@ pub(super) fn add_loss(report: &mut Report, end: &LogEnd, reported: &[v1::Record
              a later entry"
         ));
     }
+
     for lost in losses {
         report
             .warnings
@@ -135,10 +145,11 @@ pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
         ),
         fact("entry", entry_kind(&entry.body)),
     ];
-    if let Some(place) = &entry.session {
-        facts.push(fact("tenant", &place.tenant_id));
-        facts.push(fact("session", &place.session_id));
-        facts.push(fact("position", place.position));
+
+    if let Some(location) = &entry.session {
+        facts.push(fact("tenant", &location.tenant_id));
+        facts.push(fact("session", &location.session_id));
+        facts.push(fact("position", location.position));
     }
     if let Some(event) = &entry.event {
         facts.extend(of_event(event));
@@ -158,11 +169,16 @@ pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
 fn of_event(event: &v1::Event) -> Vec<Fact> {
     let attribution = event.attribution.as_ref();
     let initiator = attribution
-        .and_then(|it| it.initiator.as_ref())
-        .map(|it| fact("initiator", format!("{} {}", it.issuer, it.subject)));
+        .and_then(|attribution| attribution.initiator.as_ref())
+        .map(|initiator| {
+            fact(
+                "initiator",
+                format!("{} {}", initiator.issuer, initiator.subject),
+            )
+        });
     let agent = attribution
-        .and_then(|it| it.agent.as_ref())
-        .map(|it| fact("agent", &it.agent_id));
+        .and_then(|attribution| attribution.agent.as_ref())
+        .map(|agent| fact("agent", &agent.agent_id));
     let kind = event
         .body
         .as_ref()
@@ -173,24 +189,26 @@ fn of_event(event: &v1::Event) -> Vec<Fact> {
 /// Describes a whole session.
 pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
     let mut facts = Vec::new();
-    if let Some(place) = members.first().and_then(|member| member.session.as_ref()) {
-        facts.push(fact("tenant", &place.tenant_id));
-        facts.push(fact("session", &place.session_id));
+    if let Some(location) = members.first().and_then(|member| member.session.as_ref()) {
+        facts.push(fact("tenant", &location.tenant_id));
+        facts.push(fact("session", &location.session_id));
     }
     facts.push(fact("entries", members.len()));
+
     for (name, member) in [
         ("first entry", members.first()),
         ("last entry", members.last()),
     ] {
-        let value = member.map(|it| {
+        let value = member.map(|entry| {
             format!(
                 "{} at {}",
-                it.index,
-                rfc3339::of_nanoseconds(it.committed_unix_ns)
+                entry.index,
+                rfc3339::of_nanoseconds(entry.committed_unix_ns)
             )
         });
         facts.extend(value.map(|value| fact(name, value)));
     }
+
     let mut verdicts = BTreeMap::<String, u64>::new();
     for decision in members.iter().filter_map(|member| member.decision.as_ref()) {
         *verdicts.entry(verdict(decision)).or_default() += 1;
@@ -207,7 +225,10 @@ pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
 /// lack of any coverage is reported too.
 pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact> {
     let time = rfc3339::of_nanoseconds;
-    let (mut facts, mut gaps) = (Vec::new(), Vec::new());
+    let mut facts = Vec::new();
+    let mut gaps = Vec::new();
+
+    // Connectors are listed only if the file is about a single session.
     let is_one = watched.sessions().nth(1).is_none();
     for (session, stretches) in watched.sessions() {
         gaps.extend(
@@ -216,25 +237,32 @@ pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact
                 .into_iter()
                 .map(|gap| (&session.1, gap)),
         );
+
         let mut connectors = BTreeMap::new();
-        for it in stretches.iter().filter(|_| is_one) {
+        for interval in stretches.iter().filter(|_| is_one) {
             let (from, to) = connectors
-                .entry(&it.connector)
-                .or_insert((it.from_unix_ns, it.to_unix_ns));
-            (*from, *to) = ((*from).min(it.from_unix_ns), (*to).max(it.to_unix_ns));
+                .entry(&interval.connector)
+                .or_insert((interval.from_unix_ns, interval.to_unix_ns));
+            (*from, *to) = (
+                (*from).min(interval.from_unix_ns),
+                (*to).max(interval.to_unix_ns),
+            );
         }
-        let said = |((collector, name), (from, to)): (&(String, String), (u64, u64))| {
-            fact(
-                "watched by",
-                format!("{name} ({collector}), {} to {}", time(from), time(to)),
-            )
-        };
-        facts.extend(connectors.into_iter().map(said));
+        let describe_connector =
+            |((collector, name), (from, to)): (&(String, String), (u64, u64))| {
+                fact(
+                    "watched by",
+                    format!("{name} ({collector}), {} to {}", time(from), time(to)),
+                )
+            };
+        facts.extend(connectors.into_iter().map(describe_connector));
     }
+
     if is_of_session && watched.sessions().next().is_none() {
         facts.push(fact("watched by", NO_COVERAGE));
     }
-    let said = |(session, gap): &(&String, CoverageGap)| {
+
+    let describe_gap = |(session, gap): &(&String, CoverageGap)| {
         let until = gap
             .to_unix_ns
             .map_or_else(|| "on".to_owned(), |to| format!("to {}", time(to)));
@@ -243,7 +271,7 @@ pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact
             format!("{session}, from {} {until}", time(gap.from_unix_ns)),
         )
     };
-    facts.extend(gaps.iter().take(GAPS_MAX).map(said));
+    facts.extend(gaps.iter().take(GAPS_MAX).map(describe_gap));
     if gaps.len() > GAPS_MAX {
         facts.push(fact(
             "nobody watched",

@@ -36,6 +36,7 @@ impl InheritedRows {
             .ok()?
             .strip_prefix(HEADER)?
             .split_once("\n\n")?;
+
         let row = |line: &str| {
             let row: v1::InheritedRow =
                 decode_canonical("InheritedRow", &STANDARD.decode(line).ok()?).ok()?;
@@ -43,6 +44,7 @@ impl InheritedRows {
             (!row.table.is_empty() && (sides..=64).contains(&row.path.len())).then_some(row)
         };
         let rows: Vec<_> = rows.split('\n').map(row).collect::<Option<_>>()?;
+
         let genesis = TlogProof::parse(genesis.as_bytes())
             .ok()
             .filter(|proof| proof.entry.is_some())?;
@@ -67,8 +69,9 @@ impl InheritedRows {
 /// # Errors
 /// [`TreeError`].
 pub fn verify_inherited_row(row: &v1::InheritedRow, rows_root: &[u8]) -> Result<(), TreeError> {
-    let length = |of: &[u8]| (of.len() as u64).to_be_bytes();
+    let length = |bytes: &[u8]| (bytes.len() as u64).to_be_bytes();
     let table = row.table.as_bytes();
+    // The lengths keep bytes from moving between table, key and value.
     let mut computed = ContentHash::leaf(
         &[
             &length(table)[..],
@@ -79,6 +82,8 @@ pub fn verify_inherited_row(row: &v1::InheritedRow, rows_root: &[u8]) -> Result<
         ]
         .concat(),
     );
+
+    // Each bit of `left`, from the lowest, says whether the sibling at that level is on the left.
     let mut left = row.left;
     for sibling in parse_path::<ContentHash>(&row.path)? {
         computed = if left & 1 == 1 {
@@ -88,6 +93,7 @@ pub fn verify_inherited_row(row: &v1::InheritedRow, rows_root: &[u8]) -> Result<
         };
         left >>= 1;
     }
+
     let expected: ContentHash = parse_hash(rows_root)?;
     if computed == expected {
         Ok(())
@@ -130,7 +136,10 @@ fn walk(
         |_| format!("{} bytes", file.len()),
         parsed,
     )?;
+
     let checkpoint = trust(report, proof.checkpoint.as_bytes(), policy, held)?;
+
+    // The genesis entry is proven first, because it holds the root that the rows must lead to.
     let exact = proof.entry?;
     let included = checkpoint.verify_inclusion(&exact, proof.index, &proof.path);
     report.record_check(
@@ -138,6 +147,7 @@ fn walk(
         |()| format!("entry {} of {}", proof.index, checkpoint.size),
         included,
     )?;
+
     let entry = [report.record_check(
         CheckName::Entries,
         |_| "canonical".to_owned(),
@@ -149,6 +159,9 @@ fn walk(
         |_| "names this origin and the policy's log key".to_owned(),
         genesis,
     )?;
+
+    // Each path rules out a row that the log did not inherit. Nothing shows that the file has all
+    // rows.
     let before = genesis.predecessor.clone().unwrap_or_default();
     let included = rows
         .iter()
@@ -158,6 +171,7 @@ fn walk(
         |()| "each path leads to the root in the genesis entry".to_owned(),
         included,
     )?;
+
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.push(Fact {
         name: "inherited from",
@@ -167,6 +181,7 @@ fn walk(
         name: "rows",
         value: format!("{} of {}", rows.len(), before.rows),
     });
+
     let named = |row: &v1::InheritedRow| {
         format!(
             "{}, key {}: {} bytes",

@@ -30,14 +30,18 @@ pub fn verify_cose_receipt(
     names.extend(held.map(|_| CheckName::Consistency));
     names.push(CheckName::Entries);
     let mut report = Report::new(Some(EvidenceKind::CoseReceipt), &names);
+
     // Only `report` matters: a check that does not pass ends the walk early.
-    let bound = walk(&mut report, file, entry, policy, held);
-    let quorum_asked = policy.quorum() != &Quorum::NotAsked;
-    report.not_proven.extend(match (bound, quorum_asked) {
-        (Some(SizeAuthority::ByCheckpoint), true) => None,
-        (Some(SizeAuthority::ByCheckpoint), false) => Some(NotProven::NoQuorumAsked),
-        (Some(SizeAuthority::ByLogKey) | None, _) => Some(NotProven::TreeSizeAndQuorum),
-    });
+    let authority = walk(&mut report, file, entry, policy, held);
+
+    let requires_quorum = policy.quorum() != &Quorum::NotAsked;
+    report
+        .not_proven
+        .extend(match (authority, requires_quorum) {
+            (Some(SizeAuthority::ByCheckpoint), true) => None,
+            (Some(SizeAuthority::ByCheckpoint), false) => Some(NotProven::NoQuorumAsked),
+            (Some(SizeAuthority::ByLogKey) | None, _) => Some(NotProven::TreeSizeAndQuorum),
+        });
     report
         .not_proven
         .extend(held.is_none().then_some(NotProven::SingleView));
@@ -61,21 +65,28 @@ fn walk(
 ) -> Option<SizeAuthority> {
     let parsed = CoseReceipt::parse(file)
         .and_then(|receipt| Ok((entry.ok_or(CoseReceiptError::NoEntry)?, receipt)));
-    let describe = |(_, it): &(&[u8], CoseReceipt)| {
-        format!("COSE receipt of entry {}, {} bytes", it.subject, file.len())
+    let describe = |(_, receipt): &(&[u8], CoseReceipt)| {
+        format!(
+            "COSE receipt of entry {}, {} bytes",
+            receipt.subject,
+            file.len()
+        )
     };
     let (entry, receipt) = report.record_check(CheckName::Format, describe, parsed)?;
+
     // A receipt counts from the start of its log.
     let first = logs::first(logs::number(receipt.origin.as_str()));
-    let (index, size) = (
-        EntryIndex(first + receipt.index.0.min(logs::SPAN - 1)),
-        TreeSize(first + receipt.size.0.min(logs::SPAN - 1)),
-    );
+    let index = EntryIndex(first + receipt.index.0.min(logs::SPAN - 1));
+    let size = TreeSize(first + receipt.size.0.min(logs::SPAN - 1));
+
+    // A receipt holds no root. The root is computed from the entry and the path, so a wrong entry
+    // or path shows as a signature that does not verify.
     let root = report.record_check(
         CheckName::LogInclusion,
         |root| format!("entry {index} of {size}, root {root}"),
         receipt.root_over(entry),
     )?;
+
     let tree = Checkpoint {
         origin: receipt.origin.clone(),
         size,
@@ -89,19 +100,24 @@ fn walk(
         |key| format!("{} signed the root with key {}", key.name(), key.id()),
         key,
     )?;
-    let mut bound = SizeAuthority::ByLogKey;
+
+    // The signature does not cover the size. Only a trusted checkpoint that covers this tree
+    // vouches for it.
+    let mut authority = SizeAuthority::ByLogKey;
     if let Some(held) = held {
         let consistent = held.verify_with_head(&tree, policy);
         let describe = |size: &_| format!("one log with the checkpoint of size {size}");
         if report.record_check(CheckName::Consistency, describe, consistent)? >= size {
-            bound = SizeAuthority::ByCheckpoint;
+            authority = SizeAuthority::ByCheckpoint;
         }
     }
+
     let parsed = report.record_check(
         CheckName::Entries,
-        |it| format!("canonical, and names index {}", it.index),
+        |entry| format!("canonical, and names index {}", entry.index),
         LogEntry::parse_at(entry, index),
     )?;
+
     report.facts.push(Fact {
         name: "origin",
         value: receipt.origin.to_string(),
@@ -112,5 +128,5 @@ fn walk(
     });
     report.facts.extend(facts::of_entry(&parsed));
     report.not_proven.extend(facts::not_shown_by(&parsed));
-    Some(bound)
+    Some(authority)
 }

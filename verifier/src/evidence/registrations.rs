@@ -79,10 +79,11 @@ pub(super) fn verify(
     checkpoint: &VerifiedCheckpoint,
 ) -> Result<Vec<LogEntry>, RegistrationError> {
     let mut proven: Vec<LogEntry> = Vec::with_capacity(registrations.len());
-    for one in registrations {
-        let index = EntryIndex(one.index);
-        verify_proven(one, checkpoint)
+    for registration in registrations {
+        let index = EntryIndex(registration.index);
+        verify_proven(registration, checkpoint)
             .map_err(|source| RegistrationError::NotIncluded { index, source })?;
+
         if let Some(previous) = proven
             .last()
             .map(|entry| entry.index)
@@ -90,8 +91,9 @@ pub(super) fn verify(
         {
             return Err(RegistrationError::IndexFalls { previous, index });
         }
+
         proven.push(
-            LogEntry::parse_at(&one.entry, index)
+            LogEntry::parse_at(&registration.entry, index)
                 .map_err(|source| RegistrationError::Entry { index, source })?,
         );
     }
@@ -107,13 +109,14 @@ pub(super) fn verify_set(
     let leaves: Vec<_> = registrations
         .entries
         .iter()
-        .map(|one| {
+        .map(|indexed| {
             (
-                checkpoint.size.leaf_of(one.index),
-                LogHash::leaf(&one.entry),
+                checkpoint.size.leaf_of(indexed.index),
+                LogHash::leaf(&indexed.entry),
             )
         })
         .collect();
+
     let computed = parse_path::<LogHash>(&registrations.log_path)
         .map_err(Into::into)
         .and_then(|path| fold_set(checkpoint.size.within_log(), &leaves, &path));
@@ -125,9 +128,10 @@ pub(super) fn verify_set(
         };
         return Err(RegistrationError::SetNotIncluded(mismatch.into()));
     }
-    let parse = |one: &v1::IndexedEntry| {
-        let index = EntryIndex(one.index);
-        LogEntry::parse_at(&one.entry, index)
+
+    let parse = |indexed: &v1::IndexedEntry| {
+        let index = EntryIndex(indexed.index);
+        LogEntry::parse_at(&indexed.entry, index)
             .map_err(|source| RegistrationError::Entry { index, source })
     };
     registrations.entries.iter().map(parse).collect()
@@ -143,10 +147,15 @@ pub(super) fn genesis<'a>(
     let Some(LogEntry {
         body: Body::Genesis(genesis),
         ..
-    }) = proven.first().filter(|it| logs::within(it.index.0) == 0)
+    }) = proven
+        .first()
+        .filter(|first| logs::within(first.index.0) == 0)
     else {
         return Err(RegistrationError::NoGenesis);
     };
+
+    // All authority derives from the operators in the genesis, so it must be the genesis of the log
+    // that signed the checkpoint.
     if genesis.origin != checkpoint.origin.as_str() {
         return Err(RegistrationError::OtherOrigin {
             named: genesis.origin.clone(),
@@ -155,13 +164,16 @@ pub(super) fn genesis<'a>(
     if genesis.log_public_key != checkpoint.log_key.public_key() {
         return Err(RegistrationError::OtherLogKey);
     }
+
+    // If the policy pins the end of the previous log, this one must continue exactly there. That
+    // rules out a successor that drops or replaces the end of its predecessor.
     let is_continued = |ended: &EndedLog| {
         let last = ended.last();
-        genesis.predecessor.as_ref().is_some_and(|it| {
-            it.origin == last.origin.as_str()
-                && it.size == last.size.0
-                && it.root == last.root.as_bytes()
-                && it.misdated == ended.end().misdated()
+        genesis.predecessor.as_ref().is_some_and(|predecessor| {
+            predecessor.origin == last.origin.as_str()
+                && predecessor.size == last.size.0
+                && predecessor.root == last.root.as_bytes()
+                && predecessor.misdated == ended.end().misdated()
         })
     };
     let before = policy
@@ -183,6 +195,7 @@ pub(super) fn replay(
     for entry in proven.iter().skip(1) {
         match &entry.body {
             Body::Command(command) => registry.admit(entry, command)?,
+            // Inherited keys carry no signatures, so only a successor log may have them.
             Body::InheritedCollector(collector) if genesis.predecessor.is_some() => {
                 registry.inherit(entry.index, collector)
             }

@@ -149,12 +149,16 @@ fn walk(
         |_| format!("{SESSION_EVIDENCE_FORMAT}, {} bytes", file.len()),
         open(file),
     )?;
+
     let checkpoint = trust(report, &parts.last()?.0.checkpoint, policy, held)?;
-    let (unmade, mut checked) = (report.checks.clone(), VerifiedParts::default());
+
+    // A session that outlived a log has one part in each, under that log's own checkpoint.
+    let initial_checks = report.checks.clone();
+    let mut checked = VerifiedParts::default();
     for (evidence, last) in &parts {
         // Reset the checks, so that one that passed for an earlier part is not reported as passed
         // if this part fails before it.
-        report.checks.clone_from(&unmade);
+        report.checks.clone_from(&initial_checks);
         let own = trust(report, &evidence.checkpoint, policy, None)?;
         report.record_check(
             CheckName::Origin,
@@ -163,6 +167,7 @@ fn walk(
         )?;
         walk_part(report, (evidence, last), &own, policy, &mut checked)?;
     }
+
     let VerifiedParts {
         members,
         stretches,
@@ -171,13 +176,15 @@ fn walk(
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts::of_session(&members));
     facts::add_segments(report, &stretches);
+
     let mut watched = WatchCoverage::default();
     members.iter().for_each(|member| watched.add(member));
     checkpoint
         .cosigners
         .iter()
-        .for_each(|it| watched.read_at(it.unix_s.saturating_mul(1_000_000_000)));
+        .for_each(|cosigner| watched.read_at(cosigner.unix_s.saturating_mul(1_000_000_000)));
     report.facts.extend(facts::of_watch(&watched, true));
+
     report.completeness = if seal.is_some() {
         Completeness::Complete
     } else {
@@ -192,6 +199,8 @@ fn walk(
             checkpoint.log()
         ));
     }
+
+    // Entries of the session may be among those that a log lost while the session was open.
     let open_during = stretches.first()?.log()..seal.map_or(u32::MAX, |seal| logs::log_of(seal.0));
     for ended in policy
         .ended_logs(checkpoint.origin.as_str())
@@ -210,23 +219,27 @@ fn walk_part(
     policy: &Policy,
     before: &mut VerifiedParts,
 ) -> Option<()> {
+    // Only the last entry is proven in the log. Its session root commits to all entries before it,
+    // so recomputing the roots rules out one that was changed, dropped or inserted.
     let included = verify_proven(last, checkpoint);
     report.record_check(
         CheckName::LastInclusion,
         |()| format!("entry {} of {}", last.index, checkpoint.size),
         included,
     )?;
+
     let session = SessionPart::parse(evidence, last);
     let session = report.record_check(
         CheckName::Entries,
-        |it| {
+        |session| {
             format!(
                 "{} entries are canonical",
-                before.members.len() + it.members.len()
+                before.members.len() + session.members.len()
             )
         },
         session,
     )?;
+
     report.record_check(
         CheckName::SessionIdentity,
         |()| format!("all are of session {:?}", evidence.session_id),
@@ -241,14 +254,16 @@ fn walk_part(
     )?;
     report.record_check(
         CheckName::SessionRoots,
-        |it| format!("all committed roots; the last is {it}"),
+        |root| format!("all committed roots; the last is {root}"),
         session.check_roots(),
     )?;
 
+    // So far it is proven that the ledger committed these entries. The remaining checks rule out
+    // that it invented them.
     let registry = registry(report, evidence, checkpoint, &session, policy)?;
     let batches = report.record_check(
         CheckName::Statements,
-        |it: &SessionBatches<'_>| format!("{} statements, each used", it.statements()),
+        |batches: &SessionBatches<'_>| format!("{} statements, each used", batches.statements()),
         SessionBatches::assign(evidence, &session.members),
     )?;
     report.record_check(
@@ -304,7 +319,7 @@ fn registry(
     let proven = registrations::verify(&evidence.registrations, checkpoint);
     let proven = report.record_check(
         CheckName::RegistrationsInclusion,
-        |it| format!("{} entries", it.len()),
+        |entries| format!("{} entries", entries.len()),
         proven,
     )?;
     let genesis = registrations::genesis(&proven, checkpoint, policy);
@@ -313,6 +328,8 @@ fn registry(
         |_| "names this origin and the policy's log key".to_owned(),
         genesis,
     )?;
+
+    // A seal makes the session count as complete, so it must be authorized like any other command.
     let registry = registrations::replay(genesis, &proven).and_then(|registry| {
         session.seals().try_for_each(|(entry, seal)| {
             registry
@@ -349,6 +366,7 @@ fn open_part(
     Ok((evidence, last))
 }
 
+/// Checks that a part is of the log of its own checkpoint, and that all parts are of one ledger.
 fn check_origin(
     part: &v1::SessionEvidence,
     own: &VerifiedCheckpoint,
@@ -396,15 +414,16 @@ impl<'a> SessionPart<'a> {
             .enumerate()
             .map(parse)
             .collect::<Result<Vec<_>, _>>()?;
+
         let is_last = members
             .last()
             .is_some_and(|member| member.index.0 == last.index);
-        if !is_last
-            || evidence
-                .members
-                .last()
-                .is_none_or(|member| member.entry != last.entry)
-        {
+        let has_same_bytes = evidence
+            .members
+            .last()
+            .is_some_and(|member| member.entry == last.entry);
+        // This ties the members to the one entry that is proven in the log.
+        if !is_last || !has_same_bytes {
             return Err(SessionError::LastDiffers {
                 index: EntryIndex(last.index),
             });
@@ -421,7 +440,7 @@ impl<'a> SessionPart<'a> {
             let found = member
                 .session
                 .as_ref()
-                .map(|place| (place.tenant_id.clone(), place.session_id.clone()));
+                .map(|location| (location.tenant_id.clone(), location.session_id.clone()));
             if found.as_ref() != Some(&expected) {
                 return Err(SessionError::OtherSession { position, found });
             }
@@ -430,7 +449,7 @@ impl<'a> SessionPart<'a> {
     }
 
     /// Checks that the first entry refers to exactly the preceding part, or to none if there is
-    /// none.
+    /// none. This rules out leaving out what a session did in an earlier log.
     fn check_continues(&self, before: &VerifiedParts) -> Result<(), SessionError> {
         let Some((first, exact)) = self.members.first().zip(self.evidence.members.first()) else {
             return Ok(());
@@ -440,6 +459,7 @@ impl<'a> SessionPart<'a> {
             .members
             .last()
             .and_then(|last| Some((last.index.0, last.session.as_ref()?)));
+
         match (continued_by(&exact.entry), previous) {
             (None, None) => Ok(()),
             _ if before.seal.is_some() => Err(SessionError::BehindSeal { index }),
@@ -448,10 +468,10 @@ impl<'a> SessionPart<'a> {
                     last: EntryIndex(named.last_index),
                 })
             }
-            (Some(named), Some((last, place)))
-                if (named.last_index, named.entries) == (last, place.position.0 + 1)
-                    && named.root == place.root.as_bytes()
-                    && (&place.tenant_id, &place.session_id)
+            (Some(named), Some((last, location)))
+                if (named.last_index, named.entries) == (last, location.position.0 + 1)
+                    && named.root == location.root.as_bytes()
+                    && (&location.tenant_id, &location.session_id)
                         == (&self.evidence.tenant_id, &self.evidence.session_id)
                     && logs::log_of(last) < logs::log_of(index.0) =>
             {
@@ -471,11 +491,12 @@ impl<'a> SessionPart<'a> {
             if let Some(named) = member
                 .session
                 .as_ref()
-                .map(|place| place.position)
+                .map(|location| location.position)
                 .filter(|named| named.0 != position as u64)
             {
                 return Err(SessionError::Position { position, named });
             }
+
             if let Some(previous) = previous.filter(|previous| previous.index >= index) {
                 return Err(SessionError::IndexFalls {
                     previous: previous.index,
@@ -487,9 +508,12 @@ impl<'a> SessionPart<'a> {
             {
                 return Err(SessionError::TimeFalls { index });
             }
+
             if sealed_by.is_some() {
                 return Err(SessionError::BehindSeal { index });
             }
+
+            // The only other entry that a session may have is its seal.
             match &member.body {
                 Body::Event(_) => {}
                 Body::Containment(change) => self.check_containment(index, change)?,
@@ -521,7 +545,7 @@ impl<'a> SessionPart<'a> {
         let command = match &member.body {
             Body::Command(signed) => <v1::Command as prost::Message>::decode(&signed.command[..])
                 .ok()
-                .and_then(|it| it.action),
+                .and_then(|command| command.action),
             Body::Event(_)
             | Body::Genesis(_)
             | Body::Rejection(_)
@@ -559,7 +583,7 @@ impl<'a> SessionPart<'a> {
             if let Some(named) = member
                 .session
                 .as_ref()
-                .map(|place| place.root)
+                .map(|location| location.root)
                 .filter(|named| *named != computed)
             {
                 return Err(SessionError::Root {

@@ -98,50 +98,63 @@ fn walk(
         |_| format!("canonical SessionProof, {} bytes", file.len()),
         open(file),
     )?;
+
     let checkpoint = trust(report, &proof.checkpoint, policy, held)?;
+
+    // Only the session's last entry is proven in the log. It commits to the session tree, and the
+    // entry is then proven in that tree.
     let included = verify_proven(&last, &checkpoint);
     report.record_check(
         CheckName::LastInclusion,
         |()| format!("entry {} of {}", last.index, checkpoint.size),
         included,
     )?;
-    let both = EntryPair::parse(&proof, &last);
-    let both = report.record_check(
+
+    let pair = EntryPair::parse(&proof, &last);
+    let pair = report.record_check(
         CheckName::Entries,
-        |it| {
+        |pair| {
             format!(
                 "entries {} and {} are canonical",
-                it.entry.index, it.last.index
+                pair.entry.index, pair.last.index
             )
         },
-        both,
+        pair,
     )?;
-    let places = report.record_check(
+
+    // The entry must be of that session, and at the position that the proof names.
+    let locations = report.record_check(
         CheckName::SessionIdentity,
         |_| "both entries are of one session".to_owned(),
-        both.locations(),
+        pair.locations(),
     )?;
-    let order = both.check_order(&proof, places);
+    let order = pair.check_order(&proof, locations);
     report.record_check(
         CheckName::SessionOrder,
         |()| format!("position {} of {}", proof.position, proof.session_size),
         order,
     )?;
-    let roots = both.fold(&proof, places);
+
+    // The path rules out an entry whose core is not in the session at this position.
+    let roots = pair.fold(&proof, locations);
     let roots = report.record_check(
         CheckName::SessionInclusion,
-        |it| format!("the path leads to session root {}", it.whole),
+        |roots| format!("the path leads to session root {}", roots.whole),
         roots,
     )?;
-    let own = expect_root(roots.through_leaf, places.entry.root);
+
+    // The leaf does not cover the entry's own session root, so that is recomputed from the path.
+    // Otherwise those bytes could be forged.
+    let own = expect_root(roots.through_leaf, locations.entry.root);
     report.record_check(
         CheckName::SessionRoots,
         |()| "the entry's own session root follows from the path".to_owned(),
         own,
     )?;
+
     report.facts.extend(facts::of_checkpoint(&checkpoint));
-    report.facts.extend(facts::of_entry(&both.entry));
-    report.not_proven.extend(facts::not_shown_by(&both.entry));
+    report.facts.extend(facts::of_entry(&pair.entry));
+    report.not_proven.extend(facts::not_shown_by(&pair.entry));
     Some(())
 }
 
@@ -175,7 +188,8 @@ impl EntryPair {
         let (Some(entry), Some(last)) = (&self.entry.session, &self.last.session) else {
             return Err(SessionProofError::NoSession);
         };
-        let name = |of: &SessionLocation| (of.tenant_id.clone(), of.session_id.clone());
+        let name =
+            |location: &SessionLocation| (location.tenant_id.clone(), location.session_id.clone());
         if name(entry) == name(last) {
             Ok(LocationPair { entry, last })
         } else {
@@ -189,21 +203,27 @@ impl EntryPair {
     fn check_order(
         &self,
         proof: &v1::SessionProof,
-        places: LocationPair<'_>,
+        locations: LocationPair<'_>,
     ) -> Result<(), SessionProofError> {
-        let (position, last_position) = (places.entry.position, places.last.position);
+        let position = locations.entry.position;
+        let last_position = locations.last.position;
         if proof.position != position.0 {
             return Err(SessionProofError::Position {
                 named: SessionPosition(proof.position),
                 actual: position,
             });
         }
+
+        // The size of the session tree must come from the proven entry: a path may verify at
+        // several sizes.
         if proof.session_size.checked_sub(1) != Some(last_position.0) {
             return Err(SessionProofError::SessionSize {
                 named: TreeSize(proof.session_size),
                 last: last_position,
             });
         }
+
+        // Positions in a session rise with the indexes in the log.
         if position.cmp(&last_position) != self.entry.index.cmp(&self.last.index)
             || position > last_position
         {
@@ -220,16 +240,16 @@ impl EntryPair {
     fn fold(
         &self,
         proof: &v1::SessionProof,
-        places: LocationPair<'_>,
+        locations: LocationPair<'_>,
     ) -> Result<PathRoots<ContentHash>, SessionProofError> {
         let path = parse_path(&proof.session_path)?;
         let roots = fold_path(
             self.entry.session_leaf,
-            places.entry.position.into(),
+            locations.entry.position.into(),
             TreeSize(proof.session_size),
             &path,
         )?;
-        expect_root(roots.whole, places.last.root)?;
+        expect_root(roots.whole, locations.last.root)?;
         Ok(roots)
     }
 }

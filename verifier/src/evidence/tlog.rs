@@ -36,19 +36,24 @@ fn walk(
         describe,
         parsed.map_err(FormatError::from),
     )?;
+
     let checkpoint = trust(report, proof.checkpoint.as_bytes(), policy, held)?;
+
+    // The path rules out an entry that is not in the log at this index, byte for byte.
     let included = checkpoint.verify_inclusion(&entry, proof.index, &proof.path);
     report.record_check(
         CheckName::LogInclusion,
         |()| format!("entry {} of {}", proof.index, checkpoint.size),
         included,
     )?;
+
     let parsed = LogEntry::parse_at(&entry, proof.index);
     let parsed = report.record_check(
         CheckName::Entries,
-        |it| format!("canonical, and names index {}", it.index),
+        |entry| format!("canonical, and names index {}", entry.index),
         parsed,
     )?;
+
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts::of_entry(&parsed));
     report.not_proven.extend(facts::not_shown_by(&parsed));

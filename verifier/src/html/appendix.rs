@@ -11,8 +11,9 @@ pub(super) fn appendix(report: &Report) -> String {
     let facts: String = report
         .facts
         .iter()
-        .map(|it| fact(it.name, &it.value))
+        .map(|proven| fact(proven.name, &proven.value))
         .collect();
+
     let check = |outcome: &str, name: CheckName, detail: &str| {
         format!(
             "<tr><td>{outcome}</td><td>{}</td><td class=\"t\">{}</td><td>{}</td></tr>",
@@ -24,13 +25,15 @@ pub(super) fn appendix(report: &Report) -> String {
     let checks: String = report
         .checks
         .iter()
-        .map(|it| check(it.outcome.as_str(), it.name, &it.detail))
+        .map(|result| check(result.outcome.as_str(), result.name, &result.detail))
         .collect();
+
     let open: String = report
         .not_proven
         .iter()
-        .map(|it| format!("<li>{}</li>", safe(it.sentence())))
+        .map(|claim| format!("<li>{}</li>", safe(claim.sentence())))
         .collect();
+
     format!(
         "<h2>Appendix</h2><h3>Not proven</h3><ul>{open}</ul>\n\
          <h3>Checks</h3><table><thead><tr><th>Result</th><th>Assertion</th><th>Check</th><th>Detail</th></tr></thead><tbody>{checks}</tbody></table>\n\

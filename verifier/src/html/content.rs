@@ -27,13 +27,12 @@ pub(super) struct ContentRef {
 impl ContentRef {
     pub(super) fn of(entry: &LogEntry) -> Option<Self> {
         let event = entry.event.as_ref()?;
-        let (kind, commitment) = event
-            .payloads
-            .iter()
-            .find_map(|it| Some((ContentKind::of(event, it)?, it.clone())))?;
-        let intent = ContentText::intent_of(event).map(|it| v1::ActionIntent {
-            verb: it.verb,
-            tool: it.tool.clone(),
+        let (kind, commitment) = event.payloads.iter().find_map(|commitment| {
+            Some((ContentKind::of(event, commitment)?, commitment.clone()))
+        })?;
+        let intent = ContentText::intent_of(event).map(|intent| v1::ActionIntent {
+            verb: intent.verb,
+            tool: intent.tool.clone(),
             ..Default::default()
         });
         Some(Self {

@@ -178,15 +178,17 @@ fn denial(row: &TimelineRow, more: u64, options: DisplayOptions) -> String {
 /// Describes the rules that caused a verdict, most severe first. Observe-only, informational and
 /// approved findings are skipped.
 fn reasons(row: &TimelineRow) -> String {
-    let decides = |it: &&Finding| {
-        !matches!(it.kind(), FindingKind::ObserveOnly | FindingKind::Approved)
-            && it.severity() != Severity::Info
+    let decides = |finding: &&Finding| {
+        !matches!(
+            finding.kind(),
+            FindingKind::ObserveOnly | FindingKind::Approved
+        ) && finding.severity() != Severity::Info
     };
     let ids: Vec<_> = row
         .findings
         .iter()
         .filter(decides)
-        .map(|it| it.rule_id.as_str())
+        .map(|finding| finding.rule_id.as_str())
         .collect();
     let mut said: Vec<_> = ids
         .iter()

@@ -65,7 +65,7 @@ impl LineageGraph {
             .iter()
             .map(|path| format!("<path d=\"{path}\"/>"))
             .collect();
-        let boxes: String = boxes.iter().map(|it| self.node(it)).collect();
+        let boxes: String = boxes.iter().map(|graph_box| self.node(graph_box)).collect();
         format!(
             "<svg viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\" \
              role=\"img\" aria-label=\"Lineage\">{paths}{boxes}</svg>"

@@ -41,13 +41,18 @@ pub(super) struct Summary {
 pub(super) fn title(report: &Report, question: Option<&LineageQuery>) -> String {
     let parts = question.map_or_else(|| of_facts(report), of_question);
     let mut characters = parts.chars();
-    let first = characters.next().map(|it| it.to_ascii_uppercase());
+    let first = characters
+        .next()
+        .map(|character| character.to_ascii_uppercase());
     safe(&first.into_iter().chain(characters).collect::<String>())
 }
 
 fn of_facts(report: &Report) -> String {
     let named = |(fact, name): (&str, &str)| {
-        let value = report.facts.iter().find(|it| it.name == fact)?;
+        let value = report
+            .facts
+            .iter()
+            .find(|candidate| candidate.name == fact)?;
         Some(format!("{name} {}", value.value))
     };
     let parts: Vec<_> = [
@@ -133,6 +138,7 @@ impl Summary {
         if !row.is_event {
             return;
         }
+
         self.events += 1;
         match row.verdict {
             Verdict::Deny => self.denied += 1,
@@ -150,7 +156,7 @@ impl Summary {
         self.in_force.extend(
             row.findings
                 .iter()
-                .map(|it| it.containment_id)
+                .map(|finding| finding.containment_id)
                 .filter(|id| *id != 0),
         );
     }
@@ -161,7 +167,7 @@ impl Summary {
             .acted
             .keys()
             .map(|(_, initiator)| initiator.issuer.as_str())
-            .filter(|it| !it.is_empty())
+            .filter(|issuer| !issuer.is_empty())
             .collect();
         issuers.len() > 1
     }
@@ -188,13 +194,14 @@ impl Summary {
         } else {
             sentences.push("The file contains no agent events.".to_owned());
         }
+
         sentences.push(extent(report).to_owned());
         sentences.extend(
             report
                 .facts
                 .iter()
-                .filter(|it| it.name == STRETCH)
-                .map(|it| format!("From {}.", safe(&it.value))),
+                .filter(|fact| fact.name == STRETCH)
+                .map(|fact| format!("From {}.", safe(&fact.value))),
         );
         if question.is_some_and(LineageQuery::has_time) {
             sentences.push(
@@ -206,13 +213,14 @@ impl Summary {
         if self.events > 0 {
             sentences.extend(unwatched(report));
         }
+
         format!("<p class=\"lead\">{}</p>\n", sentences.join(" "))
     }
 
     fn who(&self, options: DisplayOptions) -> String {
         let mut acted: Vec<_> = self.acted.iter().collect();
         acted.sort_by_key(|(_, count)| Reverse(**count));
-        let said = |((agent, initiator), _): &(&(String, Initiator), &u64)| {
+        let describe = |((agent, initiator), _): &(&(String, Initiator), &u64)| {
             let agent = match agent.as_str() {
                 "" => "an unidentified agent".to_owned(),
                 name => format!("agent <strong>{}</strong>", short(name, NAME_CHARACTERS)),
@@ -224,7 +232,8 @@ impl Summary {
             };
             format!("{agent} acted for {initiator}")
         };
-        let mut parts: Vec<String> = acted.iter().take(NAMED_MAX).map(said).collect();
+
+        let mut parts: Vec<String> = acted.iter().take(NAMED_MAX).map(describe).collect();
         if acted.len() > NAMED_MAX {
             parts.push(format!(
                 "and {} more (see the timeline)",
@@ -240,8 +249,10 @@ impl Summary {
         let Some((from, to)) = self.happened else {
             return String::new();
         };
-        let (first, last) = (day_in_words(from), day_in_words(to));
-        let (begin, end) = (time_of_day(from), time_of_day(to));
+        let first = day_in_words(from);
+        let last = day_in_words(to);
+        let begin = time_of_day(from);
+        let end = time_of_day(to);
         let time = if first == last {
             format!("on {first}, {begin} to {end}")
         } else {
@@ -274,19 +285,23 @@ impl Summary {
         if self.containments.is_empty() {
             return "No containment is recorded in this file.".to_owned();
         }
-        let said: Vec<_> = self.containments.iter().map(|it| safe(it)).collect();
+        let actions: Vec<_> = self
+            .containments
+            .iter()
+            .map(|action| safe(action))
+            .collect();
         let further = if self.further_containments > 0 {
             format!("; and {} more", self.further_containments)
         } else {
             String::new()
         };
-        format!("Containment actions: {}{further}.", said.join("; "))
+        format!("Containment actions: {}{further}.", actions.join("; "))
     }
 }
 
 fn extent(report: &Report) -> &'static str {
     match report.completeness {
-        Completeness::Incomplete if report.facts.iter().any(|it| it.name == LOST) => {
+        Completeness::Incomplete if report.facts.iter().any(|fact| fact.name == LOST) => {
             "The record is unaltered, but <strong>not known to be complete</strong>: the ledger \
              lost entries."
         }
@@ -310,23 +325,23 @@ fn unwatched(report: &Report) -> Vec<String> {
         report
             .facts
             .iter()
-            .filter(move |it| it.name == name)
-            .map(|it| it.value.as_str())
+            .filter(move |fact| fact.name == name)
+            .map(|fact| fact.value.as_str())
     };
     let silence = |value: &str| format!("Monitoring gap: {}.", safe(&in_seconds(value)));
-    let mut said: Vec<_> = values("nobody watched")
+    let mut sentences: Vec<_> = values("nobody watched")
         .take(NAMED_MAX)
         .map(silence)
         .collect();
     if values("nobody watched").count() > NAMED_MAX {
-        said.push("The appendix lists more monitoring gaps.".to_owned());
+        sentences.push("The appendix lists more monitoring gaps.".to_owned());
     }
-    if values("watched by").any(|it| it == NO_COVERAGE) {
-        said.push(
+    if values("watched by").any(|value| value == NO_COVERAGE) {
+        sentences.push(
             "No connector reported monitoring coverage, so actions may be missing.".to_owned(),
         );
     }
-    said
+    sentences
 }
 
 /// Removes fractional seconds from the timestamps in a fact.
@@ -335,7 +350,7 @@ fn in_seconds(fact: &str) -> String {
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |shown, part| match part.split_at_checked(9) {
         Some((digits, rest))
-            if rest.starts_with('Z') && digits.bytes().all(|it| it.is_ascii_digit()) =>
+            if rest.starts_with('Z') && digits.bytes().all(|byte| byte.is_ascii_digit()) =>
         {
             shown + rest
         }

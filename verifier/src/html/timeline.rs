@@ -71,27 +71,31 @@ impl Initiator {
 impl TimelineRow {
     pub(super) fn of(entry: &LogEntry) -> Self {
         let event = entry.event.as_ref();
-        let attribution = event.and_then(|it| it.attribution.as_ref());
+        let attribution = event.and_then(|event| event.attribution.as_ref());
         let agent = attribution
-            .and_then(|it| it.agent.as_ref())
-            .map(|it| it.agent_id.clone())
+            .and_then(|attribution| attribution.agent.as_ref())
+            .map(|agent| agent.agent_id.clone())
             .unwrap_or_default();
-        let initiator = attribution.and_then(|it| it.initiator.as_ref());
+        let initiator = attribution.and_then(|attribution| attribution.initiator.as_ref());
+
         let mut findings = entry
             .decision
             .as_ref()
-            .map(|it| it.findings.clone())
+            .map(|decision| decision.findings.clone())
             .unwrap_or_default();
-        findings.sort_by_key(|it| Reverse(it.severity));
+        findings.sort_by_key(|finding| Reverse(finding.severity));
+
         Self {
             index: entry.index.0,
-            happened_unix_ns: event.map(|it| it.observed_unix_ns).filter(|it| *it != 0),
+            happened_unix_ns: event
+                .map(|event| event.observed_unix_ns)
+                .filter(|unix_ns| *unix_ns != 0),
             committed_unix_ns: entry.committed_unix_ns,
             agent,
             initiator: initiator
-                .map(|it| Initiator {
-                    issuer: it.issuer.clone(),
-                    subject: it.subject.clone(),
+                .map(|principal| Initiator {
+                    issuer: principal.issuer.clone(),
+                    subject: principal.subject.clone(),
                 })
                 .unwrap_or_default(),
             session: entry
@@ -107,9 +111,9 @@ impl TimelineRow {
             findings,
             is_event: event.is_some(),
             is_containment: matches!(entry.body, Body::Containment(_)),
-            vantage: event.map_or("", |it| describe::vantage(it.vantage())),
+            vantage: event.map_or("", |event| describe::vantage(event.vantage())),
             records: event
-                .and_then(|it| it.body.as_ref())
+                .and_then(|event| event.body.as_ref())
                 .map_or(0, |body| describe::Quantities::of(body).records),
             content: Vec::from_iter(ContentRef::of(entry)),
         }
@@ -203,11 +207,11 @@ impl TimelineRow {
     /// Returns the most severe finding and the number of others. Informational findings appear only
     /// in the table of rules.
     fn most_severe_finding(&self) -> String {
-        let mut told = self
+        let mut findings = self
             .findings
             .iter()
-            .filter(|it| it.severity() != v1::Severity::Info);
-        match (told.next(), told.count()) {
+            .filter(|finding| finding.severity() != v1::Severity::Info);
+        match (findings.next(), findings.count()) {
             (None, _) => String::new(),
             (Some(first), 0) => short(&first.rule_id, RULE_CHARACTERS),
             (Some(first), more) => format!("{} +{more}", short(&first.rule_id, RULE_CHARACTERS)),
@@ -230,15 +234,21 @@ pub(super) fn timeline(
             body += &format!("<tr><th class=\"day\" colspan=\"6\">{own}</th></tr>");
             group = own;
         }
+
         body += &row.html();
         if let Some(payloads) = payloads {
             let stored = row
                 .content
                 .iter()
-                .find(|it| row.content.len() > 1 && it.is_in(payloads));
-            body.extend(stored.or(row.content.first()).map(|it| it.html(payloads)));
+                .find(|content| row.content.len() > 1 && content.is_in(payloads));
+            body.extend(
+                stored
+                    .or(row.content.first())
+                    .map(|content| content.html(payloads)),
+            );
         }
     }
+
     let more = match further {
         0 => String::new(),
         _ => format!("<p class=\"note\">{further} more entries in the file are not shown.</p>"),

@@ -19,6 +19,7 @@ pub(super) fn article(name: &str, report: &Report) -> String {
              version of the verifier.",
         ),
     };
+
     let check = report.decisive_check().map_or_else(String::new, |check| {
         let outcome = match check.outcome {
             Outcome::Failed => "Failed check",
@@ -30,6 +31,7 @@ pub(super) fn article(name: &str, report: &Report) -> String {
             check.name.as_str()
         )
     });
+
     format!(
         "<article class=\"refused\"><h1>{title}</h1><p class=\"note\">{}</p><p><span \
          class=\"verdict bad\">Integrity: {}</span></p><p class=\"lead\">{check}{advice}</p><p \

@@ -54,7 +54,8 @@ impl LogEnd {
     /// Describes the entries that are known to be lost, if any.
     #[must_use]
     pub fn lost_in_words(&self) -> Option<String> {
-        let (log, last) = (logs::log_of(self.size.0), self.lost().next_back()?);
+        let log = logs::log_of(self.size.0);
+        let last = self.lost().next_back()?;
         Some(format!(
             "entries {} to {last} of log {log} are lost",
             self.size
@@ -182,11 +183,12 @@ impl EndedLog {
         let key = VerifierKey::parse(key)?;
         let last = parse_last(key.name().clone(), size, root).ok_or(PolicyLineError::EndedForm)?;
         let mut ended = Self::new(key, last)?;
+
         match how {
             [] => {}
             ["lost", entries, map_root] => {
                 ended.end.lost_entries = parse_decimal(entries)
-                    .filter(|it| *it < logs::SPAN)
+                    .filter(|count| *count < logs::SPAN)
                     .ok_or(PolicyLineError::EndedForm)?;
                 ended.end.map_root = Some(
                     *parse_base64_hash(map_root)

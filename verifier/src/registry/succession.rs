@@ -69,6 +69,7 @@ impl Registry {
         let Some(Action::EndLog(end)) = decoded.action else {
             return Err(SuccessionError::NoOrder);
         };
+
         let log = logs::number(&self.origin);
         // The order takes effect at the index of the successor's genesis; lost commands come just
         // before it.
@@ -77,13 +78,19 @@ impl Registry {
             let action = self
                 .signed(next, None, command)
                 .map_err(SuccessionError::LaterCommand)?;
+            // A replay of an earlier command could bring back a revoked operator.
             if !self.note_operator_command(&action, command) {
                 return Err(SuccessionError::NotLater);
             }
             carry_out(self, action, EntryIndex(next.0 - 1));
         }
+
+        // The order is judged by the operators as they are after the lost commands.
         self.signed(next, None, order)
             .map_err(SuccessionError::Order)?;
+
+        // The successor needs a key of its own, or the holders of the old key could sign for it.
+        // Its origin is derived from that key.
         ensure(
             end.log_public_key.len() == 32 && end.log_public_key != self.log_public_key,
             "the order names no new log key",
@@ -94,6 +101,7 @@ impl Registry {
             is_next,
             "the origin in the order does not follow from its log key",
         )?;
+
         if let Some(loss) = &end.loss {
             ensure(
                 logs::log_of(loss.size) == log && logs::within(loss.size) > 0,
@@ -101,6 +109,7 @@ impl Registry {
             )?;
             ensure(!loss.nodes.is_empty(), "the order names no node")?;
         }
+
         Ok(end)
     }
 
@@ -121,14 +130,20 @@ impl Registry {
             before.origin == self.origin && before.log_public_key == self.log_public_key,
             "its genesis names another predecessor",
         )?;
+
+        // The registrars of this log chose the successor's key. That rules out a successor that
+        // somebody else started.
         let end = self.check_order(before.order.as_ref().ok_or(SuccessionError::NoOrder)?)?;
         let is_ordered =
             genesis.origin == end.successor_origin && genesis.log_public_key == end.log_public_key;
         ensure(is_ordered, "the order names another origin or log key")?;
-        let is_last = |it: Checkpoint| {
-            it.origin.as_str() == before.origin
-                && it.size.0 == before.size
-                && it.root.as_bytes()[..] == before.root
+
+        // The genesis must agree with the checkpoint that it carries, and with the order, on where
+        // this log ends and whether its time is repaired.
+        let is_last = |checkpoint: Checkpoint| {
+            checkpoint.origin.as_str() == before.origin
+                && checkpoint.size.0 == before.size
+                && checkpoint.root.as_bytes()[..] == before.root
         };
         ensure(
             Checkpoint::parse_note(&before.checkpoint).is_ok_and(is_last),
@@ -138,6 +153,9 @@ impl Registry {
             before.misdated.is_some() == end.time_repair.is_some(),
             "only one of its genesis and the order repairs time",
         )?;
+
+        // A succession must not bring in nodes, operators or roles that nobody ordered. After a
+        // loss the order names the nodes. Otherwise they stay the same.
         let nodes = match &end.loss {
             Some(loss) => {
                 ensure(
@@ -153,10 +171,11 @@ impl Registry {
             "its genesis lists other nodes",
         )?;
         ensure(
-            powers(genesis.operators.iter()) == powers(self.operators()),
+            identities(genesis.operators.iter()) == identities(self.operators()),
             "its genesis lists other operators",
         )?;
         ensure(genesis.grants.is_empty(), "its genesis grants roles")?;
+
         Ok(Self {
             collectors: self.collectors,
             passkeys: self.passkeys,
@@ -175,14 +194,16 @@ fn by_id<'a>(nodes: impl Iterator<Item = &'a v1::NodeKey>) -> Vec<&'a v1::NodeKe
 /// Id, key, subject and roles of an operator. The order of roles means nothing.
 type OperatorIdentity<'a> = (&'a str, &'a [u8], &'a str, BTreeSet<&'a i32>);
 
-fn powers<'a>(operators: impl Iterator<Item = &'a v1::OperatorKey>) -> Vec<OperatorIdentity<'a>> {
+fn identities<'a>(
+    operators: impl Iterator<Item = &'a v1::OperatorKey>,
+) -> Vec<OperatorIdentity<'a>> {
     let mut all: Vec<_> = operators
-        .map(|it| {
+        .map(|operator| {
             (
-                &it.operator_id[..],
-                &it.public_key[..],
-                &it.subject[..],
-                it.roles.iter().collect(),
+                &operator.operator_id[..],
+                &operator.public_key[..],
+                &operator.subject[..],
+                operator.roles.iter().collect(),
             )
         })
         .collect();

@@ -114,6 +114,7 @@ impl Witness {
             logs.add_log(log.key.clone(), None)?;
         }
         logs.set_quorum("none")?;
+
         let ended = policy
             .logs()
             .iter()
@@ -122,21 +123,21 @@ impl Witness {
         if logs.logs().is_empty() {
             return Err(WitnessError::NoLogs);
         }
+
         let name = VerifierKey::new(
             KeyName::parse(name)?,
             SignatureType::CosignatureV1,
             key.verifying_key().as_bytes(),
         )?;
-        let memory =
-            CheckpointStore::open(directory).map_err(|source| WitnessError::Directory {
-                path: directory.to_owned(),
-                source,
-            })?;
+        let store = CheckpointStore::open(directory).map_err(|source| WitnessError::Directory {
+            path: directory.to_owned(),
+            source,
+        })?;
         Ok(Self {
             logs,
             key,
             name,
-            store: memory,
+            store,
         })
     }
 
@@ -161,6 +162,7 @@ impl Witness {
                 "the old size is beyond the checkpoint's",
             ));
         }
+
         // The lock makes the comparison and the replacement atomic.
         let mut store = self.store.lock().await;
         let newest = store.newest(&checkpoint.origin)?;
@@ -169,8 +171,9 @@ impl Witness {
                 size: TreeSize(0),
                 root: LogHash::empty(),
             },
-            |it| it.head(),
+            |newest| newest.head(),
         );
+
         if checkpoint.head().size > older.size {
             self.check_not_ended(&checkpoint, &store)?;
         }
@@ -179,11 +182,15 @@ impl Witness {
                 newest: older.size.0,
             });
         }
+
+        // The proof rules out cosigning two histories of one log.
         verify_consistency(older, checkpoint.head(), &parsed.proof)?;
         if checkpoint.head().size.0 == 0 && checkpoint.root != LogHash::empty() {
-            let (computed, expected) = (LogHash::empty().to_string(), checkpoint.root.to_string());
+            let computed = LogHash::empty().to_string();
+            let expected = checkpoint.root.to_string();
             return Err(proofline_verifier::TreeError::RootMismatch { computed, expected }.into());
         }
+
         let text = signed.text().to_owned();
         let unix_s = clock::since_epoch().as_secs().max(1);
         let signature = self
@@ -191,15 +198,19 @@ impl Witness {
             .sign(&cosignature_signed_bytes(unix_s, &text))
             .to_bytes();
         let line = NoteSignature::of_cosigner(&self.name, unix_s, &signature);
+
+        // The checkpoint is saved before the cosignature is returned, so a crash cannot make the
+        // witness forget it.
         let of_log = signed
             .signatures()
             .iter()
-            .filter(|it| it.name == checkpoint.origin)
+            .filter(|signature| signature.name == checkpoint.origin)
             .cloned();
         let note = SignedNote::new(text.clone(), of_log.chain([line.clone()]).collect());
         let note =
             note.map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))?;
         store.save(&checkpoint.origin, &note.encode())?;
+
         SignedNote::new(text, vec![line])
             .map(|alone| {
                 alone
@@ -245,10 +256,10 @@ impl Witness {
 
     fn check_log(&self, note: &SignedNote) -> Result<Checkpoint, CosignError> {
         match self.logs.verify_extended(note) {
-            Ok(it) => Ok(Checkpoint {
-                origin: it.origin,
-                size: it.size,
-                root: it.root,
+            Ok(verified) => Ok(Checkpoint {
+                origin: verified.origin,
+                size: verified.size,
+                root: verified.root,
             }),
             Err(TrustError::UnknownOrigin { origin } | TrustError::UnknownSuccessor { origin }) => {
                 Err(CosignError::UnknownLog(origin))
@@ -271,6 +282,7 @@ impl<'a> AddCheckpointRequest<'a> {
         let (head, note) = request.split_at(end);
         let head = std::str::from_utf8(head).map_err(|_| malformed("the request is not text"))?;
         let mut lines = head.split('\n');
+
         let old = lines
             .next()
             .and_then(|line| line.strip_prefix("old "))
@@ -280,6 +292,7 @@ impl<'a> AddCheckpointRequest<'a> {
             .ok()
             .filter(|size| size.to_string() == old)
             .ok_or(malformed("the old size is not a number"))?;
+
         let hash = |line: &str| {
             STANDARD
                 .decode(line)
@@ -295,6 +308,7 @@ impl<'a> AddCheckpointRequest<'a> {
         if proof.len() > PROOF_HASHES_MAX {
             return Err(malformed("the proof has more than 63 hashes"));
         }
+
         Ok(Self {
             old: size,
             proof,

@@ -41,7 +41,7 @@ impl CheckpointStore {
 
     pub(super) fn named(&self, origin_sha256: &str) -> io::Result<Option<String>> {
         let is_name =
-            origin_sha256.len() == 64 && origin_sha256.bytes().all(|it| it.is_ascii_hexdigit());
+            origin_sha256.len() == 64 && origin_sha256.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_name {
             read(&self.directory.join(origin_sha256))
         } else {

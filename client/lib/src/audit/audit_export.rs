@@ -92,6 +92,7 @@ impl Client {
             logs: BTreeMap::new(),
             pages: 0,
         };
+
         draft.scope.loss_reports = self
             .loss_reports(
                 draft
@@ -134,6 +135,7 @@ impl Client {
             }
             log += 1;
         }
+
         let note = draft
             .logs
             .values()
@@ -143,6 +145,7 @@ impl Client {
             .1
             .clone();
         let policy = self.policy_for(policy, &note).await;
+
         let with_content = match request.payloads {
             IncludePayloads::No => None,
             IncludePayloads::Yes => {
@@ -157,12 +160,14 @@ impl Client {
             self.add_payloads(&mut draft.file, &mut draft.logs, &request.purpose)
                 .await?;
         }
+
         if !draft.scope.pack {
             for (log, needs) in &mut draft.logs {
                 needs.facts = needs.facts.iter().copied().take(FACTS_MAX).collect();
                 self.of_log(*log).add_facts(&mut draft.file, needs).await?;
             }
         }
+
         let plain = self.assemble(&draft, None).await?;
         let Some(audit) = verify_audit(&plain, &policy, None).1 else {
             return Ok(AuditExport {
@@ -170,6 +175,7 @@ impl Client {
                 checkpoint: note,
             });
         };
+
         drop(plain);
         Ok(AuditExport {
             bytes: self.assemble(&draft, Some(&audit)).await?,
@@ -187,6 +193,7 @@ impl Client {
         let Some(mut sample) = draft.scope.sample.clone() else {
             return Ok(BTreeMap::new());
         };
+
         sample.before_index = draft.request.consistent_with.map_or(0, |held| held.0);
         let mut populations = BTreeMap::new();
         for log in 0..=newest {
@@ -205,6 +212,9 @@ impl Client {
                 );
             }
         }
+
+        // A period that has not ended still grows. Its population is fixed at the present size, so
+        // that the verifier draws from the same actions.
         if sample.before_index == 0
             && !populations
                 .values()
@@ -215,6 +225,7 @@ impl Client {
                 .next_back()
                 .map_or(0, |population| population.size);
         }
+
         let total = populations.values().fold(0_u64, |sum, population| {
             sum.saturating_add(population.actions)
         });
@@ -223,11 +234,10 @@ impl Client {
             .query
             .as_ref()
             .map_or("", |query| &query.tenant_id);
-        let (chosen, mut first) = (
-            sample_positions(tenant, &sample.seed, total, sample.size),
-            0_u64,
-        );
+        let chosen = sample_positions(tenant, &sample.seed, total, sample.size);
         draft.scope.sample = Some(sample);
+
+        let mut first = 0_u64;
         let in_log = |(log, population): (u32, v1::Population)| {
             let offsets = chosen
                 .iter()
@@ -276,6 +286,7 @@ impl Client {
             .or_insert_with(|| LogDependencies::new(draft.request.payloads));
         while let Some(page) = next_page(&mut pages, draft.pages).await? {
             let proof = page.proof.as_ref().ok_or(EvidenceExportError::NoPage)?;
+
             if needs.notes.is_empty() {
                 let trusted = self
                     .trusted(policy, &proof.checkpoint)
@@ -283,12 +294,14 @@ impl Client {
                     .map_err(LineageError::Untrusted)?;
                 needs.notes.insert((trusted.size, proof.checkpoint.clone()));
             }
+
             // The verifier reports an entry that cannot be read.
             proof
                 .entries
                 .iter()
-                .filter_map(|one| LogEntry::parse(&one.entry).ok())
+                .filter_map(|indexed| LogEntry::parse(&indexed.entry).ok())
                 .for_each(|entry| needs.add(&entry));
+
             draft.file.add(
                 &format!("pages/{:06}.binpb", draft.pages),
                 &page.encode_to_vec(),
@@ -299,6 +312,7 @@ impl Client {
                 return Ok(());
             }
         }
+
         let fault = Fault::of(&tonic::Status::unavailable("the last page is missing"));
         Err(LineageError::Broken {
             pages: draft.pages,
@@ -313,7 +327,8 @@ impl Client {
         draft: &Draft<'_>,
         audit: Option<&Audit>,
     ) -> Result<Vec<u8>, EvidenceExportError> {
-        let (mut file, request) = (draft.file.clone(), draft.request);
+        let mut file = draft.file.clone();
+        let request = draft.request;
         let tenant = draft
             .scope
             .query
@@ -322,6 +337,7 @@ impl Client {
         let (size, note) = self
             .add_logs(&mut file, &draft.logs, tenant, request.consistent_with)
             .await?;
+
         let scope = v1::AuditScope {
             layout: if audit.is_some() { AUDIT_LAYOUT } else { 0 },
             ..draft.scope.clone()
@@ -330,6 +346,7 @@ impl Client {
         for (name, content) in audit.iter().flat_map(|audit| audit.members()) {
             file.add(&name, content.as_bytes())?;
         }
+
         let manifest = Manifest {
             origin: checkpoint(&note)?.origin.to_string(),
             exported_unix_ns: request.exported_unix_ns,

@@ -222,12 +222,14 @@ impl HeldCheckpoints {
             .await;
         let shown = policy.verify_checkpoint(note)?;
         let earlier = self.compare_ended(client, policy, &shown).await?;
+
         if shown.end.is_some() {
             let comparison = earlier
                 .filter(|held| *held > shown.size)
                 .map_or(Comparison::Same, |held| Comparison::Older { held });
             return Ok((shown, comparison));
         }
+
         let client = &client.of_log(shown.log());
         loop {
             let held = self.newest(&shown.origin.to_string())?;
@@ -238,6 +240,9 @@ impl HeldCheckpoints {
                         .await?
                 }
             };
+
+            // If another process replaced the held checkpoint meanwhile, the comparison is repeated
+            // with that one.
             let is_newer = matches!(comparison, Comparison::First | Comparison::Grew { .. });
             if !is_newer || self.replace(&shown, held.as_deref(), note)? == ReplaceResult::Done {
                 return Ok((shown, comparison));
@@ -280,6 +285,7 @@ impl HeldCheckpoints {
         let others = client.each_node().map(|node| node.with_retry(SHORT_RETRY));
         let mut behind: Option<(TreeSize, TreeSize)> = None;
         let mut superseded = None;
+
         for node in std::iter::once(client.clone()).chain(others) {
             let shown = match self.shown_by(&node, policy).await {
                 Ok((_, shown, Comparison::Older { held })) => (shown.size, held),
@@ -295,6 +301,7 @@ impl HeldCheckpoints {
             };
             behind = behind.max(Some(shown));
         }
+
         let (shown, held) = behind.unwrap_or((TreeSize(0), TreeSize(0)));
         Err(superseded
             .filter(|_| behind.is_none())
@@ -355,7 +362,8 @@ impl HeldCheckpoints {
             Ok(VerifiedCheckpoint { size, .. }) | Err(TrustError::FormerNodes { size, .. }) => size,
             Err(source) => return Err(undecided(ConsistencyError::OtherCheckpoint(source))),
         };
-        let (older, newer) = (before.min(shown.size), before.max(shown.size));
+        let older = before.min(shown.size);
+        let newer = before.max(shown.size);
         let verified = if older == newer {
             HeldCheckpoint {
                 checkpoint: held.as_bytes().to_vec(),
@@ -384,6 +392,7 @@ impl HeldCheckpoints {
                 verified => verified?,
             }
         };
+
         match verified {
             Ok(_) if older == newer => Ok(Comparison::Same),
             Ok(_) if shown.size == newer => Ok(Comparison::Grew { from: before }),
@@ -452,12 +461,14 @@ impl HeldCheckpoints {
             path: self.path.clone(),
             why: error.to_string(),
         })?;
+
         // Released when it goes out of scope.
         let _lock = self.lock()?;
         let mut written = self.read()?;
         if written.checkpoints.get(&origin).map(String::as_str) != compared {
             return Ok(ReplaceResult::ChangedMeanwhile);
         }
+
         written.checkpoints.insert(origin, note.to_owned());
         self.write(&written).map_err(|source| HeldError::File {
             path: self.path.clone(),
@@ -504,6 +515,7 @@ async fn proven_by_any(
     if first.is_ok() {
         return Ok(first);
     }
+
     for node in client.each_node() {
         match consistency_proof(&node.with_retry(SHORT_RETRY), older, newer)
             .await
@@ -540,6 +552,7 @@ pub(crate) async fn consistency_proof(
         }
         answer = node.call(call).await;
     }
+
     Ok(ConsistencyProof {
         older,
         newer,

@@ -62,6 +62,7 @@ impl Client {
         if order.existing == IfExists::Kept && order.out.exists() {
             return Err(EvidenceExportError::Exists(order.out.clone()));
         }
+
         let mut answer = self.trace(policy, order.request.clone()).await?;
         let mut file = EvidenceFile::create(&order.out)?;
         let mut all = BTreeMap::<u32, LogDependencies>::new();
@@ -75,18 +76,22 @@ impl Client {
                 .verified
                 .found
                 .iter()
-                .for_each(|one| needs.add(&one.entry));
+                .for_each(|found| needs.add(&found.entry));
             traced
                 .verified
                 .beside
                 .iter()
-                .for_each(|one| needs.add_collector(&one.entry));
+                .for_each(|supporting| needs.add_collector(&supporting.entry));
+
             file.add(
                 &format!("pages/{:06}.binpb", traced.verified.number),
                 &traced.page.encode_to_vec(),
             )?;
             progress(traced.verified.found.len() as u64);
         }
+
+        // A collector's loss report matters only if the answer passes the end of a log that ended
+        // in a loss.
         let ends = answer
             .stretches()
             .iter()
@@ -107,25 +112,33 @@ impl Client {
                 &v1::LossReportList { reports }.encode_to_vec(),
             )?;
         }
+
         self.add_payloads(&mut file, &mut all, &order.request.purpose)
             .await?;
         for (log, needs) in &all {
             self.of_log(*log).add_facts(&mut file, needs).await?;
         }
-        let starts = order.request.question.iter().flat_map(|it| &it.starts);
+
+        let starts = order
+            .request
+            .question
+            .iter()
+            .flat_map(|question| &question.starts);
         let tenant = starts
-            .map(|it| it.tenant_id.as_str())
-            .find(|it| !it.is_empty())
+            .map(|key| key.tenant_id.as_str())
+            .find(|tenant| !tenant.is_empty())
             .unwrap_or("*");
         let (size, note) = self
             .add_logs(&mut file, &all, tenant, order.consistent_with)
             .await?;
+        // The verifier needs the whole query only if the answer spans several logs.
         if all.len() > 1 {
             file.add(
                 "question.binpb",
                 &summary.question.to_message().encode_to_vec(),
             )?;
         }
+
         let manifest = Manifest {
             origin: checkpoint(&note)?.origin.to_string(),
             exported_unix_ns: order.exported_unix_ns,

@@ -181,22 +181,23 @@ impl LogDependencies {
                 command
                     .signatures
                     .iter()
-                    .filter(|it| it.passkey.is_some())
-                    .map(|it| it.operator_id.clone()),
+                    .filter(|signature| signature.passkey.is_some())
+                    .map(|signature| signature.operator_id.clone()),
             );
         }
+
         // Facts are kept where a rule found something.
-        let is_by_rule = |it: &v1::Finding| it.kind() != v1::FindingKind::BuiltIn;
-        let decision = entry
-            .decision
-            .as_ref()
-            .filter(|it| it.findings.iter().any(is_by_rule) && !it.facts_digest.is_empty());
+        let is_by_rule = |finding: &v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
+        let decision = entry.decision.as_ref().filter(|decision| {
+            decision.findings.iter().any(is_by_rule) && !decision.facts_digest.is_empty()
+        });
         self.facts.extend(decision.map(|_| entry.index));
+
         if let (IncludePayloads::Yes, Some(event)) = (self.wants_payloads, &entry.event) {
-            let wanted = |it: &v1::Commitment| {
+            let wanted = |commitment: &v1::Commitment| {
                 (
-                    (entry.index, it.digest.clone()),
-                    (event.tenant_id.clone(), it.clone()),
+                    (entry.index, commitment.digest.clone()),
+                    (event.tenant_id.clone(), commitment.clone()),
                 )
             };
             self.payloads.extend(event.payloads.iter().map(wanted));
@@ -253,14 +254,19 @@ impl Client {
             .ok_or(EvidenceExportError::NoPage)?
             .newest()?
             .clone();
+
         for (log, needs) in all {
             let folder = if *log == logs::log_of(newest.0.0) {
                 String::new()
             } else {
                 format!("logs/{log}/")
             };
-            let (client, (size, note)) = (self.of_log(*log), needs.newest()?);
+            let client = self.of_log(*log);
+            let (size, note) = needs.newest()?;
             file.add(&format!("{folder}checkpoint"), note)?;
+
+            // The log grew while it was queried, so each older checkpoint of a page needs a proof
+            // that it is a prefix.
             let others: BTreeSet<TreeSize> = needs
                 .notes
                 .iter()
@@ -274,6 +280,7 @@ impl Client {
                     client.link_text(older, *size).await?.as_bytes(),
                 )?;
             }
+
             file.add(
                 &format!("{folder}registrations.binpb"),
                 &client
@@ -282,6 +289,7 @@ impl Client {
                     .encode_to_vec(),
             )?;
         }
+
         if let Some((older, newer)) = held.and_then(|held| self.sizes_to_link(held, newest.0)) {
             file.add(
                 "consistency-proof",
@@ -332,6 +340,7 @@ impl Client {
                 .or_default()
                 .push((index, commitment));
         }
+
         let mut list = v1::PayloadList::default();
         for (tenant, wanted) in by_tenant {
             let mut reader = Some(self.read_payloads(&tenant, wanted.clone(), purpose));
@@ -371,6 +380,7 @@ impl Client {
                 });
             }
         }
+
         list.payloads
             .sort_by(|one, other| (one.index, &one.digest).cmp(&(other.index, &other.digest)));
         if !list.payloads.is_empty() {
@@ -429,6 +439,7 @@ impl Client {
         let mut entries = BTreeMap::from([(genesis.index.0, genesis.entry.unwrap_or_default())]);
         set.add_path(genesis.index.0, newest.size, &genesis.path);
         let mut largest = newest.size;
+
         for index in &needs.erasures {
             let erasure = self.tlog_proof(*index).await?;
             let newer = checkpoint(erasure.checkpoint.as_bytes())?.size;
@@ -436,6 +447,7 @@ impl Client {
             set.add_path(index.0, newer, &erasure.path);
             entries.insert(index.0, erasure.entry.unwrap_or_default());
         }
+
         let of_collectors = needs
             .collectors
             .iter()
@@ -453,6 +465,7 @@ impl Client {
         } else {
             of_collectors.collect()
         };
+
         let signers: Vec<_> = needs.passkey_operators.iter().cloned().collect();
         let of_passkeys = |some: &[String]| v1::GetRegistrationsRequest {
             passkey_operator_ids: some.to_vec(),
@@ -463,6 +476,7 @@ impl Client {
                 .chunks(PASSKEY_OPERATORS_PER_REQUEST)
                 .map(of_passkeys),
         );
+
         for request in requests {
             let call = |link: Link| {
                 let request = request.clone();
@@ -471,19 +485,27 @@ impl Client {
             let answer = self.call(call).await?;
             let newer = checkpoint(&answer.checkpoint)?.size;
             largest = largest.max(newer);
-            for one in answer
+            for registration in answer
                 .registrations
                 .into_iter()
-                .filter(|one| one.index < size.0)
+                .filter(|registration| registration.index < size.0)
             {
-                set.add_path(one.index, newer, &parse_path::<LogHash>(&one.log_path)?);
-                entries.insert(one.index, one.entry);
+                set.add_path(
+                    registration.index,
+                    newer,
+                    &parse_path::<LogHash>(&registration.log_path)?,
+                );
+                entries.insert(registration.index, registration.entry);
             }
         }
+
+        // The paths may be for a larger tree than the file's. A consistency proof supplies the
+        // right edge of the smaller tree, which a complete tree does not need.
         if size < largest && !size.within_log().0.is_power_of_two() {
             let (newer, path) = self.consistency(size, TreeSize(0)).await?;
             set.add_consistency(newer, &path);
         }
+
         let listed: BTreeSet<u64> = entries.keys().copied().collect();
         let proof = set
             .proof(&listed)

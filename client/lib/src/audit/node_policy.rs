@@ -199,13 +199,14 @@ impl RegistryReplay {
         {
             self.begin(next)?;
         }
+
         let index = EntryIndex(self.size().0);
-        let placed = |it: LogEntry| {
-            if it.index == index {
-                Ok(it)
+        let placed = |entry: LogEntry| {
+            if entry.index == index {
+                Ok(entry)
             } else {
                 Err(EntryError::Index {
-                    named: it.index,
+                    named: entry.index,
                     actual: index,
                 })
             }
@@ -213,6 +214,7 @@ impl RegistryReplay {
         let entry = parsed
             .and_then(placed)
             .map_err(|source| PolicyDerivationError::Entry { index, source })?;
+
         self.tree.push(LogHash::leaf(exact));
         let size = self.size();
         if let Some(root) = self.roots.get_mut(&size) {
@@ -228,6 +230,7 @@ impl RegistryReplay {
                 SuccessionError::Mismatch("an entry follows the one that ends the log").into(),
             );
         }
+
         match (&mut self.known, &entry.body) {
             (None, _) => return Err(PolicyDerivationError::NoGenesis),
             // A passkey registers nobody, and the entry that enrolled it may not have been read.
@@ -263,8 +266,11 @@ impl RegistryReplay {
             self.known = Some((next.clone(), Registry::begin(next)));
             return Ok(());
         };
+
         let policy = policy_of_nodes(&genesis, registry.nodes())?;
         self.known = Some((next.clone(), registry.succeed(next)?));
+
+        // The successor must continue exactly the entries that were read, or it could drop some.
         let before = next
             .predecessor
             .as_deref()
@@ -275,6 +281,7 @@ impl RegistryReplay {
                 size: self.head().size,
             });
         }
+
         let key = policy
             .logs()
             .first()
@@ -284,6 +291,8 @@ impl RegistryReplay {
         let mut ended = EndedLog::new(key, last)
             .map_err(GenesisPolicyError::from)?
             .with_misdated(before.misdated);
+        // A planned end is announced by the old log's last entry, and cosigned by its nodes. After
+        // a loss there is only the registrars' order.
         match (before.loss(), self.closing.take()) {
             (Some(loss), _) => {
                 ended = ended.after_loss(
@@ -307,7 +316,9 @@ impl RegistryReplay {
             }
         }
         self.ended.push((ended, policy));
-        (self.log, self.tree, self.proven) = (self.log + 1, Frontier::default(), None);
+        self.log += 1;
+        self.tree = Frontier::default();
+        self.proven = None;
         Ok(())
     }
 

@@ -375,7 +375,9 @@ fn is_beyond(error: &CallError) -> bool {
 /// Returns whether the refusing node has published all `size` entries that were in the log, in
 /// which case the entry does not exist.
 fn covers(refused: &CallError, size: TreeSize) -> bool {
-    let published = refused.refusal().and_then(|it| it.number("published_size"));
+    let published = refused
+        .refusal()
+        .and_then(|refusal| refusal.number("published_size"));
     size.0 > 0 && published.is_some_and(|published| published >= size.0)
 }
 

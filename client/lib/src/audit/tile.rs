@@ -73,7 +73,7 @@ pub(crate) struct TileTree {
 fn last_tiles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
     std::iter::successors(Some(size.0), |hashes| Some(hashes / WIDTH))
         .take_while(|hashes| *hashes > 0)
-        .map(|it| (it / WIDTH, it % WIDTH))
+        .map(|count| (count / WIDTH, count % WIDTH))
 }
 
 impl TileTree {

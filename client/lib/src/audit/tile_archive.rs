@@ -197,11 +197,13 @@ impl TileArchive {
                 size,
             });
         }
+
         let kept = run.take_kept(to.size, &mut progress)?;
         let result = run.fetch(client, to, &mut progress).await;
         if let Err(TileArchiveError::OtherRoot { .. }) = result {
             run.written.iter().try_for_each(|path| self.remove(path))?;
         }
+
         let partial = result?;
         self.write(CHECKPOINT, note)?;
         self.remove_stale(&partial)?;
@@ -247,7 +249,9 @@ impl TileArchive {
         check.unseen.retain(|file| {
             logs::log_of(checkpoint.size.0) > 0 || !successors::is_of_another_log(file)
         });
-        let (mut tree, mut other_root) = (TileTree::default(), None);
+
+        let mut tree = TileTree::default();
+        let mut other_root = None;
         for (number, width) in bundles(checkpoint.size) {
             let path = bundle_path(number, width);
             let Some(bytes) = check.see(&path)? else {
@@ -266,6 +270,7 @@ impl TileArchive {
                     other_root = Some((tree.root(), earlier.root));
                 }
             }
+
             if width < WIDTH {
                 tree.partial()
                     .iter()
@@ -274,6 +279,7 @@ impl TileArchive {
             }
             progress(width);
         }
+
         let above = tree
             .partial()
             .into_iter()
@@ -281,10 +287,9 @@ impl TileArchive {
         above
             .into_iter()
             .try_for_each(|file| check.compare(&file, CHECKPOINT))?;
-        let ((computed, expected), files) = (
-            other_root.unwrap_or((tree.root(), checkpoint.root)),
-            check.files,
-        );
+
+        let (computed, expected) = other_root.unwrap_or((tree.root(), checkpoint.root));
+        let files = check.files;
         Ok((check.finding(computed, expected), files))
     }
 
@@ -342,7 +347,7 @@ impl TileArchive {
         let is_by_log = note
             .signatures()
             .iter()
-            .any(|one| one.name == to.origin && one.id == to.log_key.id());
+            .any(|signature| signature.name == to.origin && signature.id == to.log_key.id());
         // After a loss the log's own key has not signed its last checkpoint.
         if !is_by_log && archived != to.to_checkpoint() {
             return Err(TileArchiveError::OtherLog {
@@ -383,7 +388,7 @@ impl TileArchive {
         })?;
         if let Some(directory) = path
             .parent()
-            .filter(|it| it.extension().is_some_and(|kind| kind == "p"))
+            .filter(|parent| parent.extension().is_some_and(|kind| kind == "p"))
         {
             // The directory of partial tiles stays while another one is in it.
             let _ = fs::remove_dir(directory);
@@ -407,7 +412,8 @@ impl TileArchive {
 
     /// Lists every file, relative to the archive.
     fn list(&self) -> Result<BTreeSet<String>, TileArchiveError> {
-        let (mut found, mut directories) = (BTreeSet::new(), vec![String::new()]);
+        let mut found = BTreeSet::new();
+        let mut directories = vec![String::new()];
         while let Some(directory) = directories.pop() {
             let path = self.root.join(&directory);
             let failed = |source| TileArchiveError::File {
@@ -490,9 +496,11 @@ impl ArchiveUpdate<'_> {
                 }
             }
         }
+
         let first = self.tree.size().0;
         self.push(&waiting)?;
-        let (size, computed) = (self.tree.size(), self.tree.root());
+        let size = self.tree.size();
+        let computed = self.tree.root();
         if (size, computed) != (to.size.within_log(), to.root) {
             return Err(TileArchiveError::OtherRoot {
                 size,
@@ -500,6 +508,7 @@ impl ArchiveUpdate<'_> {
                 expected: to.root,
             });
         }
+
         let mut partial = self.tree.partial();
         if !waiting.is_empty() {
             let bytes = bundle(&waiting).ok_or(TileArchiveError::TooLong {

@@ -62,6 +62,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     policy
         .warnings()
         .try_for_each(|warning| writeln!(io::stderr(), "warning: {warning}"))?;
+
     let held = held_checkpoint(arguments)?;
     if let Some(path) = &arguments.report {
         check_replaceable(path)?;
@@ -71,6 +72,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<u8> {
         .as_deref()
         .map(|path| read(path).with_context(|| path.display().to_string()))
         .transpose()?;
+
     let mut output = io::BufWriter::new(io::stdout().lock());
     let reports = print(
         &mut output,
@@ -99,6 +101,7 @@ fn print(
     let held = extra.held.as_ref();
     let mut reports = FileReports::default();
     let mut page = HtmlReport::default();
+
     for file in &arguments.files {
         let name = file.to_string_lossy().into_owned();
         let report = match (&extra.entry, read(file)) {
@@ -113,11 +116,13 @@ fn print(
                 report
             }
         };
+
         let report = reports.add(name, report);
         if arguments.output == OutputFormat::Human {
             write!(output, "{report}")?;
         }
     }
+
     match arguments.output {
         OutputFormat::Human => write!(output, "{}", reports.summary())?,
         OutputFormat::Json => writeln!(
@@ -126,6 +131,7 @@ fn print(
             escape_json(&serde_json::to_string_pretty(&reports.to_json())?)
         )?,
     }
+
     if let (Some(path), Some(page)) = (&arguments.report, page.render()) {
         std::fs::write(path, page)?;
     }

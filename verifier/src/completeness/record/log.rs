@@ -35,11 +35,12 @@ impl Placement {
         query: &v1::TenantQuery,
         misdated: Option<v1::MisdatedStretch>,
     ) -> Self {
-        let (index, unix_ns) = (entry.index.0, entry.committed_unix_ns);
-        let (from_unix_ns, to_unix_ns) = (query.from_unix_ns, query.to_unix_ns);
-        let (from_unix_ns, to_unix_ns) = misdated.map_or((from_unix_ns, to_unix_ns), |stretch| {
-            stretch.widen(from_unix_ns, to_unix_ns)
-        });
+        let index = entry.index.0;
+        let unix_ns = entry.committed_unix_ns;
+        let (from_unix_ns, to_unix_ns) = match misdated {
+            Some(stretch) => stretch.widen(query.from_unix_ns, query.to_unix_ns),
+            None => (query.from_unix_ns, query.to_unix_ns),
+        };
 
         if index < query.from_index || unix_ns < from_unix_ns {
             Self::Before
@@ -126,6 +127,8 @@ impl LogRecord {
         commitment_index: u64,
         misdated: Option<v1::MisdatedStretch>,
     ) -> Self {
+        // A log that ended in a loss may have no commitment that covers its last entries. The
+        // policy then pins the root of its map.
         let map_of_loss = checkpoint
             .end
             .filter(|end| end.size() == checkpoint.size && commitment_index == checkpoint.size.0);
@@ -136,6 +139,7 @@ impl LogRecord {
                 size: checkpoint.size,
                 map_root,
             });
+
         Self {
             checkpoint: checkpoint.clone(),
             note: note.to_vec(),
@@ -162,39 +166,52 @@ impl LogRecord {
         number: u64,
         query: &v1::TenantQuery,
     ) -> Result<Vec<AnswerEntry>, RecordError> {
-        let at = |fault: AnswerFault| {
+        let page_error = |fault: AnswerFault| {
             RecordError::Page(AnswerError {
                 page: number,
                 fault,
             })
         };
-        self.check_order(page).map_err(at)?;
-        let shown = verify_included_entries(page, &self.checkpoint).map_err(at)?;
-        batch_parts::verify(shown.values().map(|it| &it.entry), page, &self.checkpoint)
-            .map_err(|error| at(error.into()))?;
-        for (one, exact) in shown.values().zip(&page.entries) {
-            self.add_entry(&one.entry, &exact.entry, query)?;
+
+        // These rule out a page that is out of place, an entry that is not in the log, and an event
+        // without a signed batch.
+        self.check_order(page).map_err(page_error)?;
+        let included = verify_included_entries(page, &self.checkpoint).map_err(page_error)?;
+        batch_parts::verify(
+            included.values().map(|included| &included.entry),
+            page,
+            &self.checkpoint,
+        )
+        .map_err(|error| page_error(error.into()))?;
+
+        for (parsed, exact) in included.values().zip(&page.entries) {
+            self.add_entry(&parsed.entry, &exact.entry, query)?;
             if self.commitment_index != 0 && exact.index == self.commitment_index {
                 self.commitment = Some(
-                    Commitment::read(one.entry.index, Some(&one.entry))
-                        .map_err(|error| at(error.into()))?,
+                    Commitment::read(parsed.entry.index, Some(&parsed.entry))
+                        .map_err(|error| page_error(error.into()))?,
                 );
             }
         }
+
+        // Each range is proven against the commitment here. Whether the ranges cover the period can
+        // be decided only after the last page.
         for range in &page.ranges {
             let commitment = self.commitment.ok_or_else(|| {
-                at(CommitmentError::Missing(EntryIndex(self.commitment_index)).into())
+                page_error(CommitmentError::Missing(EntryIndex(self.commitment_index)).into())
             })?;
             let parsed = ListRange::verify_map(range, &commitment.map_root)
-                .map_err(|error| at(error.into()))?;
+                .map_err(|error| page_error(error.into()))?;
             parsed
                 .verify_list(&range.range_path, commitment.size.0)
-                .map_err(|error| at(error.into()))?;
+                .map_err(|error| page_error(error.into()))?;
             self.add_range(parsed.key, range, &query.tenant_id)?;
         }
-        (self.pages, self.has_ended, self.is_unsigned) =
-            (self.pages + 1, page.last, self.is_unsigned || page.unsigned);
-        Ok(shown.into_values().collect())
+
+        self.pages += 1;
+        self.has_ended = page.last;
+        self.is_unsigned |= page.unsigned;
+        Ok(included.into_values().collect())
     }
 
     fn check_order(&self, page: &v1::LineagePage) -> Result<(), AnswerFault> {
@@ -219,7 +236,10 @@ impl LogRecord {
         exact: &[u8],
         query: &v1::TenantQuery,
     ) -> Result<(), RecordError> {
-        let (index, unix_ns) = (entry.index.0, entry.committed_unix_ns);
+        let index = entry.index.0;
+        let unix_ns = entry.committed_unix_ns;
+
+        // The period's edges and the binary searches rely on this order, across pages too.
         if self
             .entries
             .last()
@@ -227,11 +247,14 @@ impl LogRecord {
         {
             return Err(RecordError::Order(entry.index));
         }
+
+        // A record is handed to one tenant's auditor, and must disclose no entry of another.
         let EntryKinds { tenant, kinds } = EntryKinds::of(entry, exact);
         let is_of_all_tenants = tenant.as_deref() == Some(ALL_TENANTS);
         if tenant.is_some_and(|tenant| tenant != query.tenant_id) && !is_of_all_tenants {
             return Err(RecordError::OtherTenant(entry.index));
         }
+
         let version = match (&entry.body, action_of(entry)) {
             (Body::Genesis(genesis), _) => {
                 self.loss_before = genesis
@@ -246,6 +269,7 @@ impl LogRecord {
         self.kinds_from = self
             .kinds_from
             .or((version >= KINDS_VERSION).then_some(index));
+
         let placement = Placement::of(entry, query, self.misdated);
         if let Some(activity) =
             activity_of(entry).filter(|_| query.activity && placement == Placement::Within)
@@ -264,6 +288,7 @@ impl LogRecord {
                     });
             }
         }
+
         let kinds = kinds
             .into_iter()
             .fold(0, |bits, kind| bits | 1 << kind as u16);
@@ -288,6 +313,7 @@ impl LogRecord {
         if !is_own && (key.dimension, key.tenant_id.as_str()) != (Dimension::Kind, ALL_TENANTS) {
             return Err(RecordError::StrayList(key));
         }
+
         let list = self.lists.entry(key.clone()).or_insert(KnownList {
             count: range.count,
             positions: Vec::new(),
@@ -329,6 +355,8 @@ impl LogRecord {
         window: &Range<u64>,
     ) -> Result<Range<u64>, RecordError> {
         let edge = |list: &KnownList, index: u64| {
+            // An edge is proven if the known positions around it are neighbours, or it is at an end
+            // of the list. Otherwise an unknown position could be on either side.
             let known = list.indexes.partition_point(|listed| *listed < index);
             let position = list.positions.get(known).copied().unwrap_or(list.count);
             let after_previous = known
@@ -337,6 +365,7 @@ impl LogRecord {
                 .map_or(0, |previous| previous + 1);
             (position == after_previous).then_some(position)
         };
+
         let span = self
             .lists
             .get(key)
@@ -351,10 +380,14 @@ impl LogRecord {
                 .get(list.positions.binary_search(&position).ok()?)
         });
         let index = *index.ok_or_else(|| RecordError::ListGap(key.clone()))?;
+
         let entry = self
             .entries_in(&(index..index + 1))
             .first()
             .ok_or_else(|| RecordError::EntryMissing(EntryIndex(index), key.clone()))?;
+
+        // The key is derived from the entry again, which rules out a list that is padded with other
+        // entries.
         let is_carried = match EntryKind::from_str_name(&format!("ENTRY_KIND_{}", key.value))
             .filter(|_| key.dimension == Dimension::Kind)
         {

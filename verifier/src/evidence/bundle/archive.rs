@@ -79,16 +79,24 @@ impl<'a> Archive<'a> {
     /// Reads the directory of a zip file. Nothing is unpacked yet.
     pub(super) fn parse(file: &'a [u8]) -> Result<Self, ArchiveError> {
         let (mut directory, directory_at, count) = directory(file)?;
+
         let mut members = BTreeMap::new();
-        let (mut unpacked, mut at) = (0_u64, 0_usize);
+        let mut unpacked = 0_u64;
+        let mut at = 0_usize;
         for _ in 0..count {
             let (header, local_at) = central(&mut directory)?;
             let name = String::from_utf8(header.name.clone())
                 .map_err(|_| ArchiveError::Layout("a name is not UTF-8"))?;
+
+            // Members must follow each other without a gap or an overlap. Otherwise bytes could
+            // hide between them, or a zip program could show other content than is verified here.
             if local_at != at {
                 return Err(ArchiveError::Layout("members do not follow each other"));
             }
             let data = local(file, &mut at, &header)?;
+
+            // The declared sizes are bounded before anything is unpacked, which rules out a zip
+            // bomb.
             unpacked += u64::from(header.bytes);
             let possible = u64::from(header.packed_bytes).saturating_mul(DEFLATE_RATIO_MAX) + 64;
             let bytes_max = if name.starts_with("tables/") {
@@ -102,6 +110,7 @@ impl<'a> Archive<'a> {
             {
                 return Err(ArchiveError::TooLarge(name));
             }
+
             if members
                 .insert(name.clone(), CompressedMember { header, data })
                 .is_some()
@@ -109,6 +118,7 @@ impl<'a> Archive<'a> {
                 return Err(ArchiveError::Twice(name));
             }
         }
+
         let is_whole = directory.is_empty() && at == directory_at;
         if is_whole {
             Ok(Self { members })
@@ -132,11 +142,12 @@ impl<'a> Archive<'a> {
             STORED => member.data.to_vec(),
             _ => inflate(member.data, member.header.bytes as usize).ok_or_else(failed)?,
         };
+
         let mut crc = Crc::new();
         crc.update(&bytes);
-        let is_as_said =
+        let matches_header =
             bytes.len() == member.header.bytes as usize && crc.sum() == member.header.crc;
-        if is_as_said {
+        if matches_header {
             Ok(Some(bytes))
         } else {
             Err(failed())
@@ -146,6 +157,7 @@ impl<'a> Archive<'a> {
 
 /// Decompresses a stream of the given uncompressed size, which must consume all of the input.
 fn inflate(packed: &[u8], bytes: usize) -> Option<Vec<u8>> {
+    // One spare byte lets a stream that is longer than declared show itself.
     let mut unpacked = Vec::with_capacity(bytes + 1);
     let mut stream = Decompress::new(false);
     let status = stream
@@ -162,16 +174,16 @@ fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
         .checked_sub(END_BYTES)
         .and_then(|at| file.split_at_checked(at))
         .ok_or(NO_END)?;
+
     let signature = u32_of(&mut end).ok_or(NO_END)?;
     let disks = (u16_of(&mut end), u16_of(&mut end));
     let counts = (
         u16_of(&mut end).ok_or(NO_END)?,
         u16_of(&mut end).ok_or(NO_END)?,
     );
-    let (size, at) = (
-        u32_of(&mut end).ok_or(NO_END)? as usize,
-        u32_of(&mut end).ok_or(NO_END)? as usize,
-    );
+    let size = u32_of(&mut end).ok_or(NO_END)? as usize;
+    let at = u32_of(&mut end).ok_or(NO_END)? as usize;
+
     let is_plain = signature == 0x0605_4b50
         && disks == (Some(0), Some(0))
         && counts.0 == counts.1
@@ -186,6 +198,7 @@ fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
 /// Reads one central directory header and the offset of its member.
 fn central(directory: &mut &[u8]) -> Result<(MemberHeader, usize), ArchiveError> {
     const DAMAGED: ArchiveError = ArchiveError::Layout("a header of the directory");
+
     let (mut fixed, rest) = directory.split_at_checked(CENTRAL_BYTES).ok_or(DAMAGED)?;
     let fixed = &mut fixed;
     let is_header = u32_of(fixed) == Some(0x0201_4b50);
@@ -195,9 +208,11 @@ fn central(directory: &mut &[u8]) -> Result<(MemberHeader, usize), ArchiveError>
     let disk = u16_of(fixed);
     skip(fixed, 6);
     let at = u32_of(fixed).ok_or(DAMAGED)? as usize;
+
     let (name, rest) = rest.split_at_checked(name_bytes).ok_or(DAMAGED)?;
     let (_, rest) = rest.split_at_checked(extra_bytes).ok_or(DAMAGED)?;
     *directory = rest;
+
     let is_known = header.flags & !FLAGS_ALLOWED == 0 && matches!(header.method, STORED | DEFLATED);
     let is_stored_whole = header.method != STORED || header.packed_bytes == header.bytes;
     if !is_header || comment_bytes != 0 || disk != Some(0) || !is_known || !is_stored_whole {
@@ -205,6 +220,7 @@ fn central(directory: &mut &[u8]) -> Result<(MemberHeader, usize), ArchiveError>
             "a member is encrypted, streamed, commented on, or packed in another way",
         ));
     }
+
     Ok((
         MemberHeader {
             name: name.to_vec(),
@@ -228,20 +244,21 @@ fn local<'a>(
     let is_header = u32_of(fixed) == Some(0x0403_4b50);
     skip(fixed, 2);
     let (header, name_bytes, extra_bytes) = shared(fixed).ok_or(DAMAGED)?;
+
     let (name, rest) = rest.split_at_checked(name_bytes).ok_or(DAMAGED)?;
     let (_, rest) = rest.split_at_checked(extra_bytes).ok_or(DAMAGED)?;
     let (data, _) = rest
         .split_at_checked(expected.packed_bytes as usize)
         .ok_or(DAMAGED)?;
-    if !is_header
-        || *expected
-            != (MemberHeader {
-                name: name.to_vec(),
-                ..header
-            })
-    {
+
+    let local = MemberHeader {
+        name: name.to_vec(),
+        ..header
+    };
+    if !is_header || *expected != local {
         return Err(ArchiveError::Layout("the headers of a member differ"));
     }
+
     *at += LOCAL_BYTES + name_bytes + extra_bytes + data.len();
     Ok(data)
 }
@@ -249,10 +266,15 @@ fn local<'a>(
 /// Reads the fields common to both headers, starting at the flags, and the lengths of the name and
 /// the extra fields.
 fn shared(fixed: &mut &[u8]) -> Option<(MemberHeader, usize, usize)> {
-    let (flags, method) = (u16_of(fixed)?, u16_of(fixed)?);
+    let flags = u16_of(fixed)?;
+    let method = u16_of(fixed)?;
+    // The modification time and date.
     skip(fixed, 4);
-    let (crc, packed_bytes, bytes) = (u32_of(fixed)?, u32_of(fixed)?, u32_of(fixed)?);
-    let (name_bytes, extra_bytes) = (u16_of(fixed)?, u16_of(fixed)?);
+    let crc = u32_of(fixed)?;
+    let packed_bytes = u32_of(fixed)?;
+    let bytes = u32_of(fixed)?;
+    let name_bytes = u16_of(fixed)?;
+    let extra_bytes = u16_of(fixed)?;
     Some((
         MemberHeader {
             flags,

@@ -22,10 +22,10 @@ impl<'a> DisclosedPayloads<'a> {
         let members = BundleMembers::open(file).ok()?;
         let list: v1::PayloadList =
             decode_file("PayloadList", &members.read("payloads.binpb").ok()??).ok()?;
-        let listed = list
-            .payloads
-            .into_iter()
-            .filter_map(|one| Some(((EntryIndex(one.index), one.digest), one.state?)));
+
+        let listed = list.payloads.into_iter().filter_map(|payload| {
+            Some(((EntryIndex(payload.index), payload.digest), payload.state?))
+        });
         Some(Self {
             members,
             listed: listed.collect(),

@@ -132,26 +132,40 @@ impl<'a> EntryVerifier<'a> {
             .statements
             .iter()
             .filter_map(|part| part.statement.as_ref())
-            .map(|it| (batch_id_of_statement(it), it))
+            .map(|statement| (batch_id_of_statement(statement), statement))
             .collect();
-        for one in found.iter().chain(beside) {
-            if let (Body::Event(recorded), Some(event)) = (&one.entry.body, &one.entry.event) {
-                let place = batch_id_of_event(&recorded.at.clone().unwrap_or_default());
-                if let Some(statement) = statements.get(&place) {
-                    verify_key(one.entry.index, statement, registry).map_err(PageError::Key)?;
-                    verify_scope(one.entry.index, event, &statement.collector_id, registry)
-                        .map_err(PageError::Scope)?;
+
+        // The page's own checks have shown that each event has a statement, signed by the key that
+        // it names. These rule out a key that was not registered, and an event outside the
+        // collector's scope.
+        for included in found.iter().chain(beside) {
+            if let (Body::Event(recorded), Some(event)) =
+                (&included.entry.body, &included.entry.event)
+            {
+                let batch_id = batch_id_of_event(&recorded.at.clone().unwrap_or_default());
+                if let Some(statement) = statements.get(&batch_id) {
+                    verify_key(included.entry.index, statement, registry)
+                        .map_err(PageError::Key)?;
+                    verify_scope(
+                        included.entry.index,
+                        event,
+                        &statement.collector_id,
+                        registry,
+                    )
+                    .map_err(PageError::Scope)?;
                 }
             }
         }
-        for one in found {
-            self.verify_entry(&one.entry, registry)?;
-            self.payloads.check(self.members, &one.entry)?;
+
+        for included in found {
+            self.verify_entry(&included.entry, registry)?;
+            self.payloads.check(self.members, &included.entry)?;
         }
         Ok(())
     }
 
     fn verify_entry(&mut self, entry: &LogEntry, registry: &Registry) -> Result<(), PageError> {
+        // Being in the log does not show that a command was authorized.
         match &entry.body {
             Body::Command(command) => drop(registry.authorised(entry, command)?),
             Body::ErasureDeferred(deferred) => {
@@ -176,6 +190,9 @@ impl<'a> EntryVerifier<'a> {
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => {}
         }
+
+        // The decision commits to a digest of its facts, which rules out facts that were changed
+        // afterwards.
         let Some(decision) = &entry.decision else {
             return Ok(());
         };
@@ -193,7 +210,7 @@ impl<'a> EntryVerifier<'a> {
                 let is_missing = decision
                     .findings
                     .iter()
-                    .any(|it| it.kind() != v1::FindingKind::BuiltIn)
+                    .any(|finding| finding.kind() != v1::FindingKind::BuiltIn)
                     && !decision.facts_digest.is_empty();
                 self.missing_facts += u64::from(is_missing);
                 Ok(())

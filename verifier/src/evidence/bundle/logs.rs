@@ -31,13 +31,18 @@ impl BundleLog {
         newest: &VerifiedCheckpoint,
         policy: &Policy,
     ) -> Option<Vec<Self>> {
-        let (unmade, mut all) = (report.checks.clone(), Vec::new());
+        let initial_checks = report.checks.clone();
+        let mut all = Vec::new();
         for log in members.earlier.iter().copied().map(Some).chain([None]) {
             // Reset the checks, so that one that passed for an earlier log is not reported as
             // passed if this log fails before it.
-            report.checks.clone_from(&unmade);
+            report.checks.clone_from(&initial_checks);
+
             let (note, registrations) = readable(report, read(members, log))?;
             let checkpoint = trust(report, &note, policy, None)?;
+
+            // The policy may trust other logs too. A checkpoint in the folder of an earlier log
+            // must be of that log, and of the same ledger.
             let is_earlier = |log: u32| {
                 log < newest.log()
                     && logs::split(checkpoint.origin.as_str())
@@ -53,24 +58,30 @@ impl BundleLog {
                     }),
                 );
             }
+
+            // The registry is rebuilt from proven entries, from the genesis on. That rules out a
+            // key that the log never registered, but not a revocation that the file leaves out.
             let proven = registrations::verify_set(&registrations, &checkpoint);
             let commands = report.record_check(
                 CheckName::RegistrationsInclusion,
-                |it| format!("{} entries", it.len()),
+                |entries| format!("{} entries", entries.len()),
                 proven,
             )?;
+
             let genesis = registrations::genesis(&commands, &checkpoint, policy);
             let genesis = report.record_check(
                 CheckName::Genesis,
                 |_| "names this origin and the policy's log key".to_owned(),
                 genesis,
             )?;
+
             let registry = registrations::replay(genesis, &commands);
             let registry = report.record_check(
                 CheckName::CommandSignatures,
                 |_| "operators with the role signed each command".to_owned(),
                 registry,
             )?;
+
             all.push(Self {
                 checkpoint,
                 note,
@@ -102,7 +113,8 @@ impl BundleLog {
         older: Checkpoint,
         proof: &[u8],
     ) -> Result<VerifiedCheckpoint, ConsistencyError> {
-        let (proof, newer) = (ConsistencyProof::parse(proof)?, &self.checkpoint);
+        let proof = ConsistencyProof::parse(proof)?;
+        let newer = &self.checkpoint;
         if (proof.older, proof.newer) != (older.size, newer.size) {
             return Err(ConsistencyError::OtherSizes {
                 from: proof.older,
@@ -112,6 +124,8 @@ impl BundleLog {
             });
         }
         verify_consistency(older.head(), newer.head(), &proof.path)?;
+
+        // A prefix of a trusted tree needs no signatures of its own.
         Ok(VerifiedCheckpoint {
             size: older.size,
             root: older.root,
@@ -134,23 +148,25 @@ pub(super) fn expected(
             .map(|bytes| decode_file::<v1::LineageQuestion>("LineageQuestion", &bytes))
             .transpose()
     };
-    let Some(mut question) = readable(report, read())? else {
+    let Some(mut query) = readable(report, read())? else {
         return Some(SpanVerifier::of_one_log(newest.log()));
     };
-    let span = logs::log_of(question.from_index)..=logs::log_of(question.to_index);
+
+    let span = logs::log_of(query.from_index)..=logs::log_of(query.to_index);
     // The pages prove which index a time bound resolves to.
     for (unix_ns, index) in [
-        (question.from_unix_ns, &mut question.from_index),
-        (question.to_unix_ns, &mut question.to_index),
+        (query.from_unix_ns, &mut query.from_index),
+        (query.to_unix_ns, &mut query.to_index),
     ] {
         if unix_ns != 0 {
             *index = 0;
         }
     }
+
     Some(SpanVerifier::new(
         policy,
         newest.origin.as_str(),
-        question,
+        query,
         span,
     ))
 }
@@ -161,18 +177,14 @@ fn read(
 ) -> Result<(Vec<u8>, v1::Registrations), FormatError> {
     let folder = log.map(|log| format!("logs/{log}/")).unwrap_or_default();
     let note = part(members.read(&format!("{folder}checkpoint"))?, "checkpoint")?;
-    Ok((
-        note,
-        decode_file(
-            "Registrations",
-            &part(
-                members.read(&format!("{folder}registrations.binpb"))?,
-                "registrations",
-            )?,
-        )?,
-    ))
+    let registrations = part(
+        members.read(&format!("{folder}registrations.binpb"))?,
+        "registrations",
+    )?;
+    Ok((note, decode_file("Registrations", &registrations)?))
 }
 
+/// Records a format error in the report. A success leaves the detail of the format check as it is.
 pub(super) fn readable<T>(report: &mut Report, read: Result<T, FormatError>) -> Option<T> {
     if read.is_ok() {
         read.ok()

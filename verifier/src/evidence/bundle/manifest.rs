@@ -95,10 +95,12 @@ impl Manifest {
                 .cloned()
                 .ok_or(ManifestError::Part("an object"))?,
         );
+
         let format = parts.text("format")?;
         if format != expected {
             return Err(ManifestError::Version(format));
         }
+
         let manifest = Self {
             origin: parts.text("origin")?,
             exported_unix_ns: parts.number("exported_unix_ns")?,
@@ -122,7 +124,7 @@ impl Manifest {
     /// Returns the text of the manifest of a file in this format.
     #[must_use]
     pub fn encode_as(&self, format: &str) -> String {
-        let member = |it: &ManifestMember| json!({ "name": it.name, "sha256": it.sha256, "bytes": it.bytes.to_string() });
+        let member = |member: &ManifestMember| json!({ "name": member.name, "sha256": member.sha256, "bytes": member.bytes.to_string() });
         let document = json!({
             "format": format,
             "origin": self.origin,
@@ -140,9 +142,10 @@ impl Manifest {
 
 fn parse_members(value: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
     let mut members: Vec<ManifestMember> = Vec::new();
-    for one in value.as_array().ok_or(ManifestError::Part("members"))? {
+    for element in value.as_array().ok_or(ManifestError::Part("members"))? {
         let mut parts = FieldReader(
-            one.as_object()
+            element
+                .as_object()
                 .cloned()
                 .ok_or(ManifestError::Part("a member"))?,
         );
@@ -152,6 +155,7 @@ fn parse_members(value: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
             bytes: parts.number("bytes")?,
         };
         parts.end()?;
+
         if members.last().is_some_and(|last| last.name >= member.name) {
             return Err(ManifestError::Part("the order of the members"));
         }

@@ -87,18 +87,22 @@ impl<'a> BundleMembers<'a> {
     /// Opens a file: every name is one of the format, and pages have no gap.
     pub(super) fn open(file: &'a [u8]) -> Result<Self, FormatError> {
         let archive = Archive::parse(file)?;
-        let (mut pages, mut facts, mut contents) = (0_u64, BTreeSet::new(), BTreeSet::new());
-        let (mut earlier, has_logs) = (
-            BTreeSet::new(),
-            archive.names().any(|name| name == QUESTION),
-        );
-        let (mut derived, is_audit) = (Vec::new(), archive.names().any(|name| name == SCOPE));
+        let has_logs = archive.names().any(|name| name == QUESTION);
+        let is_audit = archive.names().any(|name| name == SCOPE);
+
+        // An unknown name is refused, so that no unchecked content travels in a verified file.
+        // Names come sorted, so a missing page shows as an unexpected number.
+        let mut pages = 0_u64;
+        let mut facts = BTreeSet::new();
+        let mut contents = BTreeSet::new();
+        let mut earlier = BTreeSet::new();
+        let mut derived = Vec::new();
         for name in archive.names() {
             match (page_number(name), facts_index(name)) {
                 (Some(number), _) if number == pages => pages += 1,
                 (None, Some(index)) => drop(facts.insert(index)),
-                (None, None) if let Some(place) = parse_content_name(name) => {
-                    contents.insert(place);
+                (None, None) if let Some(id) = parse_content_name(name) => {
+                    contents.insert(id);
                 }
                 (None, None)
                     if [
@@ -135,6 +139,7 @@ impl<'a> BundleMembers<'a> {
         if pages == 0 {
             return Err(FormatError::Missing("page"));
         }
+
         let format = if is_audit {
             AUDIT_FORMAT
         } else {
@@ -142,6 +147,7 @@ impl<'a> BundleMembers<'a> {
         };
         let manifest =
             Manifest::parse_as(format, &part(archive.read(MANIFEST)?, "manifest.json")?)?;
+
         Ok(Self {
             archive,
             manifest,
@@ -167,13 +173,14 @@ impl<'a> BundleMembers<'a> {
         )
     }
 
-    /// Checks that the members are those of the manifest, byte for byte.
+    /// Checks that the members are those of the manifest, byte for byte. The manifest is unsigned,
+    /// so this detects damage. Forgery is left to the proofs.
     pub(super) fn check(&self) -> Result<(), MemberError> {
         let named: Vec<_> = self
             .manifest
             .members
             .iter()
-            .map(|it| it.name.clone())
+            .map(|member| member.name.clone())
             .collect();
         let found: Vec<_> = self
             .archive
@@ -187,6 +194,7 @@ impl<'a> BundleMembers<'a> {
                 file: found,
             });
         }
+
         for member in &self.manifest.members {
             let bytes = self.read(&member.name)?.unwrap_or_default();
             if ManifestMember::of(&member.name, &bytes) != *member {
@@ -209,22 +217,23 @@ impl<'a> BundleMembers<'a> {
 
 fn page_number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("pages/")?.strip_suffix(".binpb")?;
-    let is_number = digits.len() == PAGE_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
+    let is_number = digits.len() == PAGE_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| digits.parse().ok()).flatten()
 }
 
 fn log_number(name: &str) -> Option<u32> {
     let (log, member) = name.strip_prefix("logs/")?.split_once('/')?;
-    u32::try_from(parse_decimal(log)?)
-        .ok()
-        .filter(|_| ["checkpoint", "registrations.binpb"].contains(&member))
+    if !["checkpoint", "registrations.binpb"].contains(&member) {
+        return None;
+    }
+    u32::try_from(parse_decimal(log)?).ok()
 }
 
 fn parse_content_name(name: &str) -> Option<(EntryIndex, Vec<u8>)> {
     let (index, digest) = name.strip_prefix("payloads/")?.split_once('-')?;
-    let place = (EntryIndex(parse_decimal(index)?), parse_digest(digest)?);
+    let id = (EntryIndex(parse_decimal(index)?), parse_digest(digest)?);
     // Accept only the canonical name.
-    (content_name(&place) == name).then_some(place)
+    (content_name(&id) == name).then_some(id)
 }
 
 fn parse_digest(text: &str) -> Option<Vec<u8>> {

@@ -80,6 +80,7 @@ impl<'a> PageVerifier<'a> {
         result
             .map_err(|error| error.record(report, &PAGE_CHECKS))
             .ok()?;
+
         let stretches = self.answer.stretches().to_vec();
         let summary = self.answer.finish()?;
         if stretches.len() > 1 {
@@ -98,6 +99,7 @@ impl<'a> PageVerifier<'a> {
                 Ok::<_, PageError>(()),
             );
         }
+
         Some(CheckedPages {
             resource_gap: self.cut.gap(&summary.question),
             summary,
@@ -115,10 +117,11 @@ impl<'a> PageVerifier<'a> {
         let (verified, registry) = self.push(&page)?;
         self.entries
             .verify_page(&page, (&verified.found, &verified.beside), registry)?;
+
         verified
             .found
             .iter()
-            .for_each(|one| self.cut.add(&one.entry));
+            .for_each(|found| self.cut.add(&found.entry));
         on_page(&verified);
         Ok(())
     }
@@ -131,6 +134,7 @@ impl<'a> PageVerifier<'a> {
         let log = named
             .or(self.logs.last())
             .ok_or(FormatError::Missing("checkpoint"))?;
+
         let verified = if let Some(own) =
             own.filter(|_| named.is_some() && page.checkpoint != log.note)
             && let Some(proof) = self

@@ -118,29 +118,27 @@ impl PayloadVerifier {
             Some(bytes) => decode_file("PayloadList", &bytes)?,
             None => v1::PayloadList::default(),
         };
-        let mut said = BTreeMap::new();
-        for one in list.payloads {
-            let (place, state) = (
-                (EntryIndex(one.index), one.digest),
-                one.state.ok_or(PayloadError::Order)?,
-            );
-            if said
-                .last_key_value()
-                .is_some_and(|(last, _)| *last >= place)
-            {
+
+        let mut listed = BTreeMap::new();
+        for payload in list.payloads {
+            let id = (EntryIndex(payload.index), payload.digest);
+            let state = payload.state.ok_or(PayloadError::Order)?;
+            if listed.last_key_value().is_some_and(|(last, _)| *last >= id) {
                 return Err(PayloadError::Order);
             }
-            said.insert(place, state);
+            listed.insert(id, state);
         }
-        let is_given = |place: &&PayloadId| matches!(said.get(*place), Some(State::Salt(_)));
-        if let Some(stray) = members.contents.iter().find(|place| !is_given(place)) {
+
+        let is_given = |id: &&PayloadId| matches!(listed.get(*id), Some(State::Salt(_)));
+        if let Some(stray) = members.contents.iter().find(|id| !is_given(id)) {
             return Err(PayloadError::StrayContent(content_name(stray)));
         }
+
         let erasures = commands
             .filter_map(|entry| Some((entry.index, erasure(entry)?)))
             .collect();
         Ok(Self {
-            listed: said,
+            listed,
             erasures,
             named: Vec::new(),
             given: 0,
@@ -159,22 +157,24 @@ impl PayloadVerifier {
             return Ok(());
         };
         let index = entry.index;
+
         let mut digests = BTreeSet::new();
         for commitment in event
             .payloads
             .iter()
-            .filter(|it| digests.insert(it.digest.clone()))
+            .filter(|commitment| digests.insert(commitment.digest.clone()))
         {
-            let place = (index, commitment.digest.clone());
-            let told = match self.listed.remove(&place) {
+            let id = (index, commitment.digest.clone());
+            let status = match self.listed.remove(&id) {
                 None => {
                     self.missing += 1;
                     continue;
                 }
                 Some(State::Salt(salt)) => {
                     let content = members
-                        .read(&content_name(&place))?
+                        .read(&content_name(&id))?
                         .ok_or(PayloadError::NoContent { index })?;
+                    // The entry commits to a salted digest, which rules out any other content.
                     verify_payload(commitment, &salt, &content)
                         .map_err(|source| PayloadError::Mismatch { index, source })?;
                     self.given += 1;
@@ -186,16 +186,19 @@ impl PayloadVerifier {
                     format!("payload erased at index {by}")
                 }
             };
+
             if self.named.len() < NAMED_MAX {
                 self.named.push(Fact {
                     name: "payload",
-                    value: format!("entry {index}, {:?}: {told}", commitment.name),
+                    value: format!("entry {index}, {:?}: {status}", commitment.name),
                 });
             }
         }
         Ok(())
     }
 
+    /// Checks that the proven command at `by` erases this payload. Otherwise an exporter could
+    /// withhold a payload and call it erased.
     fn check_erased(
         &self,
         index: EntryIndex,
@@ -234,6 +237,7 @@ impl PayloadVerifier {
                 } else {
                     is_same_content || erased.entry_index == index.0
                 };
+
                 if erased.tenant_id != event.tenant_id || !is_named {
                     return Err(PayloadError::OtherPayloads { index, by });
                 }
@@ -243,6 +247,8 @@ impl PayloadVerifier {
                 }
             }
         }
+
+        // Apart from that case, an erasure applies only to what was committed before it.
         if by > index {
             Ok(())
         } else {
@@ -274,8 +280,8 @@ fn erasure(entry: &LogEntry) -> Option<Erasure> {
     };
     let command: v1::Command = prost::Message::decode(&signed.command[..]).ok()?;
     match command.action? {
-        Action::EraseSubject(it) => Some(Erasure::Subject(DataSubject::erased_by(&it))),
-        Action::ErasePayloads(it) => Some(Erasure::Payloads(it)),
+        Action::EraseSubject(order) => Some(Erasure::Subject(DataSubject::erased_by(&order))),
+        Action::ErasePayloads(order) => Some(Erasure::Payloads(order)),
         _ => None,
     }
 }

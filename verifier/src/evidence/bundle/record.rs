@@ -61,6 +61,7 @@ impl AuditFile<'_> {
         report
             .not_proven
             .retain(|claim| !matches!(claim, NotProven::KeysClaimed | NotProven::Asked));
+
         let read = self
             .members
             .read(SCOPE)
@@ -68,12 +69,14 @@ impl AuditFile<'_> {
             .and_then(|bytes| decode_file("AuditScope", &part(bytes, "scope")?));
         let scope: v1::AuditScope = readable(report, read)?;
         let query = readable(report, part(scope.query.clone(), "query"))?;
+
         let rebuilt = self
             .prove(&query, &scope, &mut entries)
             .and_then(|proof| self.rebuild(scope, proof, on_page));
         let audit = rebuilt
             .map_err(|error| error.record(report, &PAGE_CHECKS))
             .ok()?;
+
         for name in PAGE_CHECKS {
             report.record_check(
                 name,
@@ -81,6 +84,9 @@ impl AuditFile<'_> {
                 Ok::<_, PageError>(()),
             );
         }
+
+        // Nobody signs the tables and the report. They count only if the proven entries give the
+        // same bytes.
         let describe = |tables: &usize| match tables {
             0 => "sizes, pages and entries are those of the file".to_owned(),
             _ => format!(
@@ -113,12 +119,14 @@ impl AuditFile<'_> {
                 .filter_map(BundleLog::repair_before)
                 .collect(),
         );
+
         for number in 0..self.members.pages {
             let (page, reported) = self.page(number)?;
             let log = BundleLog::of_page(self.logs, &page).unwrap_or(newest);
             let shown = record.push(&page, reported, &log.checkpoint, &log.note)?;
             entries.verify_page(&page, (&shown, &[]), &log.registry)?;
         }
+
         entries.finish()?;
         Ok(record.finish(newest.checkpoint.log(), scope.sample.as_ref())?)
     }
@@ -132,35 +140,33 @@ impl AuditFile<'_> {
     ) -> Result<Audit, PageError> {
         let mut builder = AuditBuilder::new(scope, proof);
         for number in 0..self.members.pages {
-            let (mut found, mut beside) = (Vec::new(), Vec::new());
-            for exact in self
-                .page(number)?
-                .0
-                .entries
-                .into_iter()
-                .map(|one| one.entry)
-            {
+            let mut found = Vec::new();
+            let mut supporting = Vec::new();
+            let (page, _) = self.page(number)?;
+            for exact in page.entries.into_iter().map(|indexed| indexed.entry) {
                 let entry =
                     LogEntry::parse(&exact).map_err(|_| FormatError::Missing("readable entry"))?;
                 let list = if builder.add(&entry, &exact) {
                     &mut found
                 } else {
-                    &mut beside
+                    &mut supporting
                 };
                 list.push(AnswerEntry {
                     entry,
                     leaf: LogHash::leaf(&exact),
                 });
             }
+
             on_page(&VerifiedPage {
                 number,
                 is_last: number + 1 == self.members.pages,
                 found,
-                beside,
+                beside: supporting,
                 nodes: Vec::new(),
                 edges: Vec::new(),
             });
         }
+
         let payloads = DisclosedPayloads::open(self.bytes);
         let read = |index, commitment: &v1::Commitment| {
             payloads
@@ -179,7 +185,11 @@ impl AuditFile<'_> {
             ("tree_size", manifest.tree_size, size),
             ("pages", manifest.pages, self.members.pages),
         ];
-        let (layout, mut compared) = (audit.scope().layout, Vec::new());
+
+        // Only the tables of this release's layout can be rebuilt. Those of another are reported as
+        // not proven.
+        let layout = audit.scope().layout;
+        let mut compared = Vec::new();
         if layout == AUDIT_LAYOUT {
             counts.extend([
                 ("commitment_size", manifest.commitment_size, commitment),
@@ -196,15 +206,18 @@ impl AuditFile<'_> {
                 compared.push(name);
             }
         }
-        if let Some(stray) = self
+
+        // A table that was not rebuilt could say anything. Layout 0 means that the file has none.
+        let is_known_layout = layout == 0 || layout == AUDIT_LAYOUT;
+        let stray = self
             .members
             .derived
             .iter()
-            .find(|name| !compared.contains(name))
-            .filter(|_| layout == 0 || layout == AUDIT_LAYOUT)
-        {
+            .find(|name| !compared.contains(name));
+        if is_known_layout && let Some(stray) = stray {
             return Err(MemberError::NotRebuilt(stray.clone()));
         }
+
         let differs = counts.into_iter().find(|(_, named, found)| named != found);
         differs.map_or(Ok(compared.len()), |(what, named, found)| {
             Err(MemberError::Count { what, named, found })
@@ -217,6 +230,7 @@ impl AuditFile<'_> {
             fact("contents", audit.title()),
             fact("period", audit.period()),
         ]);
+
         for figure in audit.figures() {
             let detail = if figure.detail.is_empty() {
                 String::new()
@@ -238,6 +252,7 @@ impl AuditFile<'_> {
             ));
         }
         report.facts.extend(self.sample_fact(audit));
+
         report.facts.extend(
             self.logs
                 .last()
@@ -254,6 +269,7 @@ impl AuditFile<'_> {
         report
             .facts
             .push(fact("entries", audit.evidence_entries().to_string()));
+
         facts::add_segments(report, audit.segments());
         report.facts.extend(entries.payloads.facts());
         report.not_proven.extend(entries.not_proven());
@@ -271,8 +287,12 @@ impl AuditFile<'_> {
             .iter()
             .filter_map(LogSegment::passed_end)
             .filter_map(|end| end.lost_in_words());
-        unproven.extend(lost.filter(|_| audit.unproven().is_empty()));
-        // The time of the export is only a claim.
+        if audit.unproven().is_empty() {
+            unproven.extend(lost);
+        }
+
+        // An exporter could hide the end of a period by stopping early and calling it open. The
+        // time of the export is only a claim, so the cosigners' clocks decide.
         let end_s = audit
             .scope()
             .query
@@ -293,6 +313,7 @@ impl AuditFile<'_> {
                     .to_owned(),
             );
         }
+
         unproven.extend(self.misdated_edge(audit));
         let layout = audit.scope().layout;
         if layout != 0 && layout != AUDIT_LAYOUT {
@@ -302,6 +323,7 @@ impl AuditFile<'_> {
                     .to_owned(),
             );
         }
+
         let newest = audit.segments().last().map(|segment| {
             (
                 segment.log(),
@@ -314,6 +336,7 @@ impl AuditFile<'_> {
                 "the file ends with log {last}, and the ledger has gone on to log {newest}"
             ));
         }
+
         report.completeness = match (unproven.is_empty(), audit.open_through()) {
             (false, _) => Completeness::Incomplete,
             (true, Some(_)) => Completeness::OpenEnded,
@@ -337,7 +360,8 @@ impl AuditFile<'_> {
     /// Says why an edge of the period rests on a wrong commit time, if the policy or the
     /// cosignatures show that.
     fn misdated_edge(&self, audit: &Audit) -> Option<String> {
-        let (query, proof) = (audit.scope().query.as_ref()?, audit.proof());
+        let query = audit.scope().query.as_ref()?;
+        let proof = audit.proof();
         for checkpoint in self.logs.iter().map(|log| &log.checkpoint) {
             let shown = proof.misdated_in(checkpoint.log());
             if query.clone().widened(checkpoint.misdated()) != query.clone().widened(shown) {
@@ -360,7 +384,8 @@ impl AuditFile<'_> {
 
     /// Says what the sample was drawn from, and whether the reader's checkpoint fixed that.
     fn sample_fact(&self, audit: &Audit) -> Option<Fact> {
-        let (sample, population) = (audit.scope().sample.as_ref()?, audit.population());
+        let sample = audit.scope().sample.as_ref()?;
+        let population = audit.population();
         let held = self
             .held
             .and_then(|held| Checkpoint::parse_note(&held.checkpoint).ok())
@@ -373,6 +398,7 @@ impl AuditFile<'_> {
                  (--consistent-with)"
             }
         };
+
         let drawn = u64::from(sample.size).min(population);
         Some(Fact {
             name: "sample",

@@ -100,6 +100,8 @@ impl EntryUpdate<'_> {
                 .attempt(&mut attempt, start.clone(), reuse, damaged, progress)
                 .await;
             let Err(error) = result else {
+                // The entries match every checkpoint, so the staged files may now replace the old
+                // ones.
                 attempt
                     .staged
                     .iter()
@@ -107,6 +109,7 @@ impl EntryUpdate<'_> {
                 damaged.extend(attempt.damaged);
                 return Ok(attempt.verified);
             };
+
             attempt
                 .staged
                 .iter()
@@ -118,6 +121,9 @@ impl EntryUpdate<'_> {
                 // New bundles are kept, so that the next run resumes from them.
                 return Err(error);
             }
+
+            // The entries led to a wrong root, so nothing that this attempt wrote can be trusted. A
+            // bundle on disk may be the cause: each retry reuses fewer of them.
             attempt
                 .verified
                 .written
@@ -141,11 +147,13 @@ impl EntryUpdate<'_> {
         damaged: &mut BTreeSet<String>,
         progress: &mut impl FnMut(u64),
     ) -> Result<(), BackupError> {
-        let (first_bundle, to) = (tree.size().0 / WIDTH, self.to.head());
+        let first_bundle = tree.size().0 / WIDTH;
+        let to = self.to.head();
         for (number, width) in
             bundles(self.to.size).skip_while(|(number, _)| *number < first_bundle)
         {
-            let (name, end) = (bundle_path(number, width), number * WIDTH + width);
+            let name = bundle_path(number, width);
+            let end = number * WIDTH + width;
             let path = self.path(&name);
             let stored = self.reusable(number, width, reuse)?;
             attempt.reused_any |= stored.is_some();
@@ -156,6 +164,7 @@ impl EntryUpdate<'_> {
                     .await
                     .inspect_err(|_| damaged.extend(self.was_stored(end).then_some(path)))?,
             };
+
             let bytes = bundle(&entries).ok_or(TileArchiveError::TooLong {
                 first: EntryIndex(number * WIDTH),
             })?;
@@ -171,6 +180,7 @@ impl EntryUpdate<'_> {
                 .verified
                 .partial
                 .extend((width < WIDTH).then_some(name));
+
             for entry in &entries {
                 tree.push(entry)
                     .iter()
@@ -193,6 +203,7 @@ impl EntryUpdate<'_> {
             }
             progress(end);
         }
+
         for tile in tree.partial() {
             self.store(attempt, &tile, to.size.0)?;
             attempt.verified.partial.insert(tile.path);
@@ -220,6 +231,7 @@ impl EntryUpdate<'_> {
         let Some(entries) = unbundle(&content, width) else {
             return Ok(None);
         };
+
         let is_reusable = match reuse {
             BundleReuse::Readable => true,
             BundleReuse::MatchingTheirTile => {
@@ -253,10 +265,8 @@ impl EntryUpdate<'_> {
             .take()
             .filter(|reader| reader.next_bundle == number)
             .unwrap_or_else(|| {
-                let (from, end) = (
-                    EntryIndex(logs::start(self.to.size.0) + number * WIDTH),
-                    EntryIndex(self.to.size.0),
-                );
+                let from = EntryIndex(logs::start(self.to.size.0) + number * WIDTH);
+                let end = EntryIndex(self.to.size.0);
                 let entries = EntryReader::new(
                     self.client.of_log(self.to.log()),
                     from,
@@ -268,6 +278,7 @@ impl EntryUpdate<'_> {
                     next_bundle: number,
                 }
             });
+
         let mut entries = Vec::new();
         while (entries.len() as u64) < width {
             if reader.waiting.is_empty() {
@@ -282,6 +293,7 @@ impl EntryUpdate<'_> {
             }
             entries.extend(reader.waiting.pop_front());
         }
+
         attempt.verified.fetched += width;
         attempt.reader = Some(BundleReader {
             next_bundle: number + 1,
@@ -298,6 +310,7 @@ impl EntryUpdate<'_> {
             .verified
             .files
             .insert(path.clone(), FileRecord::of(&file.bytes, self.run));
+
         match self.directory.read(&path)? {
             Some(content) if content == file.bytes => return Ok(()),
             Some(_) => {

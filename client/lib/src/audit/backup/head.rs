@@ -101,7 +101,7 @@ pub(super) async fn fetch(
         .call(|link: Link| async move { link.audit_api().get_checkpoint(request).await })
         .await?
         .former;
-    former.retain(|it| it.command_index < to.size.0 || to.end.is_some());
+    former.retain(|kept| kept.command_index < to.size.0 || to.end.is_some());
     Ok(v1::BackupHead {
         checkpoint: note.to_vec(),
         former,

@@ -62,11 +62,13 @@ impl Backup {
         policy: Option<&Policy>,
         mut progress: impl FnMut(u64, u64),
     ) -> Result<BackupCheck, BackupError> {
-        let (directory, mut found) = (&self.directory, BackupCheck::default());
+        let directory = &self.directory;
+        let mut found = BackupCheck::default();
         let known = policy
             .zip(self.genesis())
             .and_then(|(policy, genesis)| policy.newest_log(&genesis.origin));
         let newest = directory.newest_log()?.max(known.unwrap_or(0));
+
         // From the newest log back, because each genesis vouches for the end of the log before it.
         let mut end = None;
         for log in (0..=newest).rev() {
@@ -93,6 +95,7 @@ impl Backup {
                 Err(CheckFailure::Error(error)) => return Err(error),
             }
         }
+
         Ok(found)
     }
 }
@@ -110,15 +113,15 @@ fn check_log(
     end: Option<&v1::Predecessor>,
     progress: &mut impl FnMut(u64, u64),
 ) -> Result<IntactLog, CheckFailure> {
-    let (stored, head_path) = (StoredHead::read(directory, log)?, logs::backup_head(log));
+    let stored = StoredHead::read(directory, log)?;
+    let head_path = logs::backup_head(log);
     let has_inventory = check_inventory(directory, log, &stored)?;
-    let (note, head) = (
-        stored.note.ok_or_else(|| bad(checkpoint_path(log)))?,
-        stored.head.ok_or_else(|| bad(head_path.clone()))?,
-    );
+    let note = stored.note.ok_or_else(|| bad(checkpoint_path(log)))?;
+    let head = stored.head.ok_or_else(|| bad(head_path.clone()))?;
     if head.pages_digest.is_empty() && !has_inventory {
         return Err(bad(Inventory::path(log)));
     }
+
     let genesis = genesis_of(&head.registrations).ok_or_else(|| bad(head_path.clone()))?;
     let newest = directory.newest_log()?;
     let authentic = |note: &[u8]| {
@@ -133,6 +136,7 @@ fn check_log(
             None => signed_checkpoint(note, &genesis.log_public_key),
         }
     };
+
     let (archived, checkpoint) = match (authentic(&note), authentic(&head.checkpoint)) {
         // An interrupted run leaves the archive ahead of the head.
         (Some(archived), Some(checkpoint))
@@ -147,7 +151,8 @@ fn check_log(
         }
     };
 
-    let (total, mut done) = (archived.size.within_log().0, 0);
+    let total = archived.size.within_log().0;
+    let mut done = 0;
     let counting = |entries| {
         done += entries;
         progress(done, total);
@@ -164,6 +169,7 @@ fn check_log(
         }
         (ArchiveFinding::OtherRoot(_), _) => return Err(bad(checkpoint_path(log))),
     };
+
     let mut walk = PageWalk::new(directory, SignatureChecker::of_log(log), archived.size.0, 0);
     while walk.checking.next < checkpoint.size.0 {
         if !walk.take_stored()? {
@@ -171,12 +177,14 @@ fn check_log(
         }
         progress(logs::within(walk.checking.next), total);
     }
+
     if !head::matches_pages(&head, &walk) {
         return Err(bad(head_path));
     }
     if log == 0 && directory.read(GENESIS)? != Some(genesis.encode_to_vec()) {
         return Err(bad(GENESIS.to_owned()));
     }
+
     let files = files + walk.files.len() as u64 + 1 + u64::from(log == 0);
     Ok(IntactLog {
         note: head.checkpoint,
@@ -198,17 +206,17 @@ fn check_inventory(
         InventoryState::Damaged => return Err(bad(Inventory::path(log))),
         InventoryState::Missing => return Ok(false),
     };
-    let (log_key, size) = (
-        genesis_of(&inventory.head.registrations).map(|genesis| genesis.log_public_key),
-        inventory.size(),
-    );
+
+    let log_key = genesis_of(&inventory.head.registrations).map(|genesis| genesis.log_public_key);
+    let size = inventory.size();
     let later = stored
         .notes()
         .filter_map(|note| signed_checkpoint(note, log_key.as_ref()?))
-        .any(|it| Some(it.size.0) > size);
+        .any(|checkpoint| Some(checkpoint.size.0) > size);
     if later || stored.has_digest() {
         return Ok(true);
     }
+
     // A file that an earlier run found damaged may have been restored since.
     inventory
         .files

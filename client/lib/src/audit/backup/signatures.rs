@@ -75,7 +75,7 @@ impl SignatureChecker {
         };
         registrations
             .into_iter()
-            .try_for_each(|it| checking.register(it))
+            .try_for_each(|registration| checking.register(registration))
             .ok()
             .map(|()| checking)
     }
@@ -104,37 +104,43 @@ impl SignatureChecker {
 
     /// Verifies the next entry, consuming its signature and facts from the page.
     pub(super) fn check(&mut self, entry: Bytes, page: &mut PageCursor<'_>) -> Result<(), String> {
-        let (index, core) = (self.next, core_of(entry.clone()).ok_or("it is no entry")?);
+        let index = self.next;
+        let core = core_of(entry.clone()).ok_or("it is no entry")?;
         self.next += 1;
+
         if let Some(decision) = core.decision {
             // A duplicate report inherits the findings of the first, and no rule sees its facts.
             let is_due = decision.same_call_as == 0
                 && decision
                     .findings
                     .iter()
-                    .any(|it| it.kind() != v1::FindingKind::BuiltIn);
-            let facts = page.facts.next_if(|it| it.index == index);
-            if facts.map_or(is_due, |it| {
-                facts_digest(&it.entry)[..] != decision.facts_digest
+                    .any(|finding| finding.kind() != v1::FindingKind::BuiltIn);
+            let facts = page.facts.next_if(|facts| facts.index == index);
+            if facts.map_or(is_due, |facts| {
+                facts_digest(&facts.entry)[..] != decision.facts_digest
             }) {
                 return Err("its facts are missing, or have another digest".to_owned());
             }
         }
+
         let (at, leaf) = match core.body {
-            Some(Body::Event(it)) => (it.at, Some(ContentHash::leaf(&it.event))),
-            Some(Body::Rejection(it)) => (it.at, parse_hash(&it.event_leaf).ok()),
-            Some(Body::LaneClosed(it)) => (it.at, None),
+            Some(Body::Event(recorded)) => (recorded.at, Some(ContentHash::leaf(&recorded.event))),
+            Some(Body::Rejection(rejection)) => {
+                (rejection.at, parse_hash(&rejection.event_leaf).ok())
+            }
+            Some(Body::LaneClosed(closed)) => (closed.at, None),
             _ => return self.register(v1::IndexedEntry { index, entry }),
         };
+
+        // A statement covers a whole batch, so it is checked at the batch's last entry.
         let at = at.unwrap_or_default();
         leaf.into_iter().for_each(|leaf| page.leaves.push(leaf));
         if page.leaves.size().0 < at.count.into() {
             return Ok(());
         }
-        let (root, statement) = (
-            std::mem::take(&mut page.leaves).root(),
-            page.statements.next().ok_or("its batch has no signature")?,
-        );
+
+        let root = std::mem::take(&mut page.leaves).root();
+        let statement = page.statements.next().ok_or("its batch has no signature")?;
         let position = (
             &statement.collector_id,
             statement.lane,
@@ -147,10 +153,13 @@ impl SignatureChecker {
         {
             return Err("the signature is of another batch".to_owned());
         }
-        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), RegistrationStatus::Current(it) if it.public_key == statement.public_key)
-        {
+
+        let registration = self.registry.collector(&at.collector_id, EntryIndex(index));
+        let is_registered = matches!(registration, RegistrationStatus::Current(collector) if collector.public_key == statement.public_key);
+        if !is_registered {
             return Err("the key is not the one registered for the collector".to_owned());
         }
+
         verify_statement(&self.origin, statement)
             .map(drop)
             .map_err(|error| error.to_string())
@@ -164,7 +173,7 @@ fn is_about_keys(signed: &v1::SignedCommand) -> bool {
     };
     let action = v1::Command::decode(&signed.command[..])
         .ok()
-        .and_then(|it| it.action);
+        .and_then(|command| command.action);
     matches!(
         action,
         Some(

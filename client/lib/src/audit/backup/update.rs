@@ -140,19 +140,22 @@ impl Backup {
         peer_roots: &[Vec<u8>],
         mut progress: impl FnMut(u64, u64),
     ) -> Result<BackupReport, BackupUpdateError> {
-        let (directory, newest) = (&self.directory, to.log());
+        let directory = &self.directory;
+        let newest = to.log();
         let _lock = TileArchive::at(&directory.root).lock()?;
         let archived = directory.newest_log()?;
         if archived > newest {
             return Err(BackupUpdateError::LaterLog { archived, newest });
         }
+
         let end = |log| {
             policy
                 .ended_logs(to.origin.as_str())
-                .find(|it| it.number() == log)
+                .find(|ended| ended.number() == log)
                 .ok_or(BackupUpdateError::UnknownEnd(log))
         };
         let ended = (0..newest).map(end).collect::<Result<Vec<_>, _>>()?;
+
         let mut all = (0..=newest)
             .map(|log| LogUpdate::load(directory, client, log))
             .collect::<Result<Vec<_>, _>>()?;
@@ -164,7 +167,8 @@ impl Backup {
         // Damage is recorded until it is repaired, whichever files the next run rereads.
         all.iter().try_for_each(LogUpdate::remember_damage)?;
 
-        let (mut report, mut unrepaired) = (BackupReport::default(), None);
+        let mut report = BackupReport::default();
+        let mut unrepaired = None;
         for (mut log, ended) in all
             .into_iter()
             .zip(ended.into_iter().map(Some).chain([None]))
@@ -214,9 +218,14 @@ impl Backup {
         peer_roots: &[Vec<u8>],
         mut progress: impl FnMut(u64),
     ) -> Result<u64, BackupError> {
-        let (directory, log, size) = (&self.directory, to.log(), to.size.0);
-        let (archive, client) = (self.archive().of_log(log), client.of_log(log));
-        let (_lock, note) = (archive.lock()?, archive.checkpoint()?);
+        let directory = &self.directory;
+        let log = to.log();
+        let size = to.size.0;
+        let archive = self.archive().of_log(log);
+        let client = client.of_log(log);
+
+        let _lock = archive.lock()?;
+        let note = archive.checkpoint()?;
         if logs::note_size(&note) != Some(size) {
             let source = io::Error::other("another backup has run here meanwhile");
             return Err(BackupError::File {
@@ -224,17 +233,18 @@ impl Backup {
                 source,
             });
         }
-        let (mut walk, mut reported) = (
-            PageWalk::new(directory, SignatureChecker::of_log(log), size, 0),
-            0,
-        );
+
+        let mut walk = PageWalk::new(directory, SignatureChecker::of_log(log), size, 0);
+        let mut reported = 0;
         walk.update(&client, 0, &mut BTreeSet::new(), &mut |done| {
             progress(done - std::mem::replace(&mut reported, done))
         })
         .await?;
+
         if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
             directory.write(GENESIS, &genesis.encode_to_vec())?;
         }
+
         if !StoredHead::read(directory, log)?
             .head
             .is_some_and(|head| head.checkpoint == note && head::matches_pages(&head, &walk))
@@ -253,6 +263,7 @@ impl Backup {
             };
             directory.write(&logs::backup_head(log), &head.encode_to_vec())?;
         }
+
         Ok(walk.fetched_bytes())
     }
 }
@@ -279,18 +290,16 @@ impl<'a> LogUpdate<'a> {
         let stored = StoredHead::read(directory, log)?;
         let (inventory, is_damaged) = match Inventory::load(directory, log)? {
             InventoryState::Intact(inventory) => {
-                (Some(inventory).filter(|_| !stored.has_digest()), false)
+                ((!stored.has_digest()).then_some(inventory), false)
             }
             InventoryState::Damaged => (None, true),
             InventoryState::Missing => (None, stored.head.is_some() && !stored.has_digest()),
         };
-        let (damaged, client) = (
-            is_damaged
-                .then(|| Inventory::path(log))
-                .into_iter()
-                .collect(),
-            client.of_log(log),
-        );
+        let damaged = is_damaged
+            .then(|| Inventory::path(log))
+            .into_iter()
+            .collect();
+        let client = client.of_log(log);
         Ok(Self {
             directory,
             client,
@@ -329,13 +338,8 @@ impl<'a> LogUpdate<'a> {
         report: &mut BackupReport,
     ) -> Result<(VerifiedCheckpoint, Vec<u8>), BackupUpdateError> {
         let trusted = |note: &Vec<u8>| {
-            Some((
-                policy
-                    .verify_checkpoint(note)
-                    .ok()
-                    .filter(|_| is_last(note, ended))?,
-                note.clone(),
-            ))
+            let verified = policy.verify_checkpoint(note).ok()?;
+            is_last(note, ended).then(|| (verified, note.clone()))
         };
         if let Some(last) = self
             .inventory
@@ -344,6 +348,7 @@ impl<'a> LogUpdate<'a> {
         {
             return Ok(last);
         }
+
         let mut copies: Vec<_> = self.stored.notes().filter_map(trusted).collect();
         copies.dedup_by(|(_, one), (_, other)| one == other);
         match copies.pop() {
@@ -354,6 +359,7 @@ impl<'a> LogUpdate<'a> {
                 .extend([checkpoint_path(self.log), logs::backup_head(self.log)]),
             None => {}
         }
+
         let note = self.client.checkpoint().await.map_err(BackupError::from)?;
         let last =
             policy
@@ -365,6 +371,7 @@ impl<'a> LogUpdate<'a> {
         if !is_last(&note, ended) {
             return Err(BackupUpdateError::ShortLog(self.log));
         }
+
         report
             .set_aside
             .extend(self.directory.archive().set_aside_lost(ended)?);
@@ -379,7 +386,8 @@ impl<'a> LogUpdate<'a> {
         report: &mut BackupReport,
         progress: &mut impl FnMut(u64),
     ) -> Result<(), BackupError> {
-        let (directory, archive) = (self.directory, self.directory.archive().of_log(self.log));
+        let directory = self.directory;
+        let archive = self.directory.archive().of_log(self.log);
         let _lock = archive.lock()?;
         let earlier = self.earlier_checkpoints(to)?;
         let reached = earlier.iter().max_by_key(|checkpoint| checkpoint.size);
@@ -388,6 +396,7 @@ impl<'a> LogUpdate<'a> {
                 && authentic_checkpoint(&inventory.head.checkpoint, to).as_ref() == reached
         };
         let inventory = self.inventory.take().filter(is_current);
+
         self.damaged
             .extend(inventory.iter().flat_map(Inventory::damaged).cloned());
         let is_complete = reached.is_some_and(|checkpoint| checkpoint.size == to.size);
@@ -397,10 +406,8 @@ impl<'a> LogUpdate<'a> {
             .map_or(note, |inventory| &inventory.head.checkpoint)
             .to_vec();
 
-        let (client, heads) = (
-            self.client.clone(),
-            earlier.iter().map(Checkpoint::head).collect::<Vec<_>>(),
-        );
+        let client = self.client.clone();
+        let heads: Vec<_> = earlier.iter().map(Checkpoint::head).collect();
         let update = EntryUpdate {
             directory,
             client: &client,
@@ -409,6 +416,7 @@ impl<'a> LogUpdate<'a> {
             inventory: inventory.as_ref(),
             run,
         };
+
         let is_intact = inventory.is_some()
             && !self
                 .damaged
@@ -422,6 +430,7 @@ impl<'a> LogUpdate<'a> {
         let entries = update
             .run(&start.unwrap_or_default(), &mut self.damaged, progress)
             .await?;
+
         self.verified.extend(entries.files);
         self.written.extend(entries.written);
         self.store(
@@ -435,6 +444,7 @@ impl<'a> LogUpdate<'a> {
         let (head, fetched_bytes) = self
             .update_pages((to, &note), inventory.as_ref(), peer_roots, run, progress)
             .await?;
+
         let is_final = |path: &str| !path.contains(".p/");
         let kept = inventory.into_iter().flat_map(|inventory| inventory.files);
         let kept = kept.filter(|(path, _)| is_final(path) && !self.damaged.contains(path));
@@ -448,7 +458,8 @@ impl<'a> LogUpdate<'a> {
         report.fetched_entries += entries.fetched;
         report.fetched_signature_bytes += fetched_bytes;
         for (path, record) in &inventory.files {
-            (report.files, report.bytes) = (report.files + 1, report.bytes + record.size);
+            report.files += 1;
+            report.bytes += record.size;
             if self.written.contains(path) {
                 report.written_bytes += record.size;
             } else if record.checked_in_run == run {
@@ -488,6 +499,7 @@ impl<'a> LogUpdate<'a> {
         {
             self.damaged.insert(checkpoint_path(self.log));
         }
+
         if to.end.is_some_and(|end| end.is_loss()) {
             earlier.retain(|checkpoint| checkpoint.size <= to.size);
         }
@@ -511,7 +523,8 @@ impl<'a> LogUpdate<'a> {
         run: u64,
         progress: &mut impl FnMut(u64),
     ) -> Result<(v1::BackupHead, u64), BackupError> {
-        let (log, size) = (self.log, to.size.0);
+        let log = self.log;
+        let size = to.size.0;
         let old_head = inventory
             .map(|inventory| &inventory.head)
             .or(self.stored.head.as_ref())
@@ -521,6 +534,7 @@ impl<'a> LogUpdate<'a> {
             .and_then(|head| authentic_checkpoint(&head.checkpoint, to))
             .map(|checkpoint| checkpoint.size.0);
         let stored_to = old_size.filter(|old_size| *old_size <= size).unwrap_or(0);
+
         let is_page =
             |path: &String| path.starts_with("signatures/") && *path != logs::backup_head(log);
         let intact = inventory.filter(|_| !self.damaged.iter().any(is_page));
@@ -536,6 +550,7 @@ impl<'a> LogUpdate<'a> {
         );
         walk.update(&self.client, stored_to, &mut self.damaged, progress)
             .await?;
+
         if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
             self.store(
                 GENESIS.to_owned(),
@@ -544,6 +559,7 @@ impl<'a> LogUpdate<'a> {
                 FileExpectation::when(old_head.is_some()),
             )?;
         }
+
         let head = match old_head {
             Some(head)
                 if head.checkpoint == note
@@ -561,6 +577,7 @@ impl<'a> LogUpdate<'a> {
                 .await?
             }
         };
+
         // Without a digest, the head says that an inventory belongs to it.
         let head = v1::BackupHead {
             pages_digest: Vec::new(),
@@ -579,6 +596,7 @@ impl<'a> LogUpdate<'a> {
             run,
             FileExpectation::when(had_size && !was_right),
         )?;
+
         let fetched_bytes = walk.fetched_bytes();
         self.verified.extend(walk.files);
         self.written.extend(walk.written);

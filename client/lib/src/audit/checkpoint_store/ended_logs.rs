@@ -90,8 +90,8 @@ impl HeldCheckpoints {
         let (policy, proofs) = client.follow_ends(self.remembered(policy)?).await;
         if !proofs.is_empty() {
             let _lock = self.lock()?;
-            let (mut written, new): (_, Vec<_>) =
-                (self.read()?, proofs.iter().map(TlogProof::encode).collect());
+            let mut written = self.read()?;
+            let new: Vec<_> = proofs.iter().map(TlogProof::encode).collect();
             written.ends.retain(|known| !new.contains(known));
             written.ends.extend(new);
             self.write(&written).map_err(|source| HeldError::File {
@@ -112,12 +112,11 @@ impl HeldCheckpoints {
             .into_iter()
             .filter_map(|note| logs::note_size(note.as_bytes()))
             .map(logs::log_of);
-        let (shown, known) = (
-            logs::log_of(size.0),
-            held.chain(policy.newest_log(origin.as_str()))
-                .max()
-                .unwrap_or(0),
-        );
+        let shown = logs::log_of(size.0);
+        let known = held
+            .chain(policy.newest_log(origin.as_str()))
+            .max()
+            .unwrap_or(0);
         if shown < known {
             Err(HeldError::Superseded { shown, known })
         } else {
@@ -141,6 +140,7 @@ impl HeldCheckpoints {
             };
             let held = Checkpoint::parse_note(note.as_bytes())
                 .map_err(|error| undecided(ConsistencyError::OtherCheckpoint(error.into())))?;
+
             match policy.ended(&held.origin) {
                 _ if logs::log_of(held.size.0) > shown.log() => {}
                 Some(ended) if held.size > ended.last().size && ended.end().is_loss() => {
@@ -192,6 +192,7 @@ impl HeldCheckpoints {
         let Some((log, last_note, shown)) = serving(log, policy, ended).await else {
             return Ok(false);
         };
+
         let last = ended.last();
         let verify = |path: &[_]| {
             verify_consistency(held.head(), last.head(), path).map_err(ConsistencyError::Tree)
@@ -208,6 +209,7 @@ impl HeldCheckpoints {
         } else {
             verify(&[])
         };
+
         if let Err(source) = proven {
             return Err(HeldError::Rewritten {
                 held: held.size,

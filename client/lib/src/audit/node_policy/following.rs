@@ -50,6 +50,7 @@ impl Client {
         let Some(store) = self.followed_policy() else {
             return policy;
         };
+
         let Err(
             TrustError::QuorumNotKnown { .. }
             | TrustError::QuorumNotMet { .. }
@@ -59,9 +60,11 @@ impl Client {
         else {
             return policy;
         };
+
         let (Ok(own), Ok((stored, seen))) = (store.own(), store.load_with_commands()) else {
             return policy;
         };
+
         // Only the profile's policy is followed, now or as it was when the caller read it.
         let mut sets = [keys(&own), keys(&stored)]
             .into_iter()
@@ -69,10 +72,12 @@ impl Client {
         if !sets.any(|set| set == keys(&policy)) {
             return policy;
         }
+
         let present = self.followed(&stored).await;
         if is_trusted(&present, note) {
             return present;
         }
+
         match Box::pin(self.derive_from_any_log(&present, note, &seen)).await {
             Ok(Some((derived, commands)))
                 if is_trusted(&derived, note) && quorum(&derived) >= quorum(&own) =>
@@ -130,17 +135,24 @@ impl Client {
             );
             ended.insert(log, signers);
         }
-        let (nodes, kept) = (self.of_newest_log(), self.kept(first, last).await?);
+
+        let nodes = self.of_newest_log();
+        let kept = self.kept(first, last).await?;
+
+        // One node could leave out a command, so all are queried and the longest list is tried
+        // first.
         let once = RetryPolicy {
             within: Duration::ZERO,
             attempt: self.retry().attempt.min(NODE_TIMEOUT),
         };
-        let ask = |node: Self| async move { node.with_retry(once).prove_signers(last).await };
-        let requests: JoinSet<_> = nodes.each_node().map(ask).collect();
+        let request_signers =
+            |node: Self| async move { node.with_retry(once).prove_signers(last).await };
+        let requests: JoinSet<_> = nodes.each_node().map(request_signers).collect();
         let mut lists: Vec<_> = requests.join_all().await.into_iter().flatten().collect();
         lists.sort_by_key(|list| {
             std::cmp::Reverse((list.registrations.len(), logs::note_size(&list.checkpoint)))
         });
+
         let mut found = Ok(None);
         for list in lists {
             let signers: Signers = ended.clone().into_iter().chain([(last, list)]).collect();
@@ -149,6 +161,7 @@ impl Client {
                 .flat_map(|log| &log.registrations)
                 .map(|entry| entry.index)
                 .collect();
+            // A list that lacks a command which was seen before could undo a change of nodes.
             if seen
                 .range(logs::first(first)..)
                 .all(|index| commands.contains(index))
@@ -190,6 +203,7 @@ impl Client {
         else {
             return Ok(None);
         };
+
         let earlier = Vec::from_iter(
             (parse(note)?.size < parse(&newest.checkpoint)?.size).then(|| note.to_vec()),
         );
@@ -199,6 +213,7 @@ impl Client {
             earlier: &earlier,
             kept,
         };
+
         let mut replay = RegistryReplay {
             log: *first,
             ..given.before_reading()
@@ -216,6 +231,7 @@ impl Client {
                 }
             }
         }
+
         let derived = given.derive(&replay)?;
         if !derived.external_witnesses.is_empty() {
             return Ok(None);
@@ -241,7 +257,8 @@ impl RegistryReplay {
         entries: &[v1::ProvenEntry],
         checkpoint: &Checkpoint,
     ) -> Result<(), PolicyDerivationError> {
-        let (head, mut next) = (checkpoint.head(), logs::first(log));
+        let head = checkpoint.head();
+        let mut next = logs::first(log);
         let other_tree = || PolicyDerivationError::OtherTree { size: head.size };
         for (position, proven) in entries.iter().enumerate() {
             let index = EntryIndex(proven.index);
@@ -250,15 +267,18 @@ impl RegistryReplay {
             if entry.index != index || index.0 < next {
                 return Err(other_tree());
             }
+
             let through = proven_head(proven, checkpoint)?;
             match &entry.body {
                 Body::Genesis(genesis) if through.size.0 == 1 => self.begin(genesis)?,
                 _ if position == 0 => return Err(PolicyDerivationError::NoGenesis),
                 _ => (),
             }
-            (self.proven, next) = (Some(through), index.0 + 1);
+            self.proven = Some(through);
+            next = index.0 + 1;
             self.apply(&entry)?;
         }
+
         if entries.is_empty() || self.log != log || logs::log_of(checkpoint.size.0) != log {
             return Err(other_tree());
         }
@@ -272,7 +292,8 @@ pub(super) fn proven_head(
     proven: &v1::ProvenEntry,
     checkpoint: &Checkpoint,
 ) -> Result<TreeHead<LogHash>, PolicyDerivationError> {
-    let (head, within) = (checkpoint.head(), logs::within(proven.index));
+    let head = checkpoint.head();
+    let within = logs::within(proven.index);
     let roots = parse_path(&proven.log_path).and_then(|path| {
         fold_path(
             LogHash::leaf(&proven.entry),

@@ -80,6 +80,7 @@ impl Client {
             newest,
         )
         .await?;
+
         for entry in changes.entries.iter().filter(|entry| {
             listed.contains(&entry.index.0) && matches!(entry.body, Body::Command(_))
         }) {
@@ -101,6 +102,7 @@ impl Client {
                 .into());
             }
         }
+
         replay.proven = Some(newest.head());
         for older in given
             .checkpoints()
@@ -125,6 +127,7 @@ impl Client {
             purpose: "derive a trust policy".to_owned(),
             ..Default::default()
         };
+
         let brief = self.with_retry(RetryPolicy {
             within: self.retry().attempt,
             ..self.retry()
@@ -139,6 +142,7 @@ impl Client {
         while let Some(page) = with_timeout(PAGE_TIMEOUT, stream.message()).await? {
             pages.extend(page.proof);
         }
+
         let note = pages.first().map_or(&[][..], |page| &page.checkpoint);
         let changes = ChangeList::verify(&pages, &given.present.verify_checkpoint(note)?, note)?;
         self.require_prefix(newest, &parse(note)?).await?;

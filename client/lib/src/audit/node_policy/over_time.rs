@@ -48,11 +48,13 @@ impl Client {
         earlier: &[Vec<u8>],
         read: impl Fn(u64),
     ) -> Result<PolicyOverTime, PolicyDerivationError> {
-        let (present, last) = (&self.followed(present).await, parse(newest)?);
+        let present = &self.followed(present).await;
+        let last = parse(newest)?;
         let mut first = present
             .newest_log(last.origin.as_str())
             .unwrap_or(0)
             .min(logs::log_of(last.size.0));
+
         loop {
             let given = PolicyInputs {
                 present,
@@ -60,6 +62,7 @@ impl Client {
                 earlier,
                 kept: self.kept(first, logs::log_of(last.size.0)).await?,
             };
+
             let listed = if first == logs::log_of(last.size.0) {
                 self.replay_listed(&given, &read).await
             } else {
@@ -72,6 +75,7 @@ impl Client {
             if log.size() < last.size {
                 log.read(self, last.size, &read).await?;
             }
+
             match given.derive(&log) {
                 // The end of the log before it is an anchor too.
                 Err(PolicyDerivationError::NoAnchor) if first > 0 => first -= 1,
@@ -92,13 +96,11 @@ impl Client {
         first: u32,
         last: u32,
     ) -> Result<Vec<v1::FormerCheckpoint>, PolicyDerivationError> {
-        let (request, mut kept) = (
-            v1::GetCheckpointRequest {
-                with_former: true,
-                ..Default::default()
-            },
-            Vec::new(),
-        );
+        let request = v1::GetCheckpointRequest {
+            with_former: true,
+            ..Default::default()
+        };
+        let mut kept = Vec::new();
         for log in first..=last {
             kept.extend(
                 self.of_log(log)
@@ -139,6 +141,7 @@ impl Client {
                 );
             }
         }
+
         let mut policy = policy.with_former(former);
         for note in given.earlier {
             let checkpoint = parse(note)?;
@@ -212,12 +215,14 @@ impl PolicyInputs<'_> {
                 .first()
                 .map_or(log.log, |(ended, _)| ended.number()),
         ));
+
         let unread = self.present.former().iter().filter(|set| {
             set.last().size < first && self.present.ended(&set.last().origin).is_some()
         });
         let policy = log
             .policy(newest.head())?
             .with_former(unread.cloned().chain(self.former_sets(log)?).collect());
+
         // The current trust policy's data on a log comes last: it has paths, and may list more lost
         // entries.
         let ended = log
@@ -227,6 +232,9 @@ impl PolicyInputs<'_> {
             .chain(self.present.ended_logs(newest.origin.as_str()));
         let mut policy = ended.cloned().fold(policy, Policy::with_ended);
         let vouched = self.vouched(log, &policy)?;
+
+        // Every checkpoint that the present policy names must be a prefix of what was read, unless
+        // it goes beyond a loss.
         let lost_from = |policy: &Policy, checkpoint: &Checkpoint| {
             policy
                 .ended(&checkpoint.origin)
@@ -242,6 +250,8 @@ impl PolicyInputs<'_> {
                 None => check_prefix(log, named, true)?,
             }
         }
+
+        // A log must end where the present policy says that it did.
         let moved = log
             .ended
             .iter()
@@ -250,6 +260,7 @@ impl PolicyInputs<'_> {
         if let Some(last) = moved {
             return Err(PolicyDerivationError::Contradicted { size: last.size });
         }
+
         for note in self.earlier {
             let checkpoint = parse(note)?;
             // The paths of the new policy decide about logs that were not read.
@@ -262,6 +273,8 @@ impl PolicyInputs<'_> {
                 )?;
             }
         }
+
+        // A witness whose key no node ever had is external.
         let node_sets = log
             .replaced
             .iter()
@@ -277,6 +290,7 @@ impl PolicyInputs<'_> {
             .witnesses()
             .filter(|(_, witness)| !node_keys.contains(&witness.key.public_key()));
         let external_witnesses = external.map(|(name, _)| name.to_owned()).collect();
+
         Ok(PolicyOverTime {
             policy,
             vouched,
@@ -308,6 +322,7 @@ impl PolicyInputs<'_> {
                         .ended(&last.origin)
                         .is_some_and(|ended| ended.last() == *last)
                 });
+
                 let vouched = anchors
                     .chain(pinned.map(|last| last.size))
                     .max()
@@ -392,10 +407,9 @@ impl PolicyInputs<'_> {
                 .witnesses()
                 .any(|(_, node)| node.key.public_key() == key.public_key())
         };
-        let counted = self
-            .present
-            .witnesses()
-            .filter(|(_, it)| is_node(&it.key) || verify_cosigned_by(self.newest, &it.key).is_ok());
+        let counted = self.present.witnesses().filter(|(_, witness)| {
+            is_node(&witness.key) || verify_cosigned_by(self.newest, &witness.key).is_ok()
+        });
         self.present
             .is_met_by(&counted.map(|(name, _)| name).collect())
     }

@@ -57,11 +57,14 @@ pub fn review_access<'a>(
     declared: &[v1::DeclarePurpose],
 ) -> AccessReview {
     let mut review = AccessReview::default();
-    let (mut issued, mut shown) = (BTreeSet::new(), BTreeSet::new());
+    let mut issued = BTreeSet::new();
+    let mut shown = BTreeSet::new();
     for entry in entries {
         let Some(event) = &entry.event else { continue };
         for purpose in entry.purpose_ids() {
-            let is_declared = declared.iter().any(|it| it.purpose_id == purpose);
+            let is_declared = declared
+                .iter()
+                .any(|declaration| declaration.purpose_id == purpose);
             review.purposes.insert(
                 purpose.to_owned(),
                 if is_declared {
@@ -71,22 +74,32 @@ pub fn review_access<'a>(
                 },
             );
         }
+
         if !matches!(event.body, Some(Body::CredentialIssued(_))) {
             shown.extend(entry.credential_id().map(str::to_owned));
         }
         match &event.body {
-            Some(Body::CredentialIssued(it)) => {
-                issued.extend(it.credential.iter().map(|it| it.credential_id.clone()))
-            }
-            Some(Body::CredentialUsed(it)) => {
-                shown.extend(it.credential.iter().map(|it| it.credential_id.clone()))
-            }
-            Some(Body::ActionIntent(it)) if is_allowed(entry) && entry.same_call_as().is_none() => {
-                review.note(entry, it)
+            Some(Body::CredentialIssued(event)) => issued.extend(
+                event
+                    .credential
+                    .iter()
+                    .map(|credential| credential.credential_id.clone()),
+            ),
+            Some(Body::CredentialUsed(event)) => shown.extend(
+                event
+                    .credential
+                    .iter()
+                    .map(|credential| credential.credential_id.clone()),
+            ),
+            Some(Body::ActionIntent(intent))
+                if is_allowed(entry) && entry.same_call_as().is_none() =>
+            {
+                review.note(entry, intent)
             }
             Some(_) | None => (),
         }
     }
+
     review.credentials_not_used = issued
         .difference(&shown)
         .filter(|id| !id.is_empty())
@@ -100,7 +113,7 @@ pub(super) fn is_allowed(entry: &LogEntry) -> bool {
     entry
         .decision
         .as_ref()
-        .is_some_and(|it| it.verdict() == v1::Verdict::Allow)
+        .is_some_and(|decision| decision.verdict() == v1::Verdict::Allow)
 }
 
 impl AccessReview {
@@ -121,39 +134,49 @@ impl AccessReview {
                 };
             }
         };
+
         add(
             &mut self.tools,
-            intent.tool.as_ref().map_or("", |it| &it.name),
+            intent.tool.as_ref().map_or("", |tool| &tool.name),
         );
         intent
             .resources
             .iter()
-            .for_each(|it| add(&mut self.resources, &it.uri));
+            .for_each(|resource| add(&mut self.resources, &resource.uri));
     }
 
     fn compare(&mut self, declared: &[v1::DeclarePurpose]) {
         let granting: Vec<_> = declared
             .iter()
-            .filter(|it| self.purposes.contains_key(&it.purpose_id))
+            .filter(|purpose| self.purposes.contains_key(&purpose.purpose_id))
             .collect();
-        self.any_tool = granting.iter().any(|it| it.allowed_tools.is_empty());
-        self.any_resource = granting.iter().any(|it| it.allowed_resources.is_empty());
-        let tools: BTreeSet<&String> = granting.iter().flat_map(|it| &it.allowed_tools).collect();
+        self.any_tool = granting
+            .iter()
+            .any(|purpose| purpose.allowed_tools.is_empty());
+        self.any_resource = granting
+            .iter()
+            .any(|purpose| purpose.allowed_resources.is_empty());
+        let tools: BTreeSet<&String> = granting
+            .iter()
+            .flat_map(|purpose| &purpose.allowed_tools)
+            .collect();
         let uris: BTreeSet<&String> = granting
             .iter()
-            .flat_map(|it| &it.allowed_resources)
+            .flat_map(|purpose| &purpose.allowed_resources)
             .collect();
+
         self.tools_not_used = tools
             .iter()
-            .filter(|it| !self.tools.contains_key(**it))
-            .map(|it| (*it).clone())
+            .filter(|tool| !self.tools.contains_key(**tool))
+            .map(|tool| (*tool).clone())
             .collect();
         let is_used = |allowed: &str| self.resources.keys().any(|uri| covers(allowed, uri));
         self.resources_not_used = uris
             .iter()
-            .filter(|it| !is_used(it))
-            .map(|it| (*it).clone())
+            .filter(|allowed| !is_used(allowed))
+            .map(|allowed| (*allowed).clone())
             .collect();
+
         if !self.any_tool {
             self.tools_not_granted = riskiest_first(&self.tools, |name| tools.contains(name));
         }
@@ -170,7 +193,7 @@ fn riskiest_first(
     is_granted: impl Fn(&String) -> bool,
 ) -> Vec<String> {
     let mut found: Vec<_> = uses.iter().filter(|(name, _)| !is_granted(name)).collect();
-    found.sort_by_key(|(_, of)| (std::cmp::Reverse(of.tier), std::cmp::Reverse(of.last)));
+    found.sort_by_key(|(_, usage)| (std::cmp::Reverse(usage.tier), std::cmp::Reverse(usage.last)));
     found.into_iter().map(|(name, _)| name.clone()).collect()
 }
 

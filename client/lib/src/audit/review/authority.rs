@@ -48,10 +48,11 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
     let mut authority = Authority::default();
     for entry in entries {
         let Some(event) = &entry.event else { continue };
+
         if let Some(credential) = event
             .attribution
             .as_ref()
-            .and_then(|it| it.credential.as_ref())
+            .and_then(|attribution| attribution.credential.as_ref())
         {
             authority.used(entry.index, credential);
         } else if let Some(id) = entry.credential_id() {
@@ -63,39 +64,49 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
                 },
             );
         }
+
         match &event.body {
-            Some(Body::CredentialIssued(it)) => {
-                if let Some(held) = it.credential.as_ref().and_then(|it| authority.hold(it)) {
+            Some(Body::CredentialIssued(issued)) => {
+                if let Some(held) = issued
+                    .credential
+                    .as_ref()
+                    .and_then(|credential| authority.hold(credential))
+                {
                     held.issued.get_or_insert(entry.index);
                 }
             }
-            Some(Body::CredentialUsed(it)) => {
-                it.credential
-                    .iter()
-                    .for_each(|it| authority.used(entry.index, it));
-                it.target.iter().for_each(|it| authority.touch(it));
+            Some(Body::CredentialUsed(used)) => {
+                if let Some(credential) = &used.credential {
+                    authority.used(entry.index, credential);
+                }
+                if let Some(target) = &used.target {
+                    authority.touch(target);
+                }
             }
-            Some(Body::ActionIntent(it)) => {
-                authority.tools.extend(
-                    it.tool
-                        .iter()
-                        .map(|it| it.name.clone())
-                        .filter(|it| !it.is_empty()),
-                );
-                it.resources.iter().for_each(|it| authority.touch(it));
+            Some(Body::ActionIntent(intent)) => {
+                let names = intent.tool.iter().map(|tool| tool.name.clone());
+                authority
+                    .tools
+                    .extend(names.filter(|name| !name.is_empty()));
+                for resource in &intent.resources {
+                    authority.touch(resource);
+                }
             }
-            Some(Body::ActionOutcome(it)) => it
+            Some(Body::ActionOutcome(outcome)) => outcome
                 .accesses
                 .iter()
-                .filter_map(|it| it.resource.as_ref())
-                .for_each(|it| authority.touch(it)),
-            Some(Body::DataAccess(it)) => it.resource.iter().for_each(|it| authority.touch(it)),
-            Some(Body::SubAgentSpawned(it)) => authority
-                .spawned
-                .extend(Some(it.child_session_id.clone()).filter(|it| !it.is_empty())),
-            Some(Body::HandedOff(it)) => authority
-                .spawned
-                .extend(Some(it.to_session_id.clone()).filter(|it| !it.is_empty())),
+                .filter_map(|access| access.resource.as_ref())
+                .for_each(|resource| authority.touch(resource)),
+            Some(Body::DataAccess(access)) => access
+                .resource
+                .iter()
+                .for_each(|resource| authority.touch(resource)),
+            Some(Body::SubAgentSpawned(spawned)) if !spawned.child_session_id.is_empty() => {
+                authority.spawned.insert(spawned.child_session_id.clone());
+            }
+            Some(Body::HandedOff(handoff)) if !handoff.to_session_id.is_empty() => {
+                authority.spawned.insert(handoff.to_session_id.clone());
+            }
             Some(_) | None => (),
         }
     }
@@ -109,9 +120,11 @@ impl Authority {
         if credential.credential_id.is_empty() {
             return None;
         }
+
         self.scopes.extend(credential.scopes.iter().cloned());
         self.audiences
-            .extend(Some(credential.audience.clone()).filter(|it| !it.is_empty()));
+            .extend(Some(credential.audience.clone()).filter(|audience| !audience.is_empty()));
+
         let held = self
             .credentials
             .entry(credential.credential_id.clone())
@@ -137,8 +150,8 @@ impl Authority {
 
     fn touch(&mut self, resource: &v1::Resource) {
         self.resources
-            .extend(Some(resource.uri.clone()).filter(|it| !it.is_empty()));
+            .extend(Some(resource.uri.clone()).filter(|uri| !uri.is_empty()));
         self.systems
-            .extend(Some(resource.system.clone()).filter(|it| !it.is_empty()));
+            .extend(Some(resource.system.clone()).filter(|system| !system.is_empty()));
     }
 }

@@ -61,13 +61,13 @@ impl Coverage {
         let is_named = attribution
             .initiator
             .as_ref()
-            .is_some_and(|it| !it.subject.is_empty());
+            .is_some_and(|initiator| !initiator.subject.is_empty());
         self.attributed += u64::from(
             is_named
                 && attribution
                     .agent
                     .as_ref()
-                    .is_some_and(|it| !it.agent_id.is_empty()),
+                    .is_some_and(|agent| !agent.agent_id.is_empty()),
         );
         let is_asserted = attribution
             .delegation

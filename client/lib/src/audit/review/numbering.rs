@@ -85,27 +85,27 @@ impl NumberingBuilder {
                 .push((before, entry.index, now.saturating_sub(then)));
         }
         match &entry.body {
-            EntryBody::LaneOpened(it) => {
-                let lane = it.request.as_ref().map_or(0, |it| it.lane);
+            EntryBody::LaneOpened(opened) => {
+                let lane = opened.request.as_ref().map_or(0, |request| request.lane);
                 self.numbering
                     .epochs
-                    .entry((lane, it.epoch))
+                    .entry((lane, opened.epoch))
                     .or_default()
                     .opened = Some(entry.index);
             }
-            EntryBody::LaneClosed(it) => {
-                if let Some(epoch) = it.at.as_ref().map(|at| self.at(at)) {
+            EntryBody::LaneClosed(closed) => {
+                if let Some(epoch) = closed.at.as_ref().map(|at| self.at(at)) {
                     epoch.closed = true;
                 }
             }
-            EntryBody::Event(it) => {
-                if let Some(epoch) = it.at.as_ref().map(|at| self.at(at)) {
+            EntryBody::Event(recorded) => {
+                if let Some(epoch) = recorded.at.as_ref().map(|at| self.at(at)) {
                     epoch.events += 1;
                 }
                 self.event(entry);
             }
-            EntryBody::Rejection(it) => {
-                if let Some(epoch) = it.at.as_ref().map(|at| self.at(at)) {
+            EntryBody::Rejection(rejection) => {
+                if let Some(epoch) = rejection.at.as_ref().map(|at| self.at(at)) {
                     epoch.rejected += 1;
                 }
                 self.since_heartbeat += 1;
@@ -135,16 +135,21 @@ impl NumberingBuilder {
 
     /// A heartbeat counts what was sent since the one before it, itself not included.
     fn event(&mut self, entry: &LogEntry) {
-        let Some(Body::Heartbeat(it)) = entry.event.as_ref().and_then(|it| it.body.as_ref()) else {
+        let Some(Body::Heartbeat(heartbeat)) =
+            entry.event.as_ref().and_then(|event| event.body.as_ref())
+        else {
             self.since_heartbeat += 1;
             return;
         };
         self.numbering.heartbeats += 1;
-        self.numbering.dropped = self.numbering.dropped.saturating_add(it.dropped_since_last);
-        if self.has_begun && it.events_since_last != self.since_heartbeat {
+        self.numbering.dropped = self
+            .numbering
+            .dropped
+            .saturating_add(heartbeat.dropped_since_last);
+        if self.has_begun && heartbeat.events_since_last != self.since_heartbeat {
             self.numbering.miscounted.push((
                 entry.index,
-                it.events_since_last,
+                heartbeat.events_since_last,
                 self.since_heartbeat,
             ));
         }

@@ -23,15 +23,19 @@ pub fn agent_entries<'a>(entries: &'a [LogEntry], agent: &str) -> Vec<&'a LogEnt
         let Some(event) = &entry.event else {
             return false;
         };
-        let (session, parent) = event.session.as_ref().map_or(("", ""), |it| {
-            (it.session_id.as_str(), it.parent_session_id.as_str())
+        let (session, parent) = event.session.as_ref().map_or(("", ""), |session| {
+            (
+                session.session_id.as_str(),
+                session.parent_session_id.as_str(),
+            )
         });
         let is_agent = event
             .attribution
             .as_ref()
             .and_then(|by| by.agent.as_ref())
-            .is_some_and(|it| it.agent_id == agent);
+            .is_some_and(|named| named.agent_id == agent);
         let is_own = is_agent || sessions.contains(session) || sessions.contains(parent);
+
         let child = if let Some(Body::SubAgentSpawned(spawned)) = &event.body {
             spawned.child_session_id.as_str()
         } else {
@@ -50,8 +54,10 @@ pub fn agent_entries<'a>(entries: &'a [LogEntry], agent: &str) -> Vec<&'a LogEnt
 /// Returns the limits that the allowed events among `entries` keep to. History was never allowed,
 /// so it counts for nothing.
 pub fn propose_purpose<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> v1::DeclarePurpose {
-    let (mut tools, mut resources, mut amount_max_minor, mut intents) =
-        (BTreeSet::new(), Vec::new(), 0, BTreeSet::new());
+    let mut tools = BTreeSet::new();
+    let mut resources = Vec::new();
+    let mut amount_max_minor = 0;
+    let mut intents = BTreeSet::new();
     for event in entries
         .into_iter()
         .filter(|entry| is_allowed(entry))
@@ -82,21 +88,22 @@ pub fn propose_purpose<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> v
             _ => {}
         }
     }
-    let distinct = |of: fn(&v1::Resource) -> &String| {
+
+    let distinct = |field: fn(&v1::Resource) -> &String| {
         resources
             .iter()
-            .map(|it| of(it))
-            .filter(|it| !it.is_empty())
+            .map(|resource| field(resource))
+            .filter(|value| !value.is_empty())
             .cloned()
             .collect()
     };
-    let regions: BTreeSet<_> = distinct(|it| &it.region);
+    let regions: BTreeSet<_> = distinct(|resource| &resource.region);
     v1::DeclarePurpose {
         allowed_tools: tools.into_iter().collect(),
-        allowed_resources: patterns(distinct(|it| &it.uri)),
+        allowed_resources: patterns(distinct(|resource| &resource.uri)),
         classification_max: resources
             .iter()
-            .map(|it| it.classification)
+            .map(|resource| resource.classification)
             .max()
             .unwrap_or(0),
         regions: regions.into_iter().collect(),
@@ -111,6 +118,7 @@ fn patterns(uris: BTreeSet<String>) -> Vec<String> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     uris.iter()
         .for_each(|uri| groups.entry(parent(uri)).or_default().push(uri));
+
     let of_group = |(parent, uris): (&str, Vec<&String>)| {
         let has_id = uris.iter().any(|uri| {
             uri.split_at(parent.len())
@@ -126,6 +134,7 @@ fn patterns(uris: BTreeSet<String>) -> Vec<String> {
             uris.into_iter().cloned().collect()
         }
     };
+
     let mut patterns = without_covered(groups.into_iter().flat_map(of_group).collect());
     while patterns.len() > PATTERNS_MAX {
         let mut counts = BTreeMap::<_, usize>::new();
@@ -137,6 +146,7 @@ fn patterns(uris: BTreeSet<String>) -> Vec<String> {
             .iter()
             .filter(|(_, count)| **count > 1)
             .map(|(stem, _)| *stem);
+        // Joining the deepest stems first widens the purpose the least.
         let deepest = shared.clone().map(|(depth, _)| depth).max();
         let wider = shared
             .filter(|(depth, _)| Some(*depth) == deepest)

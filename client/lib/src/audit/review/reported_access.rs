@@ -78,28 +78,28 @@ impl ReportedAccesses {
         let Some(event) = entry
             .event
             .as_ref()
-            .filter(|it| it.vantage() == v1::Vantage::TargetObserved)
+            .filter(|event| event.vantage() == v1::Vantage::TargetObserved)
         else {
             return;
         };
-        let (by, session) = (
-            event.attribution.clone().unwrap_or_default(),
-            event.session.clone().unwrap_or_default(),
-        );
+
+        let attribution = event.attribution.clone().unwrap_or_default();
+        let session = event.session.clone().unwrap_or_default();
         let (accesses, credential) = match &event.body {
-            Some(Body::DataAccess(it)) => (vec![it.clone()], None),
-            Some(Body::ActionOutcome(it)) => (it.accesses.clone(), None),
-            Some(Body::CredentialUsed(it)) => (
+            Some(Body::DataAccess(access)) => (vec![access.clone()], None),
+            Some(Body::ActionOutcome(outcome)) => (outcome.accesses.clone(), None),
+            Some(Body::CredentialUsed(used)) => (
                 vec![v1::DataAccess {
-                    resource: it.target.clone(),
+                    resource: used.target.clone(),
                     ..Default::default()
                 }],
-                it.credential.clone(),
+                used.credential.clone(),
             ),
             _ => return,
         };
+
         let credential = credential
-            .or(by.credential)
+            .or(attribution.credential)
             .unwrap_or_default()
             .credential_id;
         let unix_ns = happened(entry, event);
@@ -108,9 +108,10 @@ impl ReportedAccesses {
             session
                 .aliases
                 .iter()
-                .map(|it| it.value.as_str())
+                .map(|alias| alias.value.as_str())
                 .chain([session.session_id.as_str()])
         };
+
         for access in accesses {
             for key in keys(event, &credential, sessions()) {
                 self.by_key
@@ -121,15 +122,15 @@ impl ReportedAccesses {
             self.accesses.push(ReportedAccess {
                 index: entry.index,
                 unix_ns,
-                agent: by
+                agent: attribution
                     .agent
                     .as_ref()
-                    .map(|it| it.agent_id.clone())
+                    .map(|agent| agent.agent_id.clone())
                     .unwrap_or_default(),
-                subject: by
+                subject: attribution
                     .initiator
                     .as_ref()
-                    .map(|it| it.subject.clone())
+                    .map(|initiator| initiator.subject.clone())
                     .unwrap_or_default(),
                 credential: credential.clone(),
                 session: session.session_id.clone(),
@@ -153,8 +154,9 @@ impl ReportedAccesses {
     pub fn earliest_intent_ns(&self) -> Option<u64> {
         self.accesses
             .iter()
-            .map(|it| {
-                it.unix_ns
+            .map(|access| {
+                access
+                    .unix_ns
                     .saturating_sub(self.within_ns)
                     .saturating_sub(SKEW_NS)
             })
@@ -175,11 +177,13 @@ impl ReportedAccesses {
         else {
             return;
         };
+
         let matched = match decision.verdict() {
             // History has no verdict, and explains the accesses of its time.
             v1::Verdict::Allow | v1::Verdict::Unspecified => IntentMatch::Allowed(entry.index),
             verdict => IntentMatch::Refused(entry.index, verdict),
         };
+
         let intent_ns = happened(entry, event);
         let times = (intent_ns.saturating_sub(SKEW_NS), 0)
             ..=(intent_ns.saturating_add(self.within_ns), usize::MAX);
@@ -187,8 +191,12 @@ impl ReportedAccesses {
         let keys = keys(
             event,
             credential,
-            event.session.iter().map(|it| it.session_id.as_str()),
+            event
+                .session
+                .iter()
+                .map(|session| session.session_id.as_str()),
         );
+
         for (_, index) in keys
             .filter_map(|key| self.by_key.get(&key))
             .flat_map(|of_key| of_key.range(times.clone()))
@@ -252,7 +260,7 @@ fn is_about(intent: &v1::ActionIntent, access: &ReportedAccess) -> bool {
         || intent
             .tool
             .as_ref()
-            .is_some_and(|it| it.tier() == v1::RiskTier::Read);
+            .is_some_and(|tool| tool.tier() == v1::RiskTier::Read);
     let does_more = asks_to_read
         && matches!(
             access.verb,
@@ -263,5 +271,5 @@ fn is_about(intent: &v1::ActionIntent, access: &ReportedAccess) -> bool {
         && intent
             .resources
             .iter()
-            .any(|it| !it.uri.is_empty() && it.uri == access.resource)
+            .any(|resource| !resource.uri.is_empty() && resource.uri == access.resource)
 }

@@ -28,7 +28,7 @@ impl TileArchive {
     pub fn newest_log(&self) -> u32 {
         let directories = fs::read_dir(self.root.join("log")).into_iter().flatten();
         directories
-            .filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok())
+            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
             .max()
             .unwrap_or(0)
     }
@@ -46,7 +46,9 @@ impl TileArchive {
             .read(CHECKPOINT)?
             .and_then(|note| Checkpoint::parse_note(&note).ok());
         if !(ended.end().is_loss()
-            && archived.is_some_and(|it| it.origin == last.origin && it.size > last.size))
+            && archived.is_some_and(|archived| {
+                archived.origin == last.origin && archived.size > last.size
+            }))
         {
             return Ok(None);
         }
