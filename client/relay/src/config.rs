@@ -269,7 +269,7 @@ impl ServerConfig {
             && self
                 .name
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
+                .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         if is_name {
             None
         } else {
@@ -325,7 +325,7 @@ fn vantage<'de, D: Deserializer<'de>>(from: D) -> Result<v1::Vantage, D::Error> 
         "VANTAGE_{}",
         text.replace('-', "_").to_ascii_uppercase()
     ));
-    let found = found.filter(|it| *it != v1::Vantage::Unspecified);
+    let found = found.filter(|vantage| *vantage != v1::Vantage::Unspecified);
     found.ok_or_else(|| {
         de::Error::custom(format!(
             "{text:?}: expected self-reported, gateway-observed, target-observed or idp-observed"
@@ -397,40 +397,45 @@ impl Config {
     }
 
     fn resolve_paths(&mut self, directory: &Path) {
-        let of_tenants = self.tenants.iter_mut().flat_map(|it| {
-            let team = it.identity_team.as_mut().map(|it| &mut it.token_file);
-            [Some(&mut it.profile), team]
+        let tenant_files = self.tenants.iter_mut().flat_map(|tenant| {
+            let team_token = tenant
+                .identity_team
+                .as_mut()
+                .map(|team| &mut team.token_file);
+            [Some(&mut tenant.profile), team_token]
                 .into_iter()
                 .flatten()
-                .chain(&mut it.secret_patterns)
+                .chain(&mut tenant.secret_patterns)
         });
-        let tokens = self
-            .callers
+        let caller_tokens = self.callers.iter_mut().map(|caller| &mut caller.token_file);
+        let server_tokens = self
+            .mcp_servers
             .iter_mut()
-            .map(|it| &mut it.token_file)
-            .chain(self.mcp_servers.iter_mut().map(|it| &mut it.token_file));
-        let tls = self
+            .map(|server| &mut server.token_file);
+        let tls_files = self
             .listen
             .tls
             .iter_mut()
-            .flat_map(|it| [&mut it.certificate, &mut it.key]);
-        for path in of_tenants
-            .chain(tokens.flatten())
-            .chain(tls)
+            .flat_map(|tls| [&mut tls.certificate, &mut tls.key]);
+
+        let paths = tenant_files
+            .chain(caller_tokens.chain(server_tokens).flatten())
+            .chain(tls_files)
             .chain(self.listen.socket.as_mut())
-            .chain([&mut self.data_dir])
-        {
+            .chain([&mut self.data_dir]);
+        for path in paths {
             *path = directory.join(&*path);
         }
-        for keys in self
-            .identities
-            .iter_mut()
-            .filter_map(|it| it.keys.as_mut())
-            .filter(|it| !it.contains("://"))
-        {
-            *keys = directory.join(&*keys).display().to_string();
+
+        // Keys may be at a URL, and a tool map may be named instead. Neither is a path.
+        for identity in &mut self.identities {
+            if let Some(keys) = &mut identity.keys
+                && !keys.contains("://")
+            {
+                *keys = directory.join(&*keys).display().to_string();
+            }
         }
-        for map in self.tenants.iter_mut().flat_map(|it| &mut it.tools) {
+        for map in self.tenants.iter_mut().flat_map(|tenant| &mut tenant.tools) {
             if ToolMap::shipped_files(map).is_none() && !map.starts_with(LOG_PREFIX) {
                 *map = directory.join(&*map).display().to_string();
             }
@@ -446,14 +451,26 @@ impl Config {
                 self.listen.http
             ));
         }
-        let tenants: BTreeSet<&str> = self.tenants.iter().map(|it| it.id.as_str()).collect();
+        let tenants: BTreeSet<&str> = self
+            .tenants
+            .iter()
+            .map(|tenant| tenant.id.as_str())
+            .collect();
         if tenants.len() < self.tenants.len() {
             return Some("two tenants have the same id".to_owned());
         }
-        if let Some(tenant) = self.tenants.iter().find(|it| !(1..=63).contains(&it.lanes)) {
+        if let Some(tenant) = self
+            .tenants
+            .iter()
+            .find(|tenant| !(1..=63).contains(&tenant.lanes))
+        {
             return Some(format!("tenant {:?}: `lanes` must be 1 to 63", tenant.id));
         }
-        if let Some(tenant) = self.tenants.iter().find(|it| it.content_max_mib == 0) {
+        if let Some(tenant) = self
+            .tenants
+            .iter()
+            .find(|tenant| tenant.content_max_mib == 0)
+        {
             return Some(format!(
                 "tenant {:?}: `content_max_mib` must be at least 1; `content = \"none\"` stores \
                  less",
@@ -502,15 +519,15 @@ impl Config {
 
     fn server_error(&self, tenants: &BTreeSet<&str>) -> Option<String> {
         let mut names = BTreeSet::new();
-        self.mcp_servers.iter().find_map(|it| {
-            let fault = if !tenants.contains(it.tenant.as_str()) {
-                format!("there is no tenant {:?}", it.tenant)
-            } else if !names.insert((&it.tenant, &it.name)) {
+        self.mcp_servers.iter().find_map(|server| {
+            let fault = if !tenants.contains(server.tenant.as_str()) {
+                format!("there is no tenant {:?}", server.tenant)
+            } else if !names.insert((&server.tenant, &server.name)) {
                 "two servers have this name".to_owned()
             } else {
-                it.validation_error()?
+                server.validation_error()?
             };
-            Some(format!("mcp {:?}: {fault}", it.name))
+            Some(format!("mcp {:?}: {fault}", server.name))
         })
     }
 }

@@ -36,20 +36,18 @@ impl Relay {
         headers: &HeaderMap,
         origin: RequestOrigin,
     ) -> Result<(Caller, Arc<Tenant>), ApiError> {
-        self.caller_with(
-            headers
-                .get(header::AUTHORIZATION)
-                .map(|value| value.to_str().unwrap_or_default()),
-            origin,
-        )
+        let authorization = headers
+            .get(header::AUTHORIZATION)
+            .map(|value| value.to_str().unwrap_or_default());
+        self.caller_with(authorization, origin)
     }
 
     pub(crate) fn caller_with(
         &self,
-        shown: Option<&str>,
+        authorization: Option<&str>,
         origin: RequestOrigin,
     ) -> Result<(Caller, Arc<Tenant>), ApiError> {
-        self.with_tenant(self.callers.find(shown, origin)?, origin)
+        self.with_tenant(self.callers.find(authorization, origin)?, origin)
     }
 
     pub(crate) fn with_tenant(

@@ -116,15 +116,14 @@ fn main() -> ExitCode {
 async fn serve(config: &Path) -> Result<()> {
     start_logging()?;
     let config = Config::load_with_faulty_callers(config)?;
+
     let stop = CancellationToken::new();
-    let (mut terminate, mut interrupt) = (
-        signal(SignalKind::terminate())?,
-        signal(SignalKind::interrupt())?,
-    );
-    let asked = stop.clone();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let on_signal = stop.clone();
     tokio::spawn(async move {
         tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () }
-        asked.cancel();
+        on_signal.cancel();
     });
     run(config, stop).await
 }

@@ -93,31 +93,36 @@ impl Recorder {
         caller: &Caller,
         acknowledgement: Acknowledgement,
     ) -> Result<(Vec<String>, Durability), ApiError> {
-        let (mut ids, mut new, mut of_request) = (Vec::new(), Vec::new(), HashMap::new());
+        // Every report is checked before any is queued.
+        let mut ids = Vec::new();
+        let mut new = Vec::new();
+        let mut fingerprints = HashMap::new();
         let mut update = self.sessions.update(caller.name());
         for (position, report) in reports.iter().enumerate() {
-            let at = |problem: ApiError| ApiError {
-                message: format!("event {position}: {}", problem.message),
-                ..problem
-            };
+            let at = |problem: ApiError| at_position(position, problem);
+
             let id = request::id(report.id.as_deref()).map_err(at)?;
             let (mut event, bound) =
                 prepare_event(report, &id, caller, &self.registration.config, &mut update)
                     .map_err(at)?;
             self.sessions
                 .link_sessions(&mut update, caller, report, &event)?;
-            let (key, fingerprint) = (
-                format!("event:{}", request_id(caller, &id)),
-                fingerprint(&event).to_vec(),
-            );
+
+            // The session's purpose may change before a retry, so it is filled in after the
+            // fingerprint is taken.
+            let key = format!("event:{}", request_id(caller, &id));
+            let fingerprint = fingerprint(&event).to_vec();
             bound.fill_purpose(&mut event);
+
             let contents = self
                 .storage
                 .content
                 .prepare_report(report, &mut event)
                 .map_err(at)?;
             check_report(&event, &contents).map_err(at)?;
-            let known = match of_request.insert(key.clone(), fingerprint.clone()) {
+
+            // The id may have been used earlier in this request, or in an earlier request.
+            let known = match fingerprints.insert(key.clone(), fingerprint.clone()) {
                 None if report.id.is_some() => self.storage.store.idempotency_record(&key)?,
                 earlier => earlier,
             };
@@ -134,6 +139,7 @@ impl Recorder {
             }
             ids.push(id);
         }
+
         let commitments = if new.is_empty() {
             Vec::new()
         } else {
@@ -143,27 +149,21 @@ impl Recorder {
         if acknowledgement != Acknowledgement::InLog || !self.queue.wait_until_delivered().await {
             return Ok((ids, Durability::OnDisk));
         }
+
         for (position, id) in ids.iter().enumerate() {
             if let Some(problem) = self.queue.progress().rejected(&request_id(caller, id)) {
-                return Err(ApiError {
-                    message: format!("event {position}: {}", problem.message),
-                    ..problem
-                });
+                return Err(at_position(position, problem));
             }
         }
-        let uploaded = tokio::time::timeout(
-            UPLOAD_TIMEOUT,
-            self.storage.content.queue.delivered(&commitments),
-        )
-        .await;
-        Ok((
-            ids,
-            if uploaded.is_ok() {
-                Durability::InLog
-            } else {
-                Durability::OnDisk
-            },
-        ))
+
+        let upload = self.storage.content.queue.delivered(&commitments);
+        let is_uploaded = tokio::time::timeout(UPLOAD_TIMEOUT, upload).await.is_ok();
+        let durability = if is_uploaded {
+            Durability::InLog
+        } else {
+            Durability::OnDisk
+        };
+        Ok((ids, durability))
     }
 
     /// Queues events and their content, and returns their commitments.
@@ -174,9 +174,11 @@ impl Recorder {
         caller: &Caller,
         acknowledgement: Acknowledgement,
     ) -> Result<Vec<v1::Commitment>, Fault> {
-        self.queue
-            .check_intake(new.iter().map(|new| new.event.encoded_len()).sum())?;
-        let (mut events, mut writes) = (Vec::new(), Vec::new());
+        let bytes = new.iter().map(|new| new.event.encoded_len()).sum();
+        self.queue.check_intake(bytes)?;
+
+        let mut events = Vec::new();
+        let mut writes = Vec::new();
         for NewEvent {
             report,
             mut event,
@@ -191,8 +193,9 @@ impl Recorder {
                     .queue
                     .attach(caller.name(), &mut event, content);
             }
-            let row = QueuedEvent::new(&event).encode_to_vec();
+
             // A retry may overtake its first attempt, so the writer looks at the id again.
+            let row = QueuedEvent::new(&event).encode_to_vec();
             writes.push(if report.id.is_some() {
                 WriteOp::EventOnce {
                     event: row,
@@ -203,30 +206,32 @@ impl Recorder {
             } else {
                 WriteOp::Event(row)
             });
+
             writes.extend(hints_write(caller.name(), report, &event));
             self.sessions.remember_report(&mut update, report, &event)?;
+
             let has_prompt = report.prompt.is_some()
                 || report.payloads.iter().any(|payload| payload.name == PROMPT);
             if matches!(event.body, Some(Body::IntentDeclared(_))) && has_prompt {
-                let digest = report
-                    .prompt_text()
-                    .map(|text| {
-                        self.storage
-                            .content
-                            .prompt_digest(self.registration.tenant_id(), text)
-                    })
-                    .transpose()?
-                    .unwrap_or_default();
-                writes.extend(
-                    PromptRecord {
-                        event_id: event.event_id.clone(),
-                        digest,
-                    }
-                    .writes(caller, &report.session, report.turn.as_deref()),
-                );
+                let digest = match report.prompt_text() {
+                    Some(text) => self
+                        .storage
+                        .content
+                        .prompt_digest(self.registration.tenant_id(), text)?,
+                    None => Vec::new(),
+                };
+                let prompt = PromptRecord {
+                    event_id: event.event_id.clone(),
+                    digest,
+                };
+                writes.extend(prompt.writes(caller, &report.session, report.turn.as_deref()));
             }
+
             events.push(event);
         }
+
+        // If the caller waits for the content, it is synced first, so that a crash leaves no event
+        // without it.
         let commitments: Vec<_> = events
             .iter()
             .flat_map(|event| event.payloads.iter().cloned())
@@ -239,9 +244,20 @@ impl Recorder {
                 .await
                 .map_err(|error| Fault::from_disk_error(&error, Some(error.kind())))?;
         }
+
+        // The contexts become durable with the write that follows them.
         update.commit().await?;
         self.storage.store.write(writes).await?;
+
         self.queue.note_queued(&events);
         Ok(commitments)
+    }
+}
+
+/// Says in an error which event of a request it is about.
+fn at_position(position: usize, problem: ApiError) -> ApiError {
+    ApiError {
+        message: format!("event {position}: {}", problem.message),
+        ..problem
     }
 }

@@ -116,25 +116,26 @@ pub(crate) fn stored_outcome(
     records: &RelayStore,
     event: &v1::Event,
 ) -> Result<Option<(v1::ActionOutcome, Option<v1::Commitment>)>, Fault> {
-    let Some(key) = event.correlation.as_ref().map(|it| it.request_id.as_str()) else {
+    let Some(correlation) = &event.correlation else {
         return Ok(None);
     };
-    let Some(IdempotencyRecord {
-        outcome: Some((_, outcome)),
-        result,
-        ..
-    }) = IdempotencyRecord::read(records, key)?
-    else {
+    let key = correlation.request_id.as_str();
+
+    let Some(record) = IdempotencyRecord::read(records, key)? else {
         return Ok(None);
     };
-    let result = result
+    let Some((_, outcome)) = record.outcome else {
+        return Ok(None);
+    };
+
+    let result = record
+        .result
         .map(|result| v1::Commitment::decode(result.as_slice()))
         .transpose()
         .map_err(|error| unreadable(key, &error))?;
-    Ok(Some((
-        v1::ActionOutcome::decode(outcome.as_slice()).map_err(|error| unreadable(key, &error))?,
-        result,
-    )))
+    let outcome =
+        v1::ActionOutcome::decode(outcome.as_slice()).map_err(|error| unreadable(key, &error))?;
+    Ok(Some((outcome, result)))
 }
 
 pub(super) fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {
@@ -158,8 +159,10 @@ pub(super) fn digest(report: &OutcomeReport) -> String {
         report.duration_ms,
         report.amount_minor,
     ];
-    hex::encode(Sha256::digest(format!(
+
+    let text = format!(
         "{:?} {:?} {numbers:?} {result:?}",
         report.status, report.error_type
-    )))
+    );
+    hex::encode(Sha256::digest(text))
 }

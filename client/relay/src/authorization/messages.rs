@@ -38,8 +38,9 @@ fn decided(
     };
     let findings = || decision.receipt.findings.iter().filter(counts);
     let contained = findings()
-        .find(|it| it.containment_id != 0)
-        .map(|it| it.containment_id.to_string());
+        .find(|finding| finding.containment_id != 0)
+        .map(|finding| finding.containment_id.to_string());
+
     AuthorizationResponse {
         why: findings().map(Finding::from_proto).collect(),
         index: (decision.index > 0).then(|| decision.index.to_string()),
@@ -50,7 +51,7 @@ fn decided(
 
 fn rules(decision: &ProposalDecision) -> String {
     let why = decided("", Verdict::Deny, decision, String::new()).why;
-    let rules: Vec<_> = why.into_iter().map(|it| it.rule).collect();
+    let rules: Vec<_> = why.into_iter().map(|finding| finding.rule).collect();
     if rules.is_empty() {
         "the ledger".to_owned()
     } else {
@@ -69,50 +70,52 @@ pub(super) fn explained(
     }
 }
 
+/// Says, in the words of their descriptions, which rules decided the verdict.
 fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> {
-    // A finding of no rule in the set is a built-in denial.
-    let findings =
-        answer.why.iter().map(
-            |finding| match set.rules().find(|rule| rule.id == finding.rule) {
-                Some(rule) => (
-                    finding.rule.as_str(),
-                    rule.consequence,
-                    rule.description.as_str(),
-                ),
-                None => (
-                    finding.rule.as_str(),
-                    Consequence::Deny,
-                    rule_description(&finding.rule).unwrap_or_default(),
-                ),
-            },
-        );
+    let findings = answer.why.iter().map(|finding| {
+        let id = finding.rule.as_str();
+        match set.rules().find(|rule| rule.id == finding.rule) {
+            Some(rule) => (id, rule.consequence, rule.description.as_str()),
+            // A finding of no rule in the set is a built-in denial.
+            None => (
+                id,
+                Consequence::Deny,
+                rule_description(id).unwrap_or_default(),
+            ),
+        }
+    });
     let with = |wanted: fn(Consequence) -> bool| {
         findings
             .clone()
             .filter(|(_, consequence, _)| wanted(*consequence))
             .collect::<Vec<_>>()
     };
-    let (denying, asking) = (
-        with(|it| it >= Consequence::Deny),
-        with(|it| it == Consequence::RequireApproval),
-    );
+
+    let denying = with(|consequence| consequence >= Consequence::Deny);
+    let needing_approval = with(|consequence| consequence == Consequence::RequireApproval);
     let (label, deciding) = match answer.verdict {
-        Verdict::Deny if denying.is_empty() => {
-            ("Blocked, because an approver denied the call", asking)
-        }
+        Verdict::Deny if denying.is_empty() => (
+            "Blocked, because an approver denied the call",
+            needing_approval,
+        ),
         Verdict::Deny => ("Blocked", denying),
-        Verdict::RequireApproval => ("Needs approval", asking),
-        Verdict::StepUp => ("Needs a new sign-in", with(|it| it == Consequence::StepUp)),
+        Verdict::RequireApproval => ("Needs approval", needing_approval),
+        Verdict::StepUp => (
+            "Needs a new sign-in",
+            with(|consequence| consequence == Consequence::StepUp),
+        ),
         Verdict::Allow | Verdict::Unavailable => return None,
     };
-    if deciding.is_empty()
-        || (deciding.len() == answer.why.len()
-            && deciding
-                .iter()
-                .all(|(.., description)| description.is_empty()))
-    {
+
+    // The message lists every finding already.
+    let repeats_message = deciding.len() == answer.why.len()
+        && deciding
+            .iter()
+            .all(|(.., description)| description.is_empty());
+    if deciding.is_empty() || repeats_message {
         return None;
     }
+
     let reason = |(id, _, description): (&str, Consequence, &str)| {
         let description = description.trim_end_matches('.');
         match description.split_once(". ") {
@@ -121,14 +124,8 @@ fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> 
             None => format!("{description} (rule {id})."),
         }
     };
-    Some(format!(
-        "{label}: {}",
-        deciding
-            .into_iter()
-            .map(reason)
-            .collect::<Vec<_>>()
-            .join(" ")
-    ))
+    let reasons: Vec<_> = deciding.into_iter().map(reason).collect();
+    Some(format!("{label}: {}", reasons.join(" ")))
 }
 
 pub(super) fn allowed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
@@ -172,25 +169,22 @@ pub(super) fn with_values(
 }
 
 pub(super) fn approval_needed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
-    let how = if decision.receipt.action_digest.is_empty() {
-        "that is impossible without the complete arguments of the call: send `arguments`".to_owned()
-    } else {
+    // An approval is bound to the digest of the arguments.
+    let can_be_approved = !decision.receipt.action_digest.is_empty();
+    let how = if can_be_approved {
         format!(
             "a responder can grant it with `proofline approval grant {}`. Then ask again with the \
              same id",
             decision.index
         )
+    } else {
+        "that is impossible without the complete arguments of the call: send `arguments`".to_owned()
     };
-    let wait = Some(format!("/v1/ask/{id}?wait_s=60"))
-        .filter(|_| !decision.receipt.action_digest.is_empty());
+    let message = format!("{} requires an approval; {how}", rules(decision));
+
     AuthorizationResponse {
-        wait,
-        ..decided(
-            id,
-            Verdict::RequireApproval,
-            decision,
-            format!("{} requires an approval; {how}", rules(decision)),
-        )
+        wait: can_be_approved.then(|| format!("/v1/ask/{id}?wait_s=60")),
+        ..decided(id, Verdict::RequireApproval, decision, message)
     }
 }
 
@@ -208,8 +202,9 @@ pub(super) fn step_up(
         "{} requires that the person signs in again{place}. Then ask again with the same id",
         rules(decision)
     );
+
     AuthorizationResponse {
-        sign_in: Some(sign_in.to_owned()).filter(|it| !it.is_empty()),
+        sign_in: (!sign_in.is_empty()).then(|| sign_in.to_owned()),
         ..decided(id, Verdict::StepUp, decision, message)
     }
 }

@@ -67,59 +67,77 @@ impl TargetTracer {
         tree: &SessionTree,
         arguments: (&Value, Option<&Content>),
     ) -> Result<TracedTargets, Fault> {
-        let needs_search = call.targets.iter().any(|target| {
-            !target.is_incidental || self.sessions.memory().has_untrusted_result(&tree.key)
-        });
+        // Incidental targets alone need the texts only if the tree has an untrusted result.
+        let memory = self.sessions.memory();
+        let needs_search = call
+            .targets
+            .iter()
+            .any(|target| !target.is_incidental || memory.has_untrusted_result(&tree.key));
         let mut texts = if needs_search {
-            self.sessions.memory().texts(&tree.key).await
+            memory.texts(&tree.key).await
         } else {
             Vec::new()
         };
         if tree.state.has_gap {
             texts.insert(0, (SessionText::Gap, TextSource::default()));
         }
+
         let agent = event
             .attribution
             .as_ref()
-            .and_then(|by| by.agent.as_ref())
+            .and_then(|attribution| attribution.agent.as_ref())
             .map_or("", |agent| &agent.agent_id);
-        let (searchable, mut traced, mut new_targets) = (
-            SessionTexts::new(texts.iter().map(|(text, _)| text)),
-            Vec::new(),
-            Vec::new(),
-        );
+        let searchable = SessionTexts::new(texts.iter().map(|(text, _)| text));
+        let mut traced = Vec::new();
+        let mut new_targets = Vec::new();
         for target in call.targets.iter().take(SEARCHED_MAX) {
             let unused = self.unused_baseline_key(agent, target)?;
             let is_used = unused.is_none() && target.baseline_name().is_some();
             new_targets.extend(unused);
-            traced.extend(searchable.origin(target).map(|(origin, position)| {
-                match origin.is_trusted() || !is_used {
-                    true => TracedTarget {
-                        target,
-                        origin,
-                        found_in: position.and_then(|position| texts.get(position)),
-                    },
-                    false => TracedTarget {
-                        target,
-                        origin: ValueOrigin::UsedBefore,
-                        found_in: None,
-                    },
-                }
-            }));
+
+            let Some((origin, position)) = searchable.origin(target) else {
+                continue;
+            };
+
+            // The agent's baseline vouches for a target that nothing in the session vouches for.
+            if is_used && !origin.is_trusted() {
+                traced.push(TracedTarget {
+                    target,
+                    origin: ValueOrigin::UsedBefore,
+                    found_in: None,
+                });
+            } else {
+                let found_in = position.and_then(|position| texts.get(position));
+                traced.push(TracedTarget {
+                    target,
+                    origin,
+                    found_in,
+                });
+            }
         }
-        traced.extend(call.targets.get(SEARCHED_MAX).map(|target| TracedTarget {
-            target,
-            origin: ValueOrigin::Nowhere,
-            found_in: None,
-        }));
-        traced.sort_by_key(|it| it.origin.is_trusted());
+
+        // The first target that was not searched for stands for all the others.
+        if let Some(target) = call.targets.get(SEARCHED_MAX) {
+            traced.push(TracedTarget {
+                target,
+                origin: ValueOrigin::Nowhere,
+                found_in: None,
+            });
+        }
+
+        // Untrusted targets come first, so that trusted ones cannot push them out of the event.
+        traced.sort_by_key(|traced| traced.origin.is_trusted());
         traced.truncate(RECORDED_MAX);
-        let untrusted: Vec<_> = traced.iter().filter(|it| !it.origin.is_trusted()).collect();
+
+        let untrusted: Vec<_> = traced
+            .iter()
+            .filter(|traced| !traced.origin.is_trusted())
+            .collect();
         if call.has_destination || !untrusted.is_empty() {
-            let flags = traced.iter().map(|it| v1::TargetOrigin {
-                argument: it.target.argument.clone(),
-                origin: it.origin.into(),
-                source_event_id: it
+            let flags = traced.iter().map(|traced| v1::TargetOrigin {
+                argument: traced.target.argument.clone(),
+                origin: traced.origin.into(),
+                source_event_id: traced
                     .found_in
                     .map(|(_, source)| source.event_id.clone())
                     .unwrap_or_default(),
@@ -129,15 +147,15 @@ impl TargetTracer {
                 read_free_text: tree.state.read_free_text,
             });
         }
-        let is_needed = tree.state.read_free_text && !untrusted.is_empty();
-        let for_approver = is_needed
+
+        let may_need_approval = tree.state.read_free_text && !untrusted.is_empty();
+        let for_approver = may_need_approval
             .then(|| self.approver_payload(event, &untrusted, arguments))
             .transpose()?;
-        event.payloads.extend(
-            for_approver
-                .iter()
-                .map(|content| content.commitment().clone()),
-        );
+        if let Some(content) = &for_approver {
+            event.payloads.push(content.commitment().clone());
+        }
+
         Ok(TracedTargets {
             for_approver,
             new_targets,
@@ -150,15 +168,12 @@ impl TargetTracer {
         let Some(name) = target.baseline_name() else {
             return Ok(None);
         };
-        let key = format!(
-            "used:{}",
-            hex::encode(
-                self.storage
-                    .content
-                    .policy
-                    .keyed_digest(self.registration.tenant_id(), &["target", agent, name])?
-            )
-        );
+
+        let policy = &self.storage.content.policy;
+        let digest =
+            policy.keyed_digest(self.registration.tenant_id(), &["target", agent, name])?;
+        let key = format!("used:{}", hex::encode(digest));
+
         // A use vouches for its own kind and for weaker ones: an incidental use passes unchecked,
         // and a read sends little.
         let keys = [
@@ -166,90 +181,90 @@ impl TargetTracer {
             format!("{key}:read"),
             format!("{key}:incidental"),
         ];
-        let (mut own, mut is_used) = (key, false);
-        for key in keys.into_iter().take(if target.is_incidental {
+        let vouching_kinds = if target.is_incidental {
             3
         } else {
             1 + usize::from(target.is_read)
-        }) {
+        };
+
+        // The last key that vouches is that of the target's own kind.
+        let mut own_key = key;
+        let mut is_used = false;
+        for key in keys.into_iter().take(vouching_kinds) {
             is_used = is_used || self.storage.store.idempotency_record(&key)?.is_some();
-            own = key;
+            own_key = key;
         }
-        Ok((!is_used).then_some(own))
+        Ok((!is_used).then_some(own_key))
     }
 
+    /// Builds the payload that shows an approver each untrusted target, and the text around it.
     fn approver_payload(
         &self,
         event: &v1::Event,
         untrusted: &[&TracedTarget<'_>],
-        arguments: (&Value, Option<&Content>),
+        (exact, redacted): (&Value, Option<&Content>),
     ) -> Result<Content, Fault> {
-        let of_call = proofline_client::owner_tags(event);
+        // An excerpt is content of the people whose records it shows, so it must be erased with
+        // theirs. A payload can name only so many owners: with more, it has no excerpts.
+        let call_owners = proofline_client::owner_tags(event);
         let mut owners: BTreeSet<_> = untrusted
             .iter()
-            .filter_map(|it| it.found_in)
+            .filter_map(|traced| traced.found_in)
             .flat_map(|(_, source)| &source.owners)
             .collect();
-        owners.extend(&of_call);
-        // An erasure could not reach the excerpts of more people.
+        owners.extend(&call_owners);
         let shows_excerpts = owners.len() <= OWNERS_MAX;
-        let (exact, redacted) = (
-            arguments.0.to_string(),
-            String::from_utf8_lossy(arguments.1.map_or(&[], Content::bytes)),
-        );
-        let describe = |TracedTarget {
-                            target, found_in, ..
-                        }: &TracedTarget<'_>| {
-            // A secret is often recognized only by the name of its argument.
+        if !shows_excerpts {
+            owners = call_owners.iter().collect();
+        }
+
+        let exact = exact.to_string();
+        let redacted = String::from_utf8_lossy(redacted.map_or(&[], Content::bytes));
+        let mut described = Vec::new();
+        for traced in untrusted {
+            let target = traced.target;
+
+            // A secret is often recognized only by the name of its argument, so a value counts as
+            // one if redaction has removed it from the arguments.
             let quoted = Value::from(target.value.as_str()).to_string();
-            let is_secret = exact.contains(quoted.trim_matches('"'))
-                && !redacted.contains(quoted.trim_matches('"'));
-            let source = found_in.map(|(text, source)| {
-                // Redacted before the cut, which could hide the beginning of a secret.
-                let redactor = self.storage.content.privacy.redactor().strict();
-                let mut texts = text.strings().filter(|text| {
-                    shows_excerpts && !is_secret && target.excerpt(text, 0).is_some()
-                });
-                let excerpt = texts
-                    .find_map(|text| target.excerpt(&redactor.redact(text), EXCERPT_BYTES))
-                    .unwrap_or_default();
-                TargetSource {
-                    tool: source.tool.clone(),
-                    index: source.index,
-                    excerpt,
-                }
+            let escaped = quoted.trim_matches('"');
+            let is_secret = exact.contains(escaped) && !redacted.contains(escaped);
+
+            let source = traced.found_in.map(|(text, source)| TargetSource {
+                tool: source.tool.clone(),
+                index: source.index,
+                excerpt: if shows_excerpts && !is_secret {
+                    self.excerpt(target, text)
+                } else {
+                    String::new()
+                },
             });
             let value = if is_secret {
                 SECRET
             } else {
-                target
-                    .value
-                    .split_at(target.value.floor_char_boundary(VALUE_BYTES_MAX))
-                    .0
+                let end = target.value.floor_char_boundary(VALUE_BYTES_MAX);
+                target.value.split_at(end).0
             };
-            UntrustedTarget {
+            described.push(UntrustedTarget {
                 argument: target.argument.clone(),
                 value: value.to_owned(),
                 source,
-            }
-        };
-        // Cannot fail: it has no floats, and no maps.
-        let json = serde_json::to_vec(&untrusted.iter().copied().map(describe).collect::<Vec<_>>())
-            .unwrap_or_default();
-        let content =
-            self.storage
-                .content
-                .policy
-                .payload(UNTRUSTED_TARGETS, "application/json", &json)?;
-        Ok(content.owned_by(
-            if shows_excerpts {
-                owners
-            } else {
-                of_call.iter().collect()
-            }
-            .into_iter()
-            .take(OWNERS_MAX)
-            .map(String::as_str),
-        ))
+            });
+        }
+
+        let json = serde_json::to_vec(&described).expect("the list has no maps");
+        let policy = &self.storage.content.policy;
+        let content = policy.payload(UNTRUSTED_TARGETS, "application/json", &json)?;
+        Ok(content.owned_by(owners.into_iter().take(OWNERS_MAX).map(String::as_str)))
+    }
+
+    /// Returns the words around a target, or nothing if redaction removes the target.
+    fn excerpt(&self, target: &Target, text: &SessionText) -> String {
+        // Redact before cutting: the cut could hide the beginning of a secret.
+        let redactor = self.storage.content.privacy.redactor().strict();
+        text.strings()
+            .filter(|text| target.excerpt(text, 0).is_some())
+            .find_map(|text| target.excerpt(&redactor.redact(text), EXCERPT_BYTES))
+            .unwrap_or_default()
     }
 }

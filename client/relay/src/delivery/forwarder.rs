@@ -128,7 +128,8 @@ impl Forwarder {
 
     /// Delivers until the directory turns out to be stale, and returns that fault.
     pub(crate) async fn run(mut self) -> Fault {
-        let (mut backoff, mut conflicts) = (Backoff::new(BACKOFF_MIN, BACKOFF_MAX), 0);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+        let mut conflicts = 0;
         loop {
             let fault = match self.step(conflicts).await {
                 Ok(()) => {
@@ -143,6 +144,7 @@ impl Forwarder {
                         .counters
                         .lane_conflicts
                         .fetch_add(1, Ordering::Relaxed);
+
                     if conflicts < CONFLICTS_MAX
                         && self.collector.is_behind_its_lane().await != Ok(true)
                     {
@@ -150,16 +152,17 @@ impl Forwarder {
                             collector = self.collector_id,
                             "another process used a lane of this relay, which takes it back"
                         );
+
                         // Jitter: two clones that retry in step would fence each other every time.
-                        tokio::time::sleep(Duration::from_millis(
-                            100 + u64::from(uuid::Uuid::now_v7().as_bytes()[15]) * 3,
-                        ))
-                        .await;
+                        let random_byte = uuid::Uuid::now_v7().as_bytes()[15];
+                        let delay = Duration::from_millis(100 + u64::from(random_byte) * 3);
+                        tokio::time::sleep(delay).await;
                         continue;
                     }
                     Fault::stale_directory(&self.collector_id)
                 }
             };
+
             self.progress.set_fault(Some(fault.clone()));
             match fault.cause {
                 FaultCause::StaleDirectory => return fault,
@@ -174,6 +177,8 @@ impl Forwarder {
                 cause = fault.cause.name(),
                 "events wait: {fault}"
             );
+
+            // The delay grows only while the ledger refuses: see `BACKOFF_MAX`.
             tokio::time::sleep(backoff.next_delay()).await;
             if !matches!(
                 fault.cause,
@@ -192,6 +197,7 @@ impl Forwarder {
             // as on a nearly full disk.
             Err(_) => LOW_DISK_BYTES - 1,
         };
+
         let fault = self.progress.fault();
         let has_failed = fault.is_some();
         if has_failed || free < LOW_DISK_BYTES {
@@ -201,18 +207,21 @@ impl Forwarder {
             self.progress
                 .set_fault(fault.filter(|fault| !fault.cause.stops_intake()));
         }
+
         if has_failed || !self.has_claimed {
             self.read_quotas().await?;
         }
         if conflicts > 0 || !*self.is_admitted.borrow() {
             self.open_lane().await?;
         }
+
         let flushed = self
             .collector
             .flush()
             .await
             .map_err(DeliveryFailure::from_append_error)?;
         self.finish(&flushed).await;
+
         if !self.has_claimed {
             self.collector
                 .claim_lane()
@@ -223,29 +232,38 @@ impl Forwarder {
             return Ok(());
         }
 
+        // Marked before the queue is read, so that an event that arrives in between ends the wait.
         let mut newest = self.records.newest();
         newest.mark_unchanged();
+
         // The batch must fit into the journal, and once more while that is compacted.
         let event_bytes = self
             .limit
             .event_bytes
             .min(usize::try_from(free / 4).unwrap_or(usize::MAX));
-        let mut batch = self.records.after(
-            self.collector.read_to().position,
-            BatchLimit {
-                event_bytes,
-                ..self.limit
-            },
-        )?;
+        let limit = BatchLimit {
+            event_bytes,
+            ..self.limit
+        };
+        let mut batch = self
+            .records
+            .after(self.collector.read_to().position, limit)?;
+
         let Some(position) = batch.last().map(|(position, _)| *position) else {
             self.progress.set_fault(None);
             let progress = self.progress();
+            let poll_delay = if has_failed {
+                Duration::ZERO
+            } else {
+                POLL_INTERVAL
+            };
             return tokio::select! {
                 _ = newest.changed() => Ok(()),
                 () = progress.lane_conflict.notified() => Err(DeliveryFailure::Conflict),
-                () = tokio::time::sleep(if has_failed { Duration::ZERO } else { POLL_INTERVAL }) => self.poll().await,
+                () = tokio::time::sleep(poll_delay) => self.poll().await,
             };
         };
+
         for (position, event) in &mut batch {
             // A batch that could not be signed is read again, and must not be counted again.
             if Self::truncate_to_limits(event) && *position > self.counted {
@@ -257,6 +275,7 @@ impl Forwarder {
                 );
             }
         }
+
         let events = batch.iter().map(|(_, event)| event.event.clone()).collect();
         self.in_flight = batch;
         let appended = self
@@ -264,6 +283,7 @@ impl Forwarder {
             .append_read(events, position)
             .await
             .map_err(DeliveryFailure::from_append_error)?;
+
         self.progress.note_reachable();
         self.progress.set_fault(None);
         self.finish(&appended).await;
@@ -275,14 +295,16 @@ impl Forwarder {
         if !*self.is_admitted.borrow() {
             self.staleness.run(&self.client).await?;
         }
+
         self.has_claimed = false;
         let recovered = self.collector.recover().await;
         // Authorization requests need not wait for an old batch that the ledger refuses.
         if recovered.is_ok() || self.collector.epoch() != self.first_epoch {
             self.is_admitted.send_replace(true);
         }
-        self.finish(&recovered.map_err(DeliveryFailure::from_append_error)?)
-            .await;
+
+        let recovered = recovered.map_err(DeliveryFailure::from_append_error)?;
+        self.finish(&recovered).await;
         Ok(())
     }
 
@@ -292,12 +314,14 @@ impl Forwarder {
         // A batch that was never signed is read again.
         self.in_flight
             .retain(|(position, _)| *position <= read.position);
+
         let mut receipts = appended.receipts.iter().chain(&appended.earlier);
         if let Some(receipt) = receipts.find(|receipt| {
             !receipt.events.is_empty() && receipt.events.len() == self.in_flight.len()
         }) {
             self.progress.note_rejected(&self.in_flight, receipt);
         }
+
         if let Some(last_index) = read.last_index {
             self.progress.note_entry(last_index);
             // The collector has done this with the receipt, unless that was in an earlier process.
@@ -306,6 +330,7 @@ impl Forwarder {
             }
         }
         self.in_flight.clear();
+
         if read.position > *self.settled.borrow() {
             self.records
                 .write_best_effort(vec![WriteOp::Settled(read.position)])
@@ -324,6 +349,7 @@ impl Forwarder {
         else {
             return false;
         };
+
         queued.event = truncate_event(event).encode_to_vec().into();
         true
     }
@@ -340,6 +366,7 @@ impl Forwarder {
         let head = self.client.call(call).await?;
         self.progress.note_reachable();
         self.content.queue.note_quota(&head);
+
         // Nodes of the first release do not send it.
         let Some(registration) = head.registration else {
             return Ok(());
@@ -367,6 +394,7 @@ impl Forwarder {
                 .fetch_add(1, Ordering::Relaxed);
             return Err(Fault::stale_directory(&self.collector_id).into());
         }
+
         self.client.learn_logs().await?;
         self.collector
             .report_losses()

@@ -19,7 +19,7 @@ use crate::{
     storage::{fault::Fault, queued_event::QueuedEvent},
 };
 
-/// Callers who wait ask at once why theirs was rejected.
+/// How many rejections are remembered. A waiting caller looks up its own at once.
 const REJECTED_MAX: usize = 1_000;
 
 #[derive(Debug)]
@@ -140,6 +140,7 @@ impl DeliveryProgress {
             if event.rejection == 0 {
                 continue;
             }
+
             let problem = ApiError::rejected(index, event);
             tracing::warn!(
                 index,
@@ -148,14 +149,14 @@ impl DeliveryProgress {
                 problem.message
             );
             self.counters.rejected.fetch_add(1, Ordering::Relaxed);
+
             let correlation = v1::Event::decode(prepared.event.clone())
                 .ok()
                 .and_then(|event| event.correlation);
+            let request_id =
+                correlation.map_or_else(String::new, |correlation| correlation.request_id);
             let rejected = &mut self.state().rejected;
-            rejected.push_back((
-                correlation.map_or_else(String::new, |it| it.request_id),
-                problem,
-            ));
+            rejected.push_back((request_id, problem));
             if rejected.len() > REJECTED_MAX {
                 rejected.pop_front();
             }

@@ -65,11 +65,11 @@ impl Registration {
         let mut warned: Option<Instant> = None;
         loop {
             let mut problem = String::new();
-            if self
+            let is_due = self
                 .client
                 .certificate()
-                .is_ok_and(|certificate| certificate.is_some_and(|it| it.is_due()))
-            {
+                .is_ok_and(|own| own.is_some_and(|certificate| certificate.is_due()));
+            if is_due {
                 match self.client.renew_certificate().await {
                     Ok(Some(renewed)) => tracing::info!(
                         tenant = self.tenant_id(),
@@ -80,13 +80,14 @@ impl Registration {
                     Err(error) => problem = format!("; fetching one failed: {error}"),
                 }
             }
-            if let Some(warning) = self
-                .certificate_warning()
-                .filter(|_| warned.is_none_or(|at| at.elapsed() > LOG_INTERVAL))
+
+            if let Some(warning) = self.certificate_warning()
+                && warned.is_none_or(|at| at.elapsed() > LOG_INTERVAL)
             {
                 tracing::warn!(tenant = self.tenant_id(), "{warning}{problem}");
                 warned = Some(Instant::now());
             }
+
             tokio::time::sleep(INTERVAL).await;
         }
     }

@@ -34,22 +34,20 @@ impl StalenessCheck {
         collector: &Collector,
         records: &RelayStore,
     ) -> Result<Self> {
-        let first = records
-            .after(
-                0,
-                BatchLimit {
-                    events: 1,
-                    event_bytes: 0,
-                },
-            )?
-            .pop();
-        let first = first
-            .filter(|_| collector.epoch() == Epoch(0))
-            .map(|(_, queued)| v1::Event::decode(queued.event))
-            .transpose()?;
+        let one_event = BatchLimit {
+            events: 1,
+            event_bytes: 0,
+        };
+        let first_unsigned_event = match records.after(0, one_event)?.pop() {
+            Some((_, queued)) if collector.epoch() == Epoch(0) => {
+                Some(v1::Event::decode(queued.event)?.event_id)
+            }
+            _ => None,
+        };
+
         Ok(Self {
             queue_lane: directory.signer.name().clone(),
-            first_unsigned_event: first.map(|event| event.event_id),
+            first_unsigned_event,
             authorization_lanes: directory
                 .authorization_lanes()?
                 .into_iter()
@@ -84,6 +82,7 @@ impl StalenessCheck {
         if client.newest_batch(&self.queue_lane).await? == LaneCursor::START.batch {
             return Ok(false);
         }
+
         let mut reader = LaneEventReader::new(client, &self.queue_lane, LaneCursor::START);
         loop {
             match reader.next_page().await {
@@ -110,7 +109,9 @@ async fn has_foreign_batches(
     if newest <= signed.batch {
         return Ok(false);
     }
-    let (mut reader, mut unknown) = (LaneEventReader::new(client, lane, signed), Vec::new());
+
+    let mut reader = LaneEventReader::new(client, lane, signed);
+    let mut unknown = Vec::new();
     while unknown.len() < 2 {
         match reader.next_page().await {
             Ok(Some(page)) => unknown.extend(page),
@@ -120,6 +121,7 @@ async fn has_foreign_batches(
                     .any(|event| !event.intent_event_id.is_empty()));
             }
             Err(error) if LaneEventReader::is_unlistable(&error) => {
+                // The events cannot be read, so only the very next batch counts as our own.
                 let (epoch, sequence) = signed.batch;
                 return Ok(newest != (epoch, Sequence(sequence.0 + 1))
                     && newest != (Epoch(epoch.0 + 1), Sequence(1)));

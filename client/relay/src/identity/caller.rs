@@ -140,9 +140,9 @@ impl CallerRegistry {
             .credentials
             .write()
             .unwrap_or_else(PoisonError::into_inner) = next;
-        removed
-            .iter()
-            .for_each(|caller| caller.access.revoked.cancel());
+        for caller in removed {
+            caller.access.revoked.cancel();
+        }
 
         let mut known = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
         faults
@@ -186,16 +186,17 @@ impl CallerRegistry {
             .credentials
             .read()
             .unwrap_or_else(PoisonError::into_inner);
+
         let found = match (authorization, origin) {
             (Some(header), _) => {
                 let bearer = header
                     .split_once(' ')
                     .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
                 let caller = bearer.and_then(|(_, token)| {
-                    known
-                        .by_token
-                        .get(&<[u8; 32]>::from(Sha256::digest(token.trim())))
+                    let digest = <[u8; 32]>::from(Sha256::digest(token.trim()));
+                    known.by_token.get(&digest)
                 });
+
                 let message = "the token is unknown: send `Bearer`, then the content of the \
                                `token_file` of a [[caller]]";
                 return caller
@@ -205,6 +206,7 @@ impl CallerRegistry {
             (None, RequestOrigin::User(user)) => known.by_user.get(&user),
             (None, RequestOrigin::Network) => None,
         };
+
         found
             .map(|caller| (caller.clone(), TokenScope::All))
             .ok_or_else(|| origin.unknown_caller())
@@ -312,6 +314,7 @@ impl CallerKeys {
 pub(crate) fn token(file: &Path) -> Result<String> {
     let mode = fs::metadata(file)?.permissions().mode();
     ensure!(mode & 0o077 == 0, "other users can read it: run chmod 600");
+
     let token = proofline_client::read_text(file)?.trim().to_owned();
     ensure!(
         token.len() >= TOKEN_BYTES_MIN,
@@ -323,17 +326,18 @@ pub(crate) fn token(file: &Path) -> Result<String> {
 
 /// Looks a user up in the machine's own list.
 fn user_id(user: &str) -> Option<u32> {
-    let of_line = |line: &str| {
+    let id_in_line = |line: &str| {
         let mut fields = line.split(':');
         (fields.next() == Some(user))
             .then(|| fields.nth(1)?.parse().ok())
             .flatten()
     };
+
     user.parse().ok().or_else(|| {
         fs::read_to_string(USERS_FILE)
             .ok()?
             .lines()
-            .find_map(of_line)
+            .find_map(id_in_line)
     })
 }
 
@@ -434,6 +438,7 @@ impl Caller {
         {
             return Ok(());
         }
+
         let found = purpose.map_or_else(
             || "this session has none".to_owned(),
             |purpose| format!("{purpose:?} is not among them"),
@@ -456,13 +461,13 @@ impl Caller {
         }
     }
 
-    /// Returns whom everything is for that does not say so.
+    /// Returns the person for requests that name none.
     pub(crate) fn default_subject(&self) -> Option<&str> {
         self.config
             .subjects
             .first()
             .map(String::as_str)
-            .filter(|it| *it != ANY)
+            .filter(|subject| *subject != ANY)
     }
 
     pub(crate) fn issuer(&self) -> &str {
@@ -495,14 +500,14 @@ impl Caller {
 
 /// Tells whether a list has a name, or stands for all.
 pub(crate) fn has(list: &[String], named: &str) -> bool {
-    list.iter().any(|it| it == ANY || it == named)
+    list.iter().any(|entry| entry == ANY || entry == named)
 }
 
-/// Returns what is named if it is in the list, or the first of the list where nothing is.
+/// Returns the name if the list has it. Without a name, returns the list's first entry.
 fn allowed(named: Option<&str>, list: &[String]) -> Option<String> {
     match named {
         Some(named) => has(list, named).then(|| named.to_owned()),
-        None => list.first().filter(|it| *it != ANY).cloned(),
+        None => list.first().filter(|first| *first != ANY).cloned(),
     }
 }
 

@@ -52,16 +52,19 @@ impl IdentityTeamClient {
             .json(request)
             .send()
             .await;
-        let away = |error: reqwest::Error| {
+
+        let unreachable = |error: reqwest::Error| {
             let message = format!(
                 "the relay of the identity team does not answer: {}",
                 error.without_url()
             );
             ApiError::new(ErrorCode::IssuerAway, message)
         };
-        let answer = sent.map_err(away)?;
+        let answer = sent.map_err(unreachable)?;
         let status = answer.status();
-        let mut response = Response::new(Body::from(answer.bytes().await.map_err(away)?));
+        let body = answer.bytes().await.map_err(unreachable)?;
+
+        let mut response = Response::new(Body::from(body));
         *response.status_mut() = status;
         response.headers_mut().insert(
             header::CONTENT_TYPE,

@@ -127,15 +127,20 @@ impl TokenVerifier {
     /// Returns the credential that a workload token shows.
     pub(crate) async fn workload(&self, token: &str) -> Result<v1::Credential, ApiError> {
         let (issuer, claims) = self.check(token, "workload_token").await?;
-        let kind = match () {
-            () if issuer.is_spiffe() => CredentialKind::WorkloadSvidJwt,
-            () if claims.act.is_some() => CredentialKind::OauthDelegated,
-            () => CredentialKind::OauthAccess,
+
+        let kind = if issuer.is_spiffe() {
+            CredentialKind::WorkloadSvidJwt
+        } else if claims.act.is_some() {
+            CredentialKind::OauthDelegated
+        } else {
+            CredentialKind::OauthAccess
         };
-        let bound = claims
+        let thumbprint = claims
             .cnf
-            .and_then(|it| it.certificate)
-            .and_then(|it| BASE64_URL_SAFE_NO_PAD.decode(it).ok());
+            .and_then(|confirmation| confirmation.certificate)
+            .and_then(|encoded| BASE64_URL_SAFE_NO_PAD.decode(encoded).ok())
+            .filter(|digest| digest.len() == 32);
+
         Ok(v1::Credential {
             credential_id: [claims.jti, claims.uti]
                 .into_iter()
@@ -147,7 +152,7 @@ impl TokenVerifier {
             scopes: [claims.scope.list(), claims.scp.list()].concat(),
             not_before_unix_ns: claims.nbf.map_or(0, nanoseconds),
             not_after_unix_ns: claims.exp.map_or(0, nanoseconds),
-            confirmation_sha256: bound.filter(|it| it.len() == 32).unwrap_or_default(),
+            confirmation_sha256: thumbprint.unwrap_or_default(),
             ..Default::default()
         })
     }
@@ -155,6 +160,7 @@ impl TokenVerifier {
     /// Returns who signed in, and when.
     pub(crate) async fn person(&self, token: &str) -> Result<VerifiedSignIn, ApiError> {
         let (issuer, claims) = self.check(token, "token").await?;
+
         let Some(at) = claims.auth_time else {
             let message = "the token does not say when the person signed in: request one with \
                            `max_age=0`, which has `auth_time`";
@@ -168,6 +174,7 @@ impl TokenVerifier {
             );
             return Err(ApiError::invalid("token", message));
         }
+
         let event = v1::StepUpCleared {
             acr: claims.acr,
             amr: claims.amr,
@@ -187,27 +194,32 @@ impl TokenVerifier {
             |why: &str| ApiError::invalid(field, format!("the token is not valid: {why}"));
         let token = SignedToken::parse(token).map_err(|why| refused(&why))?;
         let claims: Claims = token.claims().map_err(|why| refused(&why))?;
-        let Some(issuer) = self.0.iter().find(|it| it.has_issued(&claims)) else {
+
+        // The claims are not verified yet: they only select the issuer whose key must fit.
+        let Some(issuer) = self.0.iter().find(|issuer| issuer.has_issued(&claims)) else {
             let message = format!(
                 "the configuration has no [[identity]] for the token issuer {:?}",
                 claims.iss
             );
             return Err(ApiError::invalid(field, message));
         };
-        token
-            .verify(&issuer.keys.find(token.key_id(), field).await?)
-            .map_err(|why| refused(&why))?;
+        let key = issuer.keys.find(token.key_id(), field).await?;
+        token.verify(&key).map_err(|why| refused(&why))?;
+
+        if !claims.aud.has(&issuer.config.audience) {
+            return Err(refused("it is for another audience"));
+        }
+        if claims.sub.is_empty() {
+            return Err(refused("it has no `sub`"));
+        }
+
+        if claims
+            .nbf
+            .is_some_and(|not_before| not_before > now_s() + CLOCK_SKEW_S)
+        {
+            return Err(refused("its time has not begun"));
+        }
         match claims.exp {
-            _ if !claims.aud.has(&issuer.config.audience) => {
-                Err(refused("it is for another audience"))
-            }
-            _ if claims.sub.is_empty() => Err(refused("it has no `sub`")),
-            _ if claims
-                .nbf
-                .is_some_and(|not_before| not_before > now_s() + CLOCK_SKEW_S) =>
-            {
-                Err(refused("its time has not begun"))
-            }
             Some(expiry) if expiry >= now_s() - CLOCK_SKEW_S => Ok((issuer, claims)),
             Some(_) => Err(refused("it has expired")),
             None => Err(refused("it has no `exp`")),
@@ -222,17 +234,15 @@ impl Issuer {
 
     /// SPIFFE tokens need no `iss`: the trust domain is in `sub`.
     fn has_issued(&self, claims: &Claims) -> bool {
-        let of_domain = || {
-            claims
-                .sub
-                .strip_prefix(self.config.issuer.trim_end_matches('/'))
-                .is_some_and(|rest| rest.starts_with('/'))
-        };
-        if self.is_spiffe() {
-            of_domain()
-        } else {
-            claims.iss == self.config.issuer
+        if !self.is_spiffe() {
+            return claims.iss == self.config.issuer;
         }
+
+        let trust_domain = self.config.issuer.trim_end_matches('/');
+        claims
+            .sub
+            .strip_prefix(trust_domain)
+            .is_some_and(|path| path.starts_with('/'))
     }
 }
 
@@ -243,7 +253,7 @@ fn now_s() -> f64 {
 fn nanoseconds(seconds: f64) -> u64 {
     Duration::try_from_secs_f64(seconds)
         .ok()
-        .and_then(|it| u64::try_from(it.as_nanos()).ok())
+        .and_then(|duration| u64::try_from(duration.as_nanos()).ok())
         .unwrap_or_default()
 }
 

@@ -81,17 +81,14 @@ where
     Reply: prost::Message,
 {
     let encoding = headers.remove("grpc-encoding");
-    let body = match plain_frame(
-        encoding
-            .as_ref()
-            .map_or("", |value| value.to_str().unwrap_or("?")),
-        body,
-    )
-    .await
-    {
+    let encoding = encoding
+        .as_ref()
+        .map_or("", |value| value.to_str().unwrap_or("?"));
+    let body = match plain_frame(encoding, body).await {
         Ok(body) => body,
         Err(status) => return status.into_http(),
     };
+
     let service = tower::service_fn(move |request: tonic::Request<Bytes>| {
         let (metadata, _, message) = request.into_parts();
         let output = handler(metadata.into_headers(), message);
@@ -102,6 +99,7 @@ where
             Ok(tonic::Response::new(reply.encode_to_vec()))
         }
     });
+
     let mut request = Request::new(Body::from(body));
     *request.headers_mut() = headers;
     let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(usize::MAX);
@@ -117,6 +115,7 @@ async fn plain_frame(encoding: &str, body: Body) -> Result<Bytes, Status> {
         ))
     };
     let frame = to_bytes(body, BODY_BYTES_MAX).await.map_err(too_large)?;
+
     let Some(([is_compressed, length @ ..], message)) = frame.split_first_chunk::<5>() else {
         return Err(Status::internal("no frame"));
     };
@@ -126,6 +125,7 @@ async fn plain_frame(encoding: &str, body: Body) -> Result<Bytes, Status> {
     if *is_compressed == 0 {
         return Ok(frame);
     }
+
     let status = |problem: ApiError| {
         Status::new(
             if problem.error == ErrorCode::TooLarge {
@@ -137,15 +137,9 @@ async fn plain_frame(encoding: &str, body: Body) -> Result<Bytes, Status> {
         )
     };
     let message = decompress(encoding, frame.slice(5..)).map_err(status)?;
-    Ok([
-        &[0],
-        &u32::try_from(message.len())
-            .unwrap_or(u32::MAX)
-            .to_be_bytes()[..],
-        &message,
-    ]
-    .concat()
-    .into())
+
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
+    Ok([&[0], &length.to_be_bytes()[..], &message].concat().into())
 }
 
 /// Passes messages through as bytes.

@@ -52,11 +52,13 @@ async fn authorize(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    let asking = async {
+    let authorizing = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
-        let mut question: AuthorizationRequest = read(&body)?;
-        let credential = match question.workload_token.take() {
-            Some(_) if question.credential.is_some() => {
+        let mut request: AuthorizationRequest = read(&body)?;
+
+        // The token is a secret: only the credential that it proves is passed on.
+        let credential = match request.workload_token.take() {
+            Some(_) if request.credential.is_some() => {
                 return Err(ApiError::invalid(
                     "credential",
                     "give `credential` or `workload_token`, not both",
@@ -65,13 +67,15 @@ async fn authorize(
             Some(token) => Some(relay.identities.workload(&token).await?),
             None => None,
         };
+
         tenant
             .authorizer
-            .authorize(question, &caller, credential)
+            .authorize(request, &caller, credential)
             .await
     };
-    match asking.await {
-        Ok(found) => answer(StatusCode::OK, &found),
+
+    match authorizing.await {
+        Ok(verdict) => answer(StatusCode::OK, &verdict),
         Err(problem) => problem.into_denial(),
     }
 }
@@ -91,16 +95,14 @@ async fn wait_for_approval(
 ) -> Response<Body> {
     let waiting = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
-        caller
-            .until_revoked(
-                tenant
-                    .authorizer
-                    .wait(&id, &caller, Duration::from_secs(wait_s)),
-            )
-            .await?
+        let verdict = tenant
+            .authorizer
+            .wait(&id, &caller, Duration::from_secs(wait_s));
+        caller.until_revoked(verdict).await?
     };
+
     match waiting.await {
-        Ok(found) => answer(StatusCode::OK, &found),
+        Ok(verdict) => answer(StatusCode::OK, &verdict),
         Err(problem) => problem.into_denial(),
     }
 }
@@ -121,15 +123,18 @@ async fn report(
 ) -> Response<Body> {
     let reporting = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
+
         let body = ReportBody::read(body).await?;
         let mut outcome: OutcomeReport = read(&body.json)?;
         outcome.note_cuts(&body, "result");
+
         let stored = tenant
             .outcomes
             .report(&id, &caller, outcome, wait == 1)
             .await?;
         Ok(answer(stored.status(), &json!({ "id": id })))
     };
+
     reporting.await.unwrap_or_else(ApiError::into_http_response)
 }
 
@@ -148,6 +153,7 @@ async fn record(
 ) -> Response<Body> {
     let recording = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
+
         let is_lines = headers
             .get(header::CONTENT_TYPE)
             .is_some_and(|value| value.as_bytes().starts_with(NDJSON.as_bytes()));
@@ -159,6 +165,7 @@ async fn record(
         if !(1..=EVENTS_MAX).contains(&events.len()) {
             return Err(ApiError::invalid("events", format!("1 to {EVENTS_MAX}")));
         }
+
         let acknowledgement = if wait == 1 {
             Acknowledgement::InLog
         } else {
@@ -170,22 +177,26 @@ async fn record(
             .await?;
         Ok(answer(stored.status(), &json!({ "ids": ids })))
     };
+
     recording.await.unwrap_or_else(ApiError::into_http_response)
 }
 
+/// Parses a body with one event on each line. Errors name the line.
 fn lines(body: &[u8]) -> Result<Vec<EventReport>, ApiError> {
+    // The limit is for the whole body, and `read` sees only one line at a time.
     check_value_count(body)?;
-    let lines = body
-        .split(|byte| *byte == b'\n')
-        .enumerate()
-        .filter(|(_, line)| !line.trim_ascii().is_empty());
+
     let read_line = |(number, line): (usize, &[u8])| {
         read(line).map_err(|problem| ApiError {
             message: format!("line {}: {}", number + 1, problem.message),
             ..problem
         })
     };
-    lines.map(read_line).collect()
+    body.split(|byte| *byte == b'\n')
+        .enumerate()
+        .filter(|(_, line)| !line.trim_ascii().is_empty())
+        .map(read_line)
+        .collect()
 }
 
 async fn sign_in(
@@ -201,6 +212,7 @@ async fn sign_in(
             .record(read(&body)?, &caller, &relay.identities)
             .await
     };
+
     signing_in
         .await
         .unwrap_or_else(ApiError::into_http_response)
@@ -213,20 +225,24 @@ async fn containments(
 ) -> Response<Body> {
     let following = || -> ApiResult {
         let (caller, tenant) = relay.caller(&headers, origin)?;
-        let last = headers
+
+        // A client that reconnects names the entry of the last change that it got.
+        let last_index = headers
             .get("last-event-id")
             .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-        let changes = changes(tenant, last.map_or(0, |last| last + 1)).take_until(caller.revoked());
+        let from_index = last_index.map_or(0, |index| index + 1);
+        let changes = changes(tenant, from_index).take_until(caller.revoked());
+
         let mut response = Response::new(Body::from_stream(changes.map(Ok::<_, Infallible>)));
-        response.headers_mut().insert(
+        let response_headers = response.headers_mut();
+        response_headers.insert(
             header::CONTENT_TYPE,
             HeaderValue::from_static("text/event-stream"),
         );
-        response
-            .headers_mut()
-            .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        response_headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         Ok(response)
     };
+
     following().unwrap_or_else(ApiError::into_http_response)
 }
 
@@ -246,14 +262,16 @@ fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
                         }
                     },
                 };
-                let Ok(Some(told)) = following.message().await else {
+
+                let Ok(Some(update)) = following.message().await else {
                     tokio::time::sleep(RETRY_DELAY).await;
                     continue;
                 };
-                next = told.next_index;
-                let text = match &told.containment {
+                next = update.next_index;
+
+                let text = match &update.containment {
                     Some(change) => {
-                        format!("id: {}\ndata: {}\n\n", told.index, containment(change))
+                        format!("id: {}\ndata: {}\n\n", update.index, containment(change))
                     }
                     // A keep-alive, which detects clients that have disconnected.
                     None => ":\n\n".to_owned(),
@@ -266,7 +284,11 @@ fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
 
 fn containment(change: &v1::Containment) -> serde_json::Value {
     let word = |name: &str, prefix: &str| name.trim_start_matches(prefix).to_ascii_lowercase();
-    let target = |it: &v1::Target| json!({ "kind": word(it.kind().as_str_name(), "TARGET_KIND_"), "id": it.id });
+    let target = |target: &v1::Target| {
+        let kind = word(target.kind().as_str_name(), "TARGET_KIND_");
+        json!({ "kind": kind, "id": target.id })
+    };
+
     json!({
         "containment": change.containment_id.to_string(),
         "change": word(change.change().as_str_name(), "CONTAINMENT_CHANGE_"),

@@ -31,7 +31,10 @@ use serde_json::json;
 use crate::{
     identity::caller::RequestOrigin,
     ingress::Relay,
-    protocol::{request::read, response::response},
+    protocol::{
+        request::read,
+        response::{ApiError, response},
+    },
 };
 
 pub use stdio::{McpArguments, mcp};
@@ -68,11 +71,12 @@ async fn authorize(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    let asking = async {
+    let authorizing = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
         ledger::authorize_action(&tenant, &caller, read(&body)?).await
     };
-    match asking.await {
+
+    match authorizing.await {
         Ok(answer) => response(StatusCode::OK, &answer),
         Err(problem) => problem.into_denial(),
     }
@@ -85,19 +89,16 @@ async fn prolong(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    let asking = async {
-        let ((caller, tenant), call) = (
-            relay.caller(&headers, origin)?,
-            read::<ledger::RunningCallName>(&body)?,
-        );
+    let prolonging = async {
+        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let call: ledger::RunningCallName = read(&body)?;
         tenant
             .outcomes
             .prolong(&call.id, &caller, &call.server)
             .await
     };
-    asking
-        .await
-        .map_or_else(crate::protocol::response::ApiError::into_denial, |go| {
-            response(StatusCode::OK, &json!({ "go": go }))
-        })
+
+    prolonging.await.map_or_else(ApiError::into_denial, |go| {
+        response(StatusCode::OK, &json!({ "go": go }))
+    })
 }

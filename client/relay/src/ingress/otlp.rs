@@ -100,6 +100,7 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
             },
         )
     };
+
     Router::new()
         .route("/otlp/{token}/v1/{signal}", post(by_path))
         .route("/v1/traces", by_header(OtlpSignal::Traces))
@@ -173,26 +174,24 @@ async fn export(
     headers: &HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    let is = |name, value: &str| {
-        headers
-            .get(name)
-            .is_some_and(|it| it.as_bytes().starts_with(value.as_bytes()))
-    };
-    let form = if is(header::CONTENT_TYPE, JSON) {
+    let is_json = headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|value| value.as_bytes().starts_with(JSON.as_bytes()));
+    let form = if is_json {
         OtlpEncoding::Json
     } else {
         OtlpEncoding::Protobuf
     };
-    let taking = async {
-        let body = decompress(
-            headers
-                .get(header::CONTENT_ENCODING)
-                .map_or("", |value| value.to_str().unwrap_or("?")),
-            body,
-        )?;
+
+    let ingesting = async {
+        let encoding = headers
+            .get(header::CONTENT_ENCODING)
+            .map_or("", |value| value.to_str().unwrap_or("?"));
+        let body = decompress(encoding, body)?;
         ingest(relay, signal, authorization.as_deref(), origin, form, body).await
     };
-    match (taking.await, form) {
+
+    match (ingesting.await, form) {
         (Ok(refused), OtlpEncoding::Protobuf) => response(
             StatusCode::OK,
             form,
@@ -202,7 +201,9 @@ async fn export(
             response(StatusCode::OK, form, b"{}".to_vec())
         }
         (Ok(RejectedRecords { count, why }), OtlpEncoding::Json) => {
-            let partial = json!({ "partialSuccess": { signal.rejected(): count.to_string(), "errorMessage": why } });
+            let partial = json!({
+                "partialSuccess": { signal.rejected(): count.to_string(), "errorMessage": why },
+            });
             response(StatusCode::OK, form, partial.to_string().into_bytes())
         }
         (Err(problem), _) => refusal(&problem, form),
@@ -220,6 +221,7 @@ async fn ingest(
 ) -> Result<RejectedRecords, ApiError> {
     let (caller, tenant) =
         relay.with_tenant(relay.callers.find_exporter(authorization, origin)?, origin)?;
+
     // In JSON, the empty request is an object without members.
     let is_empty_object = form == OtlpEncoding::Json
         && body
@@ -229,6 +231,7 @@ async fn ingest(
     if body.is_empty() || is_empty_object {
         return Ok(RejectedRecords::default());
     }
+
     if signal == OtlpSignal::Metrics {
         return tenant
             .telemetry
@@ -236,6 +239,7 @@ async fn ingest(
             .await
             .map(|()| RejectedRecords::default());
     }
+
     tenant.queue.check_recording()?;
     tenant
         .telemetry
@@ -250,7 +254,7 @@ fn export_response(refused: RejectedRecords) -> ExportResponse {
         error_message: why,
     };
     ExportResponse {
-        partial_success: Some(partial).filter(|it| *it != PartialSuccess::default()),
+        partial_success: (partial != PartialSuccess::default()).then_some(partial),
     }
 }
 
@@ -264,7 +268,8 @@ fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
         }
         _ => StatusCode::BAD_REQUEST,
     };
-    let said = match form {
+
+    let body = match form {
         OtlpEncoding::Json => {
             json!({ "code": i32::from(grpc::code(problem.error)), "message": problem.message })
                 .to_string()
@@ -276,7 +281,8 @@ fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
         }
         .encode_to_vec(),
     };
-    let mut response = response(status, form, said);
+
+    let mut response = response(status, form, body);
     if status == StatusCode::SERVICE_UNAVAILABLE {
         response
             .headers_mut()

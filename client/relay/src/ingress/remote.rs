@@ -53,6 +53,7 @@ impl RelayClient {
                 arguments.relay
             ),
         };
+
         let token = match (std::env::var("PROOFLINE_TOKEN"), &arguments.token_file) {
             (Ok(token), _) if !token.is_empty() => Some(token),
             (_, Some(file)) => Some(
@@ -63,6 +64,7 @@ impl RelayClient {
             ),
             (_, None) => None,
         };
+
         Ok(Self {
             http: http.build()?,
             base,
@@ -91,6 +93,7 @@ impl RelayClient {
         if let Some(token) = &self.token {
             request = request.bearer_auth(token);
         }
+
         let answer = request
             .send()
             .await

@@ -122,18 +122,21 @@ impl ContainmentCache {
                     continue;
                 }
             };
+
             let mut read_timeout = Duration::MAX;
             while let Ok(message) = timeout(read_timeout, changes.message()).await {
                 let Ok(Some(answer)) = message else {
                     sleep(RECONNECT_AFTER).await;
                     break;
                 };
+
                 if has_seen_lost_entries(next, answer.next_index, client).await {
                     // A release may be among them, and its containment in force again.
                     self.state().is_known = false;
                     next = 0;
                     break;
                 }
+
                 next = answer.next_index;
                 match &answer.containment {
                     Some(change) => {
@@ -143,6 +146,9 @@ impl ContainmentCache {
                     }
                     None => self.state().is_known = true,
                 }
+
+                // Until the cache has caught up, a quiet stream is reopened: only a heartbeat shows
+                // that nothing is left to read.
                 read_timeout = if self.is_known() {
                     Duration::MAX
                 } else {
@@ -168,10 +174,12 @@ impl ContainmentCache {
             if is_due {
                 all_due = Instant::now() + REFRESH_ALL_EVERY;
             }
+
             let (generation, sessions) = self
                 .state()
                 .begin_request(|session| is_due || session.status.is_none());
             let newest = *queue.borrow();
+
             // The node must have applied every event that the relay has taken so far.
             if !sessions.is_empty() && progress.wait_for_position(newest).await {
                 let subject = |id: &String| v1::Target {
@@ -179,12 +187,10 @@ impl ContainmentCache {
                     tenant_id: tenant.to_owned(),
                     id: id.clone(),
                 };
+                let subjects: Vec<_> = sessions.iter().map(subject).collect();
+
                 match client
-                    .containment_statuses(
-                        tenant,
-                        &sessions.iter().map(subject).collect::<Vec<_>>(),
-                        progress.log_size(),
-                    )
+                    .containment_statuses(tenant, &subjects, progress.log_size())
                     .await
                 {
                     Ok(Some(statuses)) => self
@@ -197,6 +203,7 @@ impl ContainmentCache {
                     }
                 }
             }
+
             sleep(REFRESH_PAUSE).await;
         }
     }
@@ -211,21 +218,21 @@ impl CacheState {
         let agent = event
             .attribution
             .as_ref()
-            .and_then(|by| by.agent.as_ref())
+            .and_then(|attribution| attribution.agent.as_ref())
             .map_or("", |agent| agent.agent_id.as_str());
         let named = event_targets(event, agent);
-        if !self.is_known
-            || self
-                .in_force
-                .values()
-                .flatten()
-                .any(|target| named.contains(target))
-        {
+        let is_contained = |target: &v1::Target| named.contains(target);
+        if !self.is_known || self.in_force.values().flatten().any(is_contained) {
             return false;
         }
-        let Some(session) = event.session.as_ref().filter(|_| self.may_cover_sessions()) else {
+
+        // Beyond what it names itself, an event can be covered only through its session.
+        let Some(session) = &event.session else {
             return true;
         };
+        if !self.may_cover_sessions() {
+            return true;
+        }
         let Some(status) = self
             .sessions
             .get(&session.session_id)
@@ -233,6 +240,7 @@ impl CacheState {
         else {
             return false;
         };
+
         // The status says nothing about another parent or agent than the ledger knows.
         let is_same_parent = session.parent_session_id.is_empty()
             || status.ancestors.contains(&session.parent_session_id);
@@ -287,6 +295,7 @@ impl CacheState {
         if !self.may_cover_sessions() {
             return;
         }
+
         if !self.rules_out(event) {
             self.alter(&session.session_id);
         }
@@ -302,6 +311,7 @@ impl CacheState {
             .entry(session.to_owned())
             .or_default()
             .last_used = self.clock;
+
         // Evicting half at once spares a search for each new session.
         if self.sessions.len() > 2 * SESSIONS_MAX {
             let mut uses: Vec<u64> = self
@@ -325,6 +335,7 @@ impl CacheState {
         if self.altered.len() > 10 * SESSIONS_MAX {
             return self.void_all();
         }
+
         for (id, session) in &mut self.sessions {
             session.status.take_if(|status| {
                 id == altered || status.ancestors.iter().any(|ancestor| ancestor == altered)
@@ -335,19 +346,18 @@ impl CacheState {
     /// Returns the generation, and the sessions to ask about.
     fn begin_request(&mut self, is_wanted: impl Fn(&RecentSession) -> bool) -> (u64, Vec<String>) {
         self.altered.clear();
+
         let wanted = self
             .sessions
             .iter()
             .filter(|(_, session)| is_wanted(session))
             .map(|(id, _)| id.clone());
-        (
-            self.generation,
-            if self.may_cover_sessions() {
-                wanted.collect()
-            } else {
-                Vec::new()
-            },
-        )
+        let sessions = if self.may_cover_sessions() {
+            wanted.collect()
+        } else {
+            Vec::new()
+        };
+        (self.generation, sessions)
     }
 
     fn store(
@@ -355,7 +365,12 @@ impl CacheState {
         generation: u64,
         statuses: impl Iterator<Item = (String, v1::ContainmentStatus)>,
     ) {
-        for (id, status) in statuses.filter(|_| generation == self.generation) {
+        // All statuses became void while the node was asked for these.
+        if generation != self.generation {
+            return;
+        }
+
+        for (id, status) in statuses {
             let is_current = !self.altered.contains(&id)
                 && !status
                     .ancestors

@@ -33,13 +33,12 @@ impl RuleCache {
     pub(crate) async fn current(self: &Arc<Self>) -> Option<Arc<RuleSet>> {
         // In a task of its own, so that a large set is still parsed for the next call.
         let cache = Arc::clone(self);
-        let fetched = tokio::time::timeout(
-            FETCH_TIMEOUT,
-            tokio::spawn(async move { cache.fetch().await }),
-        )
-        .await
-        .ok()?
-        .ok()?;
+        let fetch = tokio::spawn(async move { cache.fetch().await });
+        let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch)
+            .await
+            .ok()?
+            .ok()?;
+
         fetched
             .inspect_err(|error| tracing::warn!("a stopped call is not explained: {error:#}"))
             .ok()?
@@ -55,15 +54,18 @@ impl RuleCache {
         else {
             return Ok(None);
         };
+
         let index = response.rule_set.map_or(0, |set| set.activated_index);
         if index <= known_index {
             return Ok(known.map(|(_, set)| set));
         }
+
         let parsed =
             tokio::task::spawn_blocking(move || RuleSet::parse_activated(&response.rules)).await?;
         let set = Arc::new(parsed.map_err(|_| {
             anyhow!("this release cannot read the rules of entry {index}: upgrade the relay")
         })?);
+
         *self.cached.lock().await = Some((index, Arc::clone(&set)));
         Ok(Some(set))
     }

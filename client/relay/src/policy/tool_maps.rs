@@ -123,6 +123,7 @@ impl ToolMaps {
                     "the tool maps stay as they are: {error}"
                 );
             }
+
             self.is_refreshed.send_if_modified(|is_refreshed| {
                 error.is_empty() && !std::mem::replace(is_refreshed, true)
             });
@@ -137,7 +138,8 @@ impl ToolMaps {
         client: &Client,
         collector_id: &str,
     ) -> Result<()> {
-        let (active, has_maps) = (self.active(), !self.selection().is_empty());
+        let active = self.active();
+        let has_maps = !self.selection().is_empty();
         let known_index = if has_maps {
             active.activated_index
         } else {
@@ -146,6 +148,8 @@ impl ToolMaps {
         let Some(response) = client.active_rules(collector_id, known_index).await? else {
             return Ok(());
         };
+
+        // While no map is in use an activation is only noted, and counts as none below.
         let mut index = response
             .rule_set
             .as_ref()
@@ -154,13 +158,16 @@ impl ToolMaps {
             self.skipped_index
                 .store(std::mem::take(&mut index), Ordering::Relaxed);
         }
+
         // A node that lags must not bring earlier maps back.
         if index <= active.activated_index && response.apply_version <= active.apply_version {
             return Ok(());
         }
+
         let mut logged = LoggedMaps::cached(&self.store)?;
         logged.apply_version = logged.apply_version.max(response.apply_version);
         if index > active.activated_index {
+            // A claim that the maps were removed needs a proof too.
             let needs_proof = active.has_bundle || response.bundle.is_some();
             logged.bundle = if needs_proof {
                 client
@@ -171,6 +178,8 @@ impl ToolMaps {
             };
             logged.activated_index = index;
         }
+
+        // The new maps are stored only if they can be read, and used only once they are stored.
         let next = tokio::task::block_in_place(|| {
             ActiveMaps::select(&self.selection().configured, &logged)
         })?;
@@ -181,6 +190,7 @@ impl ToolMaps {
                 NEVER_EXPIRES_S,
             )
             .await?;
+
         if next.sources != active.sources {
             tracing::info!(tenant = config.id, "tool maps: {}", next.sources.join(", "));
         }
@@ -204,13 +214,8 @@ pub(crate) fn local_warnings(config: &TenantConfig) -> Result<Vec<String>> {
 
 impl LoggedMaps {
     fn cached(store: &RelayStore) -> Result<Self> {
-        Self::decode(
-            store
-                .idempotency_record(CACHE_KEY)?
-                .unwrap_or_default()
-                .as_slice(),
-        )
-        .context("the cached tool maps are damaged")
+        let record = store.idempotency_record(CACHE_KEY)?.unwrap_or_default();
+        Self::decode(record.as_slice()).context("the cached tool maps are damaged")
     }
 }
 

@@ -28,12 +28,11 @@ pub(crate) struct ReportBody {
 
 impl ReportBody {
     pub(crate) async fn read(body: Body) -> Result<Self, ApiError> {
-        let (mut chunks, mut whole, mut pruner, mut bytes) = (
-            body.into_data_stream(),
-            Vec::new(),
-            JsonPruner::default(),
-            0,
-        );
+        let mut chunks = body.into_data_stream();
+        let mut whole = Vec::new();
+        let mut pruner = JsonPruner::default();
+        let mut bytes = 0;
+
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|error| {
                 ApiError::invalid("body", format!("the body did not arrive whole: {error}"))

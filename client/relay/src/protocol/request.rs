@@ -134,7 +134,9 @@ impl OutcomeReport {
     /// tool map would have found in it are missing.
     pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
         self.is_cut = body.has_cut(result) || body.has_cut("error_type");
-        if let Some(Value::String(mark)) = self.result.as_ref().filter(|_| body.has_cut(result)) {
+        if body.has_cut(result)
+            && let Some(Value::String(mark)) = self.result.as_ref()
+        {
             self.error_type = format!("result {mark} {}", self.error_type)
                 .trim_end()
                 .to_owned();
@@ -274,7 +276,7 @@ pub(crate) fn id(given: Option<&str>) -> Result<String, ApiError> {
     let is_id = (1..=ID_BYTES_MAX).contains(&id.len())
         && id
             .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || b"._:-".contains(&it));
+            .all(|byte| byte.is_ascii_alphanumeric() || b"._:-".contains(&byte));
     if is_id {
         Ok(id.to_owned())
     } else {

@@ -190,7 +190,7 @@ impl ApiError {
         let reason = receipt.rejection().label().to_ascii_lowercase();
         let message =
             format!("the ledger rejected the event ({reason}), and recorded the rejection");
-        let field = Some(receipt.field.clone()).filter(|it| !it.is_empty());
+        let field = (!receipt.field.is_empty()).then(|| receipt.field.clone());
         Self {
             field,
             index: Some(index.to_string()),

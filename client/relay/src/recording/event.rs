@@ -37,6 +37,7 @@ pub(crate) fn prepare_intent(
     if let Some(tool) = &mut intent.tool {
         tool.call_id.clone_from(&request.call_id);
     }
+
     let event = v1::Event {
         correlation: Some(v1::Correlation {
             protocol: format!("{PROTOCOL}{}", request.via),
@@ -82,9 +83,10 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         provenance: None,
         ..event.clone()
     };
+
     // A workload token is a new one each time.
-    if let Some(by) = &mut exact.attribution {
-        by.credential = None;
+    if let Some(attribution) = &mut exact.attribution {
+        attribution.credential = None;
     }
     if let Some(correlation) = &mut exact.correlation {
         correlation.tool_maps.clear();
@@ -92,6 +94,7 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
     if let Some(session) = &mut exact.session {
         session.parent_event_id.clear();
     }
+
     Sha256::digest(exact.encode_to_vec()).into()
 }
 
@@ -109,11 +112,13 @@ pub(crate) fn request_fingerprint(request: &AuthorizationRequest, event: &v1::Ev
         call = serde_json::json!([call, request.arguments_digest, request.arguments_incomplete]);
     }
     call.sort_all_objects();
+
+    let envelope = v1::Event {
+        body: None,
+        ..event.clone()
+    };
     Sha256::new()
-        .chain_update(fingerprint(&v1::Event {
-            body: None,
-            ..event.clone()
-        }))
+        .chain_update(fingerprint(&envelope))
         .chain_update(call.to_string())
         .finalize()
         .into()
@@ -157,17 +162,22 @@ pub(crate) fn prepare_event(
                 error.to_string(),
             )
         })?;
-    let is_body_alone = v1::Event {
+
+    // The relay sets every other field, so that a caller cannot choose its tenant or vantage.
+    let envelope = v1::Event {
         body: None,
         ..given.clone()
-    } == v1::Event::default();
-    let Some(body) = given.body.filter(|_| is_body_alone) else {
+    };
+    let is_body_alone = envelope == v1::Event::default();
+    let body = if is_body_alone { given.body } else { None };
+    let Some(body) = body else {
         return Err(ApiError::invalid(
             "events",
             "give exactly one body, such as `model_call`, and no other field of the ledger's \
              events",
         ));
     };
+
     if matches!(body, Body::StepUpCleared(_)) {
         return Err(ApiError::invalid(
             "step_up_cleared",
@@ -180,12 +190,14 @@ pub(crate) fn prepare_event(
             "`definition` belongs to `tool_defined`",
         ));
     }
+
     let declared_purpose = if let Body::IntentDeclared(intent) = &body {
         intent.declared_purpose.as_str()
     } else {
         ""
     };
     let bound = update.bind(caller, &report.claim(declared_purpose))?;
+
     let event = v1::Event {
         event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
         observed_unix_ns: observed(report.observed.as_deref())?,
@@ -204,6 +216,7 @@ pub(crate) fn check_report(event: &v1::Event, contents: &[Content]) -> Result<()
             .collect(),
         ..event.clone()
     };
+
     // These repeat what a tool or a server sent, which must not be able to hide by padding. They
     // are truncated on delivery.
     if matches!(
@@ -220,6 +233,7 @@ fn observed(given: Option<&str>) -> Result<u64, ApiError> {
     let Some(given) = given else {
         return Ok(clock::now_unix_ns());
     };
+
     let time: Option<jiff::Timestamp> = given.parse().ok();
     let time = time.and_then(|time| u64::try_from(time.as_nanosecond()).ok());
     time.ok_or_else(|| ApiError::invalid("observed", "a time such as 2026-03-02T12:00:00Z"))
@@ -245,6 +259,7 @@ fn check_form(event: &v1::Event) -> Result<(), ApiError> {
         event_id: vec![0; 16],
         ..event.clone()
     };
+
     match misformed(&named) {
         None => Ok(()),
         Some(part) => {

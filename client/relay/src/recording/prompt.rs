@@ -22,6 +22,7 @@ impl Recorder {
         let read = |session: &str, turn| {
             PromptRecord::read(&self.storage.store, caller.name(), session, turn)
         };
+
         if let Some(prompt) = &request.prompt {
             let digest = self
                 .storage
@@ -35,6 +36,8 @@ impl Recorder {
             if let Some(known) = known()? {
                 return Ok(known.event_id);
             }
+
+            // A parallel call may record the same prompt while this one waits for the lock.
             let _lock = self.prompt_locks.lock(&request.session).await;
             if known()?.is_none()
                 && let Err(problem) = self
@@ -53,19 +56,19 @@ impl Recorder {
                     problem.message
                 );
             }
+
             return Ok(known()?.map(|known| known.event_id).unwrap_or_default());
         }
+
         // A sub-agent's turn is its parent's, or one of its own that no hook reports.
-        let (turn, tree) = (
-            request.turn.as_deref(),
-            self.sessions.tree(caller.name(), &request.session)?,
-        );
-        let of_ancestors = tree
+        let turn = request.turn.as_deref();
+        let tree = self.sessions.tree(caller.name(), &request.session)?;
+        let ancestor_turns = tree
             .sessions
             .iter()
             .skip(1)
             .flat_map(|ancestor| [(ancestor, turn), (ancestor, None)]);
-        for (session, turn) in std::iter::once((&request.session, turn)).chain(of_ancestors) {
+        for (session, turn) in std::iter::once((&request.session, turn)).chain(ancestor_turns) {
             if let Some(found) = read(session, turn)? {
                 return Ok(found.event_id);
             }

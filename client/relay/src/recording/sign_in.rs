@@ -66,24 +66,27 @@ impl SignInRecorder {
                 Some(_) => Some(caller.agent(request.agent.as_deref())?),
                 None => caller.agent(None).ok(),
             };
-            return team
-                .forward(&SignInRequest {
-                    agent: agent.map(|it| it.agent_id),
-                    ..request
-                })
-                .await;
+            let forwarded = SignInRequest {
+                agent: agent.map(|agent| agent.agent_id),
+                ..request
+            };
+            return team.forward(&forwarded).await;
         }
+
         if self.registration.config.vantage != v1::Vantage::IdpObserved {
             let message = "this relay does not observe the identity provider: add \
                            `identity_team`, which names the one that does";
             return Err(ApiError::new(ErrorCode::NotYours, message));
         }
+
         let signed_in = identities.person(&request.token).await?;
         let initiator = v1::Principal {
             issuer: signed_in.issuer,
             ..caller.initiator(Some(&signed_in.subject))?
         };
-        let (id, session) = (uuid::Uuid::now_v7(), request.session);
+
+        let id = uuid::Uuid::now_v7();
+        let session = request.session;
         let event = v1::Event {
             event_id: id.as_bytes().to_vec(),
             tenant_id: self.registration.tenant_id().to_owned(),
@@ -102,20 +105,16 @@ impl SignInRecorder {
             body: Some(EventBody::StepUpCleared(signed_in.event)),
             ..Default::default()
         };
+
         check(&event)?;
         self.queue.check_intake(event.encoded_len())?;
         self.queue.enqueue(&[event], Vec::new()).await?;
-        let is_logged = tokio::time::timeout(
-            COMMIT_TIMEOUT,
-            self.queue.progress().wait_for_session(&session),
-        )
-        .await
-            == Ok(true);
-        match self
-            .queue
-            .progress()
-            .rejected(&request_id(caller, &id.to_string()))
-        {
+
+        let progress = self.queue.progress();
+        let delivery = progress.wait_for_session(&session);
+        let is_logged = tokio::time::timeout(COMMIT_TIMEOUT, delivery).await == Ok(true);
+
+        match progress.rejected(&request_id(caller, &id.to_string())) {
             Some(problem) => Err(problem),
             None => Ok(response(
                 StatusCode::ACCEPTED,

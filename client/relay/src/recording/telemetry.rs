@@ -62,7 +62,7 @@ struct Arrival {
 }
 
 enum TelemetryInput {
-    /// Its number on the disk, without its text, and the spans in it.
+    /// A document's number on the disk, the document without its body, and its spans.
     Spans(u64, SpooledDocument, Vec<Span>),
     /// A hook or a proxy requested a verdict on a call.
     AuthorizationRequest(Box<v1::Event>),
@@ -106,8 +106,9 @@ pub(crate) struct TelemetryRecorder {
     storage: TenantStorage,
 }
 
-/// Drops the events that repeat what a hook or a proxy has reported, and returns the writes that
-/// remember the rest.
+/// Reconciles a caller's events with what its hooks and proxies have reported: moves them to the
+/// hooks' sessions, and drops the calls that add nothing. Returns the writes to commit with the
+/// remaining events.
 fn reconcile(
     storage: &TenantStorage,
     caller: &str,
@@ -139,10 +140,8 @@ impl TelemetryReceiver {
         maps: &Arc<ToolMaps>,
         storage: TenantStorage,
     ) -> Result<(Self, TelemetryRecorder)> {
-        let (keys, records) = (
-            Arc::clone(&storage.document_keys),
-            Arc::clone(&storage.store),
-        );
+        let keys = Arc::clone(&storage.document_keys);
+        let records = Arc::clone(&storage.store);
         let (sender, arrived) = mpsc::channel(QUEUE_CAPACITY);
         let counts = Arc::new(TelemetryCounters::default());
         let mut recorder = TelemetryRecorder {
@@ -156,15 +155,17 @@ impl TelemetryReceiver {
             lost: Vec::new(),
             storage,
         };
+
         let store::StoredTelemetry {
             documents,
             marks,
             watches,
         } = records.telemetry()?;
         let next = documents.last().map_or(1, |(number, _)| number + 1);
+
         keys.retain(&documents.iter().map(|(number, _)| *number).collect());
-        for (number, document) in documents {
-            let Some(heard) = keys.unseal(number, &document)? else {
+        for (number, sealed) in documents {
+            let Some(document) = keys.unseal(number, &sealed)? else {
                 tracing::error!(
                     number,
                     "a document of telemetry is lost: its key is missing from `telemetry-keys`"
@@ -172,25 +173,29 @@ impl TelemetryReceiver {
                 recorder.lost.push(number);
                 continue;
             };
-            let (spans, from, _) = heard.read()?;
+
+            let (spans, from, _) = document.read()?;
             recorder.ingest(Arrival {
-                caller: heard.caller.clone(),
-                at_s: heard.received_s,
+                caller: document.caller.clone(),
+                at_s: document.received_s,
                 from,
-                input: TelemetryInput::Spans(number, heard, spans),
+                input: TelemetryInput::Spans(number, document, spans),
             });
         }
+
+        // Markers are restored after the documents, which create the callers' buffers.
         for (key, value) in marks {
             let Some((caller, key)) = split_key(&key) else {
                 continue;
             };
-            let speaker = std::str::from_utf8(caller)
+            let telemetry = std::str::from_utf8(caller)
                 .ok()
                 .and_then(|caller| recorder.callers.get_mut(caller));
-            if let Some((speaker, mark)) = speaker.zip(EmitMarker::from_bytes(key, &value)) {
-                speaker.live.restore(mark);
+            if let Some((telemetry, mark)) = telemetry.zip(EmitMarker::from_bytes(key, &value)) {
+                telemetry.live.restore(mark);
             }
         }
+
         for (key, value) in watches {
             let Some((caller, key)) = split_key(&key) else {
                 continue;
@@ -201,15 +206,14 @@ impl TelemetryReceiver {
                 .or_default()
                 .restore(key, &value);
         }
-        Ok((
-            Self {
-                next: AtomicU64::new(next),
-                arrived: sender,
-                keys,
-                counts,
-            },
-            recorder,
-        ))
+
+        let receiver = Self {
+            next: AtomicU64::new(next),
+            arrived: sender,
+            keys,
+            counts,
+        };
+        Ok((receiver, recorder))
     }
 
     /// Takes note of the processes that send metrics. What they measure is dropped.
@@ -222,11 +226,12 @@ impl TelemetryReceiver {
         let from = match form {
             OtlpEncoding::Json => {
                 read_json(&String::from_utf8_lossy(body), InputPosition::default())
-                    .map(|it| it.instances)
+                    .map(|document| document.instances)
             }
             OtlpEncoding::Protobuf => read_senders(body),
         };
         let from = from.map_err(|error| ApiError::invalid("body", error.to_string()))?;
+
         self.counts.metrics.fetch_add(1, Ordering::Relaxed);
         self.note(caller, from, TelemetryInput::Heartbeat).await;
         Ok(())
@@ -239,25 +244,21 @@ impl TelemetryReceiver {
         via: &'static str,
         event: v1::Event,
     ) {
-        self.note(
-            caller,
-            BTreeSet::from([session_monitor::gate_instance(via)]),
-            TelemetryInput::AuthorizationRequest(Box::new(event)),
-        )
-        .await;
+        let from = BTreeSet::from([session_monitor::gate_instance(via)]);
+        let input = TelemetryInput::AuthorizationRequest(Box::new(event));
+        self.note(caller, from, input).await;
     }
 
     async fn note(&self, caller: &Caller, from: BTreeSet<ExporterId>, input: TelemetryInput) {
-        // The relay ends: the next start reads what is on the disk.
-        let _ = self
-            .arrived
-            .send(Arrival {
-                caller: caller.name().to_owned(),
-                at_s: now_s(),
-                from,
-                input,
-            })
-            .await;
+        let arrival = Arrival {
+            caller: caller.name().to_owned(),
+            at_s: now_s(),
+            from,
+            input,
+        };
+
+        // This fails only at shutdown, and the next start reads what is on the disk.
+        let _ = self.arrived.send(arrival).await;
     }
 
     /// Receives a document. On return it is on disk.
@@ -268,39 +269,36 @@ impl TelemetryReceiver {
         body: Bytes,
         records: &RelayStore,
     ) -> Result<RejectedRecords, ApiError> {
-        let heard = SpooledDocument::new(caller, form, body);
-        let (spans, from, refused) = heard
+        let document = SpooledDocument::new(caller, form, body);
+        let (spans, from, refused) = document
             .read()
             .map_err(|error| ApiError::invalid("body", error.to_string()))?;
         if spans.is_empty() {
             self.note(caller, from, TelemetryInput::Heartbeat).await;
             return Ok(refused);
         }
-        records.check_disk(heard.body.len())?;
+
+        records.check_disk(document.body.len())?;
         // One document may be larger than a small queue.
         records.check_queue(1)?;
+
+        // The key is synced first: a document whose key is lost cannot be read.
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let spooling = async {
             let disk_fault =
                 |error: std::io::Error| Fault::from_disk_error(&error, Some(error.kind()));
-            let row = self.keys.seal(number, &heard).map_err(disk_fault)?;
+            let row = self.keys.seal(number, &document).map_err(disk_fault)?;
             self.keys.sync_key(number).await.map_err(disk_fault)?;
             records.write(vec![WriteOp::Document(number, row)]).await
         };
         spooling.await.inspect_err(|_| self.keys.destroy(number))?;
-        self.note(
-            caller,
-            from,
-            TelemetryInput::Spans(
-                number,
-                SpooledDocument {
-                    body: Bytes::new(),
-                    ..heard
-                },
-                spans,
-            ),
-        )
-        .await;
+
+        let without_body = SpooledDocument {
+            body: Bytes::new(),
+            ..document
+        };
+        let input = TelemetryInput::Spans(number, without_body, spans);
+        self.note(caller, from, input).await;
         Ok(refused)
     }
 }
@@ -309,20 +307,20 @@ impl TelemetryReceiver {
 pub(crate) async fn drain(config: &TenantConfig, storage: TenantStorage) -> Result<()> {
     let (_, mut recorder) =
         TelemetryReceiver::open(config, &ToolMaps::open(config, &storage.store)?, storage)?;
-    for (caller, speaker) in &mut recorder.callers {
+
+    for (caller, telemetry) in &mut recorder.callers {
         let mut has_more = true;
         while has_more {
-            let mut taken = speaker.live.take(
-                &speaker.source,
-                now_s(),
-                SpanTimeouts {
-                    others_s: 0,
-                    agent_s: 0,
-                    link_s: 0,
-                },
-                true,
-            );
+            let no_waiting = SpanTimeouts {
+                others_s: 0,
+                agent_s: 0,
+                link_s: 0,
+            };
+            let mut taken = telemetry
+                .live
+                .take(&telemetry.source, now_s(), no_waiting, true);
             has_more = taken.has_more;
+
             let matches = reconcile(&recorder.storage, caller, &mut taken, &recorder.active);
             TelemetryBatch::new(caller, taken, Vec::new(), Vec::new(), matches)
                 .write(&recorder.storage, &recorder.active)
@@ -344,6 +342,7 @@ impl TelemetryRecorder {
             .store
             .write_best_effort(self.lost.drain(..).map(WriteOp::RemoveDocument).collect())
             .await;
+
         let mut ticks = tokio::time::interval(FLUSH_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -354,32 +353,35 @@ impl TelemetryRecorder {
         }
     }
 
-    fn ingest(
-        &mut self,
-        Arrival {
+    fn ingest(&mut self, arrival: Arrival) {
+        let Arrival {
             caller,
             at_s,
             from,
-            input: told,
-        }: Arrival,
-    ) {
-        let watching = self.monitors.entry(caller).or_default();
-        from.iter().for_each(|process| {
-            watching.note_message(*process, at_s, matches!(told, TelemetryInput::Heartbeat))
-        });
-        let (number, heard, spans) = match told {
-            TelemetryInput::Spans(number, heard, spans) => (number, heard, spans),
+            input,
+        } = arrival;
+
+        let monitor = self.monitors.entry(caller).or_default();
+        let is_heartbeat = matches!(input, TelemetryInput::Heartbeat);
+        for process in &from {
+            monitor.note_message(*process, at_s, is_heartbeat);
+        }
+
+        let (number, document, spans) = match input {
+            TelemetryInput::Spans(number, document, spans) => (number, document, spans),
             TelemetryInput::AuthorizationRequest(event) => {
-                return from
-                    .iter()
-                    .for_each(|process| watching.note_event(&event, *process, at_s));
+                for process in &from {
+                    monitor.note_event(&event, *process, at_s);
+                }
+                return;
             }
             TelemetryInput::Heartbeat => return,
         };
+
         let config = &self.config;
-        let speaker = self
+        let telemetry = self
             .callers
-            .entry(heard.caller.clone())
+            .entry(document.caller.clone())
             .or_insert_with(|| CallerTelemetry {
                 source: TraceSource {
                     tenant_id: config.id.clone(),
@@ -391,69 +393,80 @@ impl TelemetryRecorder {
                 },
                 live: SpanBuffer::default(),
             });
-        // As the configuration says now: what is on the disk may have come under another.
-        speaker.source.own = KnownIdentity {
-            person: heard.person,
-            agent: heard.agent,
+
+        // The newest document sets the identity: older ones may have come under another
+        // configuration.
+        telemetry.source.own = KnownIdentity {
+            person: document.person,
+            agent: document.agent,
         };
-        speaker.source.issuer = heard.issuer;
-        speaker.live.push(number, spans, heard.received_s);
+        telemetry.source.issuer = document.issuer;
+        telemetry.live.push(number, spans, document.received_s);
     }
 
     /// Queues the events that are due, and returns whether more are due.
     async fn flush(&mut self, progress: &DeliveryProgress, queued: &impl Fn(&[v1::Event])) -> bool {
         let active = self.maps.active();
         if !Arc::ptr_eq(&active, &self.active) {
-            self.callers
-                .values_mut()
-                .for_each(|speaker| speaker.source.tools = active.tools.clone());
+            for telemetry in self.callers.values_mut() {
+                telemetry.source.tools = active.tools.clone();
+            }
             self.active = active;
         }
+
         let timeouts = SpanTimeouts {
             others_s: DUPLICATE_WAIT_S.min(self.config.agent_within_s),
             agent_s: self.config.agent_within_s,
             link_s: LINK_WAIT_S,
         };
+        let now = now_s();
         // Half of the queue's capacity is reserved for events.
-        let (now, is_tight) = (now_s(), self.storage.store.is_half_full());
-        let (mut unnamed, mut watched, mut has_more) = (0, 0, false);
-        for (caller, watching) in &mut self.monitors {
-            let taken = self.callers.get_mut(caller).and_then(|speaker| {
+        let is_tight = self.storage.store.is_half_full();
+
+        let mut unnamed = 0;
+        let mut watched = 0;
+        let mut has_more = false;
+        for (caller, monitor) in &mut self.monitors {
+            let mut taken = FlushOutput::default();
+            if let Some(telemetry) = self.callers.get_mut(caller) {
                 // Without a configured map calls would look harmless, so spans wait for it.
-                let take = || {
-                    tokio::task::block_in_place(|| {
-                        speaker.live.take(&speaker.source, now, timeouts, is_tight)
-                    })
-                };
-                let taken = self.active.missing.is_none().then(take);
-                unnamed += speaker.live.waiting();
-                taken
-            });
-            let mut taken = taken.unwrap_or_default();
+                if self.active.missing.is_none() {
+                    taken = tokio::task::block_in_place(|| {
+                        telemetry
+                            .live
+                            .take(&telemetry.source, now, timeouts, is_tight)
+                    });
+                }
+                unnamed += telemetry.live.waiting();
+            }
+            has_more |= taken.has_more;
+
+            // Reconcile first, so that the monitor sees the sessions that the log will have.
             let matches = tokio::task::block_in_place(|| {
                 reconcile(&self.storage, caller, &mut taken, &self.active)
             });
-            has_more |= taken.has_more;
-            taken
-                .events
-                .iter()
-                .for_each(|it| watching.note_event(&it.event, it.instance, now));
+            for mapped in &taken.events {
+                monitor.note_event(&mapped.event, mapped.instance, now);
+            }
+
             let is_refused =
                 |session: &str| progress.rejected(&watch_id(caller, session)).is_some();
-            let (said, kept) =
-                watching.due_reports(caller, now, self.config.silent_after_s, is_refused);
-            watched += watching.len();
-            let words = said
+            let (reports, state_updates) =
+                monitor.due_reports(caller, now, self.config.silent_after_s, is_refused);
+            watched += monitor.len();
+            let coverage = reports
                 .into_iter()
-                .map(|said| coverage_event(said, caller, &self.config))
+                .map(|report| coverage_event(report, caller, &self.config))
                 .collect();
-            let mut batch = TelemetryBatch::new(caller, taken, words, kept, matches);
+
+            let mut batch = TelemetryBatch::new(caller, taken, coverage, state_updates, matches);
             while let Err(fault) = batch.write(&self.storage, &self.active).await {
                 tracing::warn!(caller, "telemetry waits for the disk: {fault}");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
             queued(&batch.events);
         }
+
         self.counts.unnamed.store(unnamed, Ordering::Relaxed);
         self.counts.watched.store(watched, Ordering::Relaxed);
         has_more
@@ -501,8 +514,8 @@ impl<'a> TelemetryBatch<'a> {
     fn new(
         caller: &'a str,
         mut taken: FlushOutput,
-        words: Vec<v1::Event>,
-        kept: Vec<StateUpdate>,
+        coverage: Vec<v1::Event>,
+        state_updates: Vec<StateUpdate>,
         matches: Vec<WriteOp>,
     ) -> Self {
         for trouble in &taken.troubles {
@@ -513,18 +526,19 @@ impl<'a> TelemetryBatch<'a> {
                 trouble.fault
             );
         }
+
         let mapped = std::mem::take(&mut taken.events)
             .into_iter()
-            .map(|it| (it.event, it.content));
-        let mapped = mapped
-            .chain(words.into_iter().map(|event| (event, Vec::new())))
-            .collect();
+            .map(|mapped| (mapped.event, mapped.content));
+        let coverage = coverage.into_iter().map(|event| (event, Vec::new()));
+        let mapped = mapped.chain(coverage).collect();
+
         Self {
             caller,
             mapped,
             events: Vec::new(),
             output: taken,
-            state_updates: kept,
+            state_updates,
             matches,
         }
     }
@@ -544,11 +558,13 @@ impl<'a> TelemetryBatch<'a> {
             )?);
             self.mapped.pop_front();
         }
+
+        // The content is synced first, so that a crash leaves no event without it.
         let Self {
             caller,
             events,
             output: taken,
-            state_updates: kept,
+            state_updates,
             ..
         } = &*self;
         if events.iter().any(|event| !event.payloads.is_empty()) {
@@ -559,6 +575,7 @@ impl<'a> TelemetryBatch<'a> {
                 .await
                 .map_err(|error| Fault::from_disk_error(&error, Some(error.kind())))?;
         }
+
         let marks = taken.marks.iter().map(|mark| {
             let (key, value) = mark.to_bytes();
             WriteOp::Mark(prefixed_key(caller, &key), value)
@@ -577,9 +594,10 @@ impl<'a> TelemetryBatch<'a> {
                 .iter()
                 .map(|number| WriteOp::RemoveDocument(*number)),
         );
-        let watches = kept
+        let watches = state_updates
             .iter()
             .map(|(key, value)| WriteOp::Watch(prefixed_key(caller, key), value.clone()));
+
         let writes: Vec<_> = events
             .chain(marks)
             .chain(watches)
@@ -589,10 +607,11 @@ impl<'a> TelemetryBatch<'a> {
         if !writes.is_empty() {
             storage.store.write(writes).await?;
         }
-        taken
-            .documents
-            .iter()
-            .for_each(|number| storage.document_keys.destroy(*number));
+
+        // Until that write, a restart needs the keys to read the documents again.
+        for number in &taken.documents {
+            storage.document_keys.destroy(*number);
+        }
         Ok(())
     }
 }

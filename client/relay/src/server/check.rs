@@ -28,6 +28,7 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
         );
         notes.extend(content_note(tenant));
         notes.extend(certificate_note(tenant)?);
+
         let keys = TenantKeys::of_profile(&tenant.profile)
             .with_own_directory(&tenant_path(&config.data_dir, &tenant.id));
         match keys.report(&tenant.id) {
@@ -52,6 +53,7 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
             )),
         }
     }
+
     for caller in config
         .callers
         .iter()
@@ -64,6 +66,7 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
             caller.name
         ));
     }
+
     Ok(notes)
 }
 
@@ -81,6 +84,7 @@ fn certificate_note(tenant: &TenantConfig) -> Result<Option<String>> {
         }
     };
     let Some(tls) = tls else { return Ok(None) };
+
     let warning = match OwnCertificate::read(&tls.certificate) {
         Ok(certificate) if certificate.left().is_zero() => {
             bail!(

@@ -53,16 +53,17 @@ impl Relay {
                     .map(|fault| (tenant.id(), fault))
             })
             .collect();
-        let away_s = tenants()
+        let unreachable_s = tenants()
             .filter_map(|tenant| tenant.queue.progress().unreachable_for())
             .max()
-            .map(|away| away.as_secs());
+            .map(|duration| duration.as_secs());
         let is_refusing = faults.iter().any(|(_, fault)| {
             matches!(
                 fault.cause,
                 FaultCause::QuotaExceeded | FaultCause::LedgerRefuses
             )
         });
+
         let sum = |counter: fn(&DeliveryCounters) -> &AtomicU64| {
             tenants()
                 .map(|tenant| counter(&tenant.queue.progress().counters).load(Ordering::Relaxed))
@@ -74,13 +75,14 @@ impl Relay {
         let tenant_warnings = tenants().flat_map(|tenant| {
             warnings(tenant).map(|warning| format!("tenant {}: {warning}", tenant.id()))
         });
+
         let health = HealthReport {
-            ledger: match (away_s, is_refusing) {
+            ledger: match (unreachable_s, is_refusing) {
                 (Some(_), _) => "away",
                 (None, true) => "refusing",
                 (None, false) => "ok",
             },
-            away_s,
+            away_s: unreachable_s,
             waiting: tenants().map(|tenant| tenant.waiting_events()).sum(),
             unnamed: tenants()
                 .map(|tenant| tenant.telemetry.counts.unnamed.load(Ordering::Relaxed))
@@ -98,25 +100,25 @@ impl Relay {
             content_error: content.iter().find_map(|stats| stats.error.clone()),
             problems: faults
                 .iter()
-                .map(|(tenant, it)| TenantProblem {
+                .map(|(tenant, fault)| TenantProblem {
                     tenant,
-                    cause: it.cause.name(),
-                    message: &it.message,
+                    cause: fault.cause.name(),
+                    message: &fault.message,
                 })
                 .collect(),
             warnings: tenant_warnings
                 .chain(self.configuration_warnings())
                 .collect(),
         };
-        let is_taking = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
-        response(
-            if is_taking {
-                StatusCode::OK
-            } else {
-                StatusCode::SERVICE_UNAVAILABLE
-            },
-            &health,
-        )
+
+        // Faults on the ledger's side leave the relay healthy: events wait on its disk.
+        let takes_events = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
+        let status = if takes_events {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        };
+        response(status, &health)
     }
 
     /// Returns why callers are disabled, and why the rest of the configuration file is not in

@@ -62,12 +62,16 @@ pub(crate) struct AllowedHosts(Arc<Vec<String>>);
 impl AllowedHosts {
     pub(crate) fn allows(&self, host: &str) -> bool {
         let name = match host.rsplit_once(':') {
-            Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
+            Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
             _ => host,
         };
         let name = name.trim_start_matches('[').trim_end_matches(']');
+
         matches!(name, "localhost" | "127.0.0.1" | "::1")
-            || self.0.iter().any(|it| it.eq_ignore_ascii_case(name))
+            || self
+                .0
+                .iter()
+                .any(|allowed| allowed.eq_ignore_ascii_case(name))
     }
 }
 
@@ -78,21 +82,22 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) -> Result<()> {
     let routes = routes.layer(Extension(AllowedHosts(Arc::new(listen.hosts.clone()))));
-    let (open, connection_limit) = (
-        TaskTracker::new(),
-        Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-    );
-    let tls = listen
-        .tls
-        .as_ref()
-        .filter(|_| !listen.http.ip().is_loopback())
-        .map(acceptor)
-        .transpose()?;
+    let open = TaskTracker::new();
+    let connection_limit = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+
+    let tls = match &listen.tls {
+        Some(files) if !listen.http.ip().is_loopback() => Some(acceptor(files)?),
+        _ => None,
+    };
     let tcp = TcpListener::bind(listen.http)
         .await
         .with_context(|| format!("cannot listen at {}", listen.http))?;
     let unix = listen.socket.as_deref().map(socket).transpose()?;
-    tracing::info!(http = %listen.http, socket = listen.socket.as_ref().map(|it| it.display().to_string()), "the relay is ready");
+    tracing::info!(
+        http = %listen.http,
+        socket = listen.socket.as_ref().map(|path| path.display().to_string()),
+        "the relay is ready"
+    );
 
     let mut limit_logged: Option<Instant> = None;
     loop {
@@ -104,7 +109,9 @@ pub(crate) async fn run(
                 let _ = stream.set_nodelay(true);
                 (AcceptedStream::Tcp(stream), RequestOrigin::Network)
             }),
-            unix = accept(unix.as_ref()) => unix.map(|(stream, user)| (AcceptedStream::Unix(stream), RequestOrigin::User(user))),
+            unix = accept(unix.as_ref()) => unix.map(|(stream, user)| {
+                (AcceptedStream::Unix(stream), RequestOrigin::User(user))
+            }),
         };
         let (stream, origin) = match accepted {
             Ok(accepted) => accepted,
@@ -114,6 +121,7 @@ pub(crate) async fn run(
                 continue;
             }
         };
+
         // Over the limit the connection is closed, and the caller retries.
         let Ok(permit) = Arc::clone(&connection_limit).try_acquire_owned() else {
             if limit_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
@@ -125,7 +133,9 @@ pub(crate) async fn run(
             }
             continue;
         };
-        let (stop, tls) = (stop.clone(), tls.clone());
+
+        let stop = stop.clone();
+        let tls = tls.clone();
         open.spawn(async move {
             match (stream, tls) {
                 (AcceptedStream::Tcp(stream), Some(tls)) => {
@@ -141,6 +151,7 @@ pub(crate) async fn run(
             drop(permit);
         });
     }
+
     open.close();
     // Callers retry the requests that take longer.
     drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, open.wait()).await);
@@ -166,14 +177,15 @@ async fn accept(listener: Option<&UnixListener>) -> std::io::Result<(tokio::net:
 
 /// Listens at a path. A socket that a process before left there is replaced.
 fn socket(path: &Path) -> Result<UnixListener> {
-    let place = || format!("cannot listen at {}", path.display());
-    if fs::symlink_metadata(path).is_ok_and(|it| it.file_type().is_socket())
-        && std::os::unix::net::UnixStream::connect(path).is_err()
-    {
-        fs::remove_file(path).with_context(place)?;
+    let context = || format!("cannot listen at {}", path.display());
+
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
+    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
+        fs::remove_file(path).with_context(context)?;
     }
-    let listener = UnixListener::bind(path).with_context(place)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE)).with_context(place)?;
+
+    let listener = UnixListener::bind(path).with_context(context)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE)).with_context(context)?;
     Ok(listener)
 }
 
@@ -182,6 +194,7 @@ fn acceptor(files: &TlsConfig) -> Result<TlsAcceptor> {
     let chain = chain.with_context(|| files.certificate.display().to_string())?;
     let key = PrivateKeyDer::from_pem_file(&files.key)
         .with_context(|| files.key.display().to_string())?;
+
     let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
     let config =
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;

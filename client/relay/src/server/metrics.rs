@@ -24,6 +24,7 @@ impl Relay {
     /// Counts what there is now.
     pub(crate) fn metrics(&self) -> Result<String, std::fmt::Error> {
         let mut registry = Registry::with_prefix("proofline_relay");
+
         let mut gauge = |name: &str, help: &str| {
             let family = TenantGauge::default();
             registry.register(name, help, family.clone());
@@ -59,6 +60,7 @@ impl Relay {
             "certificate_ends_seconds",
             "Time until the profile's certificate expires; 0 if it has, or is unreadable",
         );
+
         let mut counter = |name: &str, help: &str| {
             let family = Family::<[(&'static str, String); 1], Counter>::default();
             registry.register(name, help, family.clone());
@@ -85,6 +87,7 @@ impl Relay {
             "damaged_records",
             "Records that the disk has damaged, and that are lost",
         );
+
         let dropped = Family::<[(&'static str, String); 2], Counter>::default();
         registry.register(
             "content_dropped",
@@ -97,14 +100,11 @@ impl Relay {
             "1 while this `cause` keeps the relay from taking or delivering events",
             problems.clone(),
         );
+
         for tenant in self.tenants.values() {
-            let of = [("tenant", tenant.id().to_owned())];
-            let away_s = tenant
-                .queue
-                .progress()
-                .unreachable_for()
-                .map_or(0, |away| away.as_secs());
-            let (faults, counters) = (tenant.queue.faults(), &tenant.queue.progress().counters);
+            let tenant_label = [("tenant", tenant.id().to_owned())];
+
+            let faults = tenant.queue.faults();
             for cause in FaultCause::ALL {
                 let labels = [
                     ("tenant", tenant.id().to_owned()),
@@ -114,15 +114,18 @@ impl Relay {
                     .get_or_create(&labels)
                     .set(faults.iter().any(|fault| fault.cause == cause).into());
             }
+
+            let counters = &tenant.queue.progress().counters;
             for (family, counted) in [
                 (&cut, &counters.cut),
                 (&rejected, &counters.rejected),
                 (&conflicts, &counters.lane_conflicts),
             ] {
                 family
-                    .get_or_create(&of)
+                    .get_or_create(&tenant_label)
                     .inc_by(counted.load(Ordering::Relaxed));
             }
+
             let content = tenant.storage.content.queue.stats();
             let by_reason = DropReason::ALL.map(|reason| {
                 (
@@ -138,36 +141,59 @@ impl Relay {
                     ])
                     .inc_by(count);
             }
-            content_bytes.get_or_create(&of).set(content.waiting_bytes);
+            content_bytes
+                .get_or_create(&tenant_label)
+                .set(content.waiting_bytes);
             memory_bytes
-                .get_or_create(&of)
+                .get_or_create(&tenant_label)
                 .set(tenant.sessions.memory().bytes());
-            damaged.get_or_create(&of).inc_by(tenant.damaged_records());
-            delivered.get_or_create(&of).inc_by(content.delivered);
+            damaged
+                .get_or_create(&tenant_label)
+                .inc_by(tenant.damaged_records());
+            delivered
+                .get_or_create(&tenant_label)
+                .inc_by(content.delivered);
+
             let counts = &tenant.telemetry.counts;
-            let count = |of: &std::sync::atomic::AtomicUsize| of.load(Ordering::Relaxed) as u64;
-            waiting.get_or_create(&of).set(tenant.waiting_events());
+            let count =
+                |counter: &std::sync::atomic::AtomicUsize| counter.load(Ordering::Relaxed) as u64;
+            waiting
+                .get_or_create(&tenant_label)
+                .set(tenant.waiting_events());
             bytes
-                .get_or_create(&of)
+                .get_or_create(&tenant_label)
                 .set(tenant.storage.store.waiting_bytes());
-            unnamed.get_or_create(&of).set(count(&counts.unnamed));
-            watched.get_or_create(&of).set(count(&counts.watched));
+            unnamed
+                .get_or_create(&tenant_label)
+                .set(count(&counts.unnamed));
+            watched
+                .get_or_create(&tenant_label)
+                .set(count(&counts.watched));
             unchecked
-                .get_or_create(&of)
+                .get_or_create(&tenant_label)
                 .set(tenant.policy.containments.unchecked_sessions() as u64);
-            away.get_or_create(&of).set(away_s);
-            if let Some(left) = tenant
-                .registration
-                .client
-                .certificate()
-                .map_or(Some(0), |own| own.map(|it| it.left().as_secs()))
-            {
-                certificate.get_or_create(&of).set(left);
+
+            let unreachable_s = tenant
+                .queue
+                .progress()
+                .unreachable_for()
+                .map_or(0, |duration| duration.as_secs());
+            away.get_or_create(&tenant_label).set(unreachable_s);
+
+            // Without TLS there is no certificate, and so no sample.
+            let own_certificate = tenant.registration.client.certificate();
+            let seconds_left = own_certificate.map_or(Some(0), |own| {
+                own.map(|certificate| certificate.left().as_secs())
+            });
+            if let Some(left) = seconds_left {
+                certificate.get_or_create(&tenant_label).set(left);
             }
+
             metrics
-                .get_or_create(&of)
+                .get_or_create(&tenant_label)
                 .inc_by(counts.metrics.load(Ordering::Relaxed));
         }
+
         registry.register(
             "log_lines_dropped",
             "Log lines that could not be written",

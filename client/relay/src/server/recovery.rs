@@ -61,25 +61,29 @@ async fn recover_tenant(
     // The events of a span have the same ids wherever they are made.
     telemetry::drain(config, directory.storage(&records)).await?;
 
-    let (queue_backlog, question_lanes) = (collector.backlog(), directory.authorization_lanes()?);
+    let queue_backlog = collector.backlog();
+    let authorization_lanes = directory.authorization_lanes()?;
     let mut undelivered = UndeliveredEvents::default();
     let mut writes =
         undelivered.add_queue(&records, &queue_backlog, collector.read_to().position)?;
-    for (_, backlog) in &question_lanes {
+    for (_, backlog) in &authorization_lanes {
         undelivered.add_outcomes(&records, backlog)?;
     }
 
-    let (client, mut delivered) = (&directory.client, 0);
+    let client = &directory.client;
+    let mut delivered = 0;
     for (lane, backlog) in [(directory.signer.name().clone(), queue_backlog)]
         .iter()
-        .chain(&question_lanes)
+        .chain(&authorization_lanes)
     {
+        // Opening the lane fences every other relay, so nothing follows its newest batch.
         let newest = directory
             .signer
             .on_lane(lane.lane)
             .open(client)
             .await?
             .last();
+
         let mut reader = LaneEventReader::new(client, lane, backlog.acknowledged);
         let unlisted =
             "cannot list the events that the ledger has; every node needs release 0.3.0 or later";
@@ -95,6 +99,7 @@ async fn recover_tenant(
             }
         }
     }
+
     writes.extend(
         undelivered
             .outcomes
@@ -107,7 +112,8 @@ async fn recover_tenant(
     // Until the journals are gone the directory is still stale, and a second run finds the outcomes
     // in the queue.
     drop(collector);
-    let (lanes, retired) = (directory.lanes(), directory.path.join("lanes.stale"));
+    let lanes = directory.lanes();
+    let retired = directory.path.join("lanes.stale");
     let context = || format!("cannot replace {}", lanes.display());
     if retired.exists() {
         fs::remove_dir_all(&retired).with_context(context)?;
@@ -116,6 +122,7 @@ async fn recover_tenant(
         .and_then(|()| fs::File::open(&directory.path)?.sync_all())
         .with_context(context)?;
     fs::remove_dir_all(&retired).with_context(context)?;
+
     directory.open_lane(0)?.claim_lane().await?;
     Ok((delivered, records.waiting_events()))
 }
@@ -145,23 +152,29 @@ impl UndeliveredEvents {
             .iter()
             .map(|event| Ok(v1::Event::decode(event.clone())?.event_id));
         let unacknowledged = unacknowledged.collect::<Result<HashSet<_>>>()?;
-        let (mut acknowledged, mut after) = (Vec::new(), 0);
+
+        let mut acknowledged = Vec::new();
+        let mut after = 0;
         loop {
             let batch = records.after(after, BATCH_MAX)?;
             let Some((last, _)) = batch.last() else {
                 return Ok(acknowledged);
             };
             after = *last;
+
             for (position, queued) in batch {
                 let event = v1::Event::decode(queued.event)?;
                 if position <= signed_to && !unacknowledged.contains(&event.event_id) {
                     acknowledged.push(WriteOp::Delivered(position));
                     continue;
                 }
-                self.queued_outcomes.extend(
-                    outcome_of(&event)
-                        .map(|it| (it.intent_event_id.clone(), (position, it.status()))),
-                );
+
+                if let Some(outcome) = outcome_of(&event) {
+                    self.queued_outcomes.insert(
+                        outcome.intent_event_id.clone(),
+                        (position, outcome.status()),
+                    );
+                }
                 self.queued.insert(event.event_id, position);
             }
         }
@@ -173,6 +186,8 @@ impl UndeliveredEvents {
             .iter()
             .map(|event| v1::Event::decode(event.clone()))
             .collect::<Result<Vec<_>, _>>()?;
+
+        // The store may have the outcome that the caller reported, where the journal has none.
         for mut event in backlog.missing_outcomes.iter().cloned() {
             let stored = stored_outcome(records, &event)?;
             if let (Some(Body::ActionOutcome(outcome)), Some((stored, result))) =
@@ -186,12 +201,12 @@ impl UndeliveredEvents {
             }
             outcomes.push(event);
         }
-        for outcome in outcomes {
-            if let Some(intent) = outcome_of(&outcome)
-                .map(|it| &it.intent_event_id)
-                .filter(|intent| !self.queued_outcomes.contains_key(*intent))
+
+        for event in outcomes {
+            if let Some(outcome) = outcome_of(&event)
+                && !self.queued_outcomes.contains_key(&outcome.intent_event_id)
             {
-                self.outcomes.insert(intent.clone(), outcome);
+                self.outcomes.insert(outcome.intent_event_id.clone(), event);
             }
         }
         Ok(())
@@ -216,6 +231,7 @@ impl UndeliveredEvents {
             writes.push(WriteOp::Delivered(position));
             return Ok(true);
         }
+
         // Callers may report twice on an intent of their own, which goes through lane 0. The
         // authorization lanes allow one outcome.
         let is_redundant = |status| is_outcome_redundant(status, logged.status());
@@ -227,6 +243,7 @@ impl UndeliveredEvents {
             writes.push(WriteOp::Delivered(*position));
             return Ok(true);
         }
+
         let owed = self
             .outcomes
             .get(&logged.intent_event_id)

@@ -153,7 +153,10 @@ impl Reloader {
             .as_deref()
             .and_then(|error| error.lines().next())
             .map(str::to_owned);
-        if let Some(error) = error.filter(|_| first_line != self.relay.callers.reload_error()) {
+
+        if let Some(error) = error
+            && first_line != self.relay.callers.reload_error()
+        {
             tracing::error!("the changed configuration is not in force: {error}");
         }
         self.relay.callers.set_reload_error(first_line);

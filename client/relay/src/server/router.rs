@@ -39,6 +39,7 @@ pub(crate) fn routes(relay: Arc<Relay>) -> Router {
         .fold(Router::new(), |routes, (path, answers)| {
             routes.route(path, answers)
         });
+
     routes
         .route("/v1/openapi.yaml", get(|| async { CONTRACT }))
         .route("/metrics", get(metrics))
@@ -81,7 +82,8 @@ async fn normalize_error(response: Response<Body>) -> Response<Body> {
     if response.status().is_success() || is_ours || is_passed_on {
         return response;
     }
-    let word = match response.status() {
+
+    let code = match response.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
             return ApiError::new(
                 ErrorCode::TooLarge,
@@ -92,10 +94,11 @@ async fn normalize_error(response: Response<Body>) -> Response<Body> {
         StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => ErrorCode::NotFound,
         _ => ErrorCode::Invalid,
     };
-    let said = to_bytes(response.into_body(), ERROR_BODY_BYTES_MAX)
+
+    let text = to_bytes(response.into_body(), ERROR_BODY_BYTES_MAX)
         .await
         .unwrap_or_default();
-    ApiError::new(word, String::from_utf8_lossy(&said)).into_denial()
+    ApiError::new(code, String::from_utf8_lossy(&text)).into_denial()
 }
 
 fn check_host_and_origin(
@@ -108,12 +111,14 @@ fn check_host_and_origin(
             .get(name)
             .map(|value: &HeaderValue| value.to_str().unwrap_or("?").to_owned())
     };
+
     if let Some(origin) = text(header::ORIGIN) {
         return Some(ApiError::new(
             ErrorCode::ForeignOrigin,
             format!("requests of web pages are refused; this one came from {origin}"),
         ));
     }
+
     let host = text(header::HOST)
         .or_else(|| uri.authority().map(ToString::to_string))
         .unwrap_or_default();

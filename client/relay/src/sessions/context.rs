@@ -43,13 +43,11 @@ pub(crate) struct BoundSession {
 
 impl BoundSession {
     pub(crate) fn fill_purpose(&self, event: &mut v1::Event) {
-        if let Some((by, purpose)) = event
-            .attribution
-            .as_mut()
-            .zip(self.purpose.as_ref())
-            .filter(|(by, _)| by.purpose_id.is_empty())
+        if let Some(attribution) = &mut event.attribution
+            && let Some(purpose) = &self.purpose
+            && attribution.purpose_id.is_empty()
         {
-            by.purpose_id.clone_from(purpose);
+            attribution.purpose_id.clone_from(purpose);
         }
     }
 }
@@ -79,35 +77,37 @@ impl<'a> ContextUpdate<'a> {
         claim: &SessionClaim<'_>,
     ) -> Result<BoundSession, ApiError> {
         self.link(claim.session, claim.parent)?;
+
+        // The session's own context comes first, so the nearest one that has a value supplies it.
         let sessions = self.tree(claim.session)?.sessions;
         let contexts = sessions
             .iter()
             .map(|session| self.context(session).cloned())
             .collect::<Result<Vec<_>, _>>()?;
         let first = contexts.iter().find_map(|context| context.first.as_ref());
+
         let initiator = match (claim.subject, first.and_then(|first| first.subject.clone())) {
             (None, Some(subject)) => caller.principal(subject),
             (named, _) => caller.initiator(named)?,
         };
-        // The caller's default is for new sessions. A child without one has the agent of its
-        // ancestor.
+
+        // The caller's default is for new sessions. If there is no default, a new child has the
+        // agent of its ancestor.
         let own_agent = contexts
             .first()
             .and_then(|context| context.first.as_ref())
             .map(|first| first.agent.as_str());
-        let agent = caller.agent(claim.agent.or(own_agent)).or_else(|missing| {
-            match first.filter(|_| claim.agent.is_none()) {
-                Some(first) => caller.agent(Some(&first.agent)),
-                None => Err(missing),
-            }
-        })?;
-        let purpose = self.bind_purpose(
-            caller,
-            claim,
-            contexts
-                .iter()
-                .find_map(|context| context.purpose.as_deref()),
-        )?;
+        let agent = caller
+            .agent(claim.agent.or(own_agent))
+            .or_else(|missing| match first {
+                Some(first) if claim.agent.is_none() => caller.agent(Some(&first.agent)),
+                _ => Err(missing),
+            })?;
+
+        let known_purpose = contexts
+            .iter()
+            .find_map(|context| context.purpose.as_deref());
+        let purpose = self.bind_purpose(caller, claim, known_purpose)?;
         let credential = claim.credential.map(read_credential).transpose()?;
         if (purpose.is_some() || credential.is_some()) && self.sessions.maps.needs_upgrade() {
             let field = if purpose.is_some() {
@@ -120,14 +120,12 @@ impl<'a> ContextUpdate<'a> {
                 format!("a session's `{field}` needs apply version 3: upgrade the cluster"),
             ));
         }
+
+        // A context holds no content, so it has the person's pseudonym.
         let is_default = caller.default_subject() == Some(&initiator.subject);
-        let subject = (!is_default).then(|| {
-            self.sessions
-                .storage
-                .content
-                .privacy
-                .pseudonym(self.sessions.registration.tenant_id(), &initiator.subject)
-        });
+        let privacy = &self.sessions.storage.content.privacy;
+        let tenant_id = self.sessions.registration.tenant_id();
+        let subject = (!is_default).then(|| privacy.pseudonym(tenant_id, &initiator.subject));
         let own = FirstRequest {
             parent: claim.parent.to_owned(),
             agent: agent.agent_id.clone(),
@@ -139,6 +137,7 @@ impl<'a> ContextUpdate<'a> {
         } else {
             claim.parent
         };
+
         Ok(BoundSession {
             session: v1::SessionRef {
                 session_id: claim.session.to_owned(),
@@ -163,7 +162,8 @@ impl<'a> ContextUpdate<'a> {
         claim: &SessionClaim<'_>,
         known: Option<&str>,
     ) -> Result<Option<String>, ApiError> {
-        let declared = Some(claim.declared_purpose).filter(|declared| !declared.is_empty());
+        // A declared purpose counts as named only if it is among the caller's purposes.
+        let declared = (!claim.declared_purpose.is_empty()).then_some(claim.declared_purpose);
         let named = claim
             .purpose
             .filter(|named| !named.is_empty())
@@ -171,6 +171,7 @@ impl<'a> ContextUpdate<'a> {
         if named.is_some() {
             caller.check_purpose(named)?;
         }
+
         let is_gateway = self.sessions.registration.config.vantage == v1::Vantage::GatewayObserved;
         let own = &mut self.context(claim.session)?.purpose;
         let purpose = match (named, known) {
@@ -179,6 +180,7 @@ impl<'a> ContextUpdate<'a> {
             (None, _) if is_gateway && declared.is_some() && caller.purposes().is_empty() => None,
             (_, known) => known.or(caller.default_purpose()),
         };
+
         *own = purpose.map(str::to_owned);
         Ok(own.clone())
     }
@@ -188,28 +190,26 @@ impl<'a> ContextUpdate<'a> {
         if parent.is_empty() || child.is_empty() || self.context(child)?.spawner.is_some() {
             return Ok(());
         }
-        if self
-            .tree(parent)?
-            .sessions
-            .iter()
-            .any(|ancestor| ancestor == child)
-        {
+
+        // The link must not close a cycle.
+        let ancestors = self.tree(parent)?.sessions;
+        if ancestors.iter().any(|ancestor| ancestor == child) {
             return Ok(());
         }
-        let is_unknown = self.is_new(parent)?;
+
+        let is_parent_unknown = self.is_new(parent)?;
         let context = self.context(child)?;
         context.spawner = Some(parent.to_owned());
-        // What the child has seen as a root stays behind, and an unknown parent may have read
-        // anything.
+
+        // The memory that the child had as a root is not moved, so what it wrote is now a gap. An
+        // unknown parent may have read anything.
         let own = context.state;
-        self.mark(
-            parent,
-            TreeState {
-                read_free_text: own.read_free_text || is_unknown,
-                has_gap: own.has_written,
-                ..own
-            },
-        )
+        let state = TreeState {
+            read_free_text: own.read_free_text || is_parent_unknown,
+            has_gap: own.has_written,
+            ..own
+        };
+        self.mark(parent, state)
     }
 
     /// Returns whether a session has made no request, and has no parent.
@@ -221,34 +221,36 @@ impl<'a> ContextUpdate<'a> {
     /// Adds to what has happened in a session's tree.
     pub(crate) fn mark(&mut self, session: &str, state: TreeState) -> Result<(), Fault> {
         let tree = self.tree(session)?;
-        self.context(tree.sessions.last().map_or(session, String::as_str))?
-            .state = tree.state.join(state);
+        let root = tree.sessions.last().map_or(session, String::as_str);
+        self.context(root)?.state = tree.state.join(state);
         Ok(())
     }
 
     pub(crate) fn tree(&mut self, session: &str) -> Result<SessionTree, Fault> {
-        let (mut sessions, mut root) = (Vec::new(), session.to_owned());
+        let mut sessions = Vec::new();
+        let mut root = session.to_owned();
         loop {
             sessions.push(root.clone());
             let context = self.context(&root)?;
-            match context
-                .spawner
-                .clone()
-                .filter(|spawner| sessions.len() < DEPTH_MAX && !sessions.contains(spawner))
+            if let Some(spawner) = &context.spawner
+                && sessions.len() < DEPTH_MAX
+                && !sessions.contains(spawner)
             {
-                Some(spawner) => root = spawner,
-                None => {
-                    let state = context.state.join(TreeState {
-                        read_free_text: context.spawner.is_some(),
-                        ..TreeState::default()
-                    });
-                    return Ok(SessionTree {
-                        sessions,
-                        key: format!("{}\n{root}", self.caller),
-                        state,
-                    });
-                }
+                root = spawner.clone();
+                continue;
             }
+
+            // If a spawner is left, the walk ended at a cycle or at the depth limit. What the real
+            // root has read is then unknown.
+            let state = context.state.join(TreeState {
+                read_free_text: context.spawner.is_some(),
+                ..TreeState::default()
+            });
+            return Ok(SessionTree {
+                sessions,
+                key: format!("{}\n{root}", self.caller),
+                state,
+            });
         }
     }
 
@@ -258,18 +260,21 @@ impl<'a> ContextUpdate<'a> {
         fn merge<T: PartialEq>(stored: T, before: &T, after: T) -> T {
             if stored == *before { after } else { stored }
         }
+
         if self.seen.values().all(|(before, after)| before == after) {
             return Ok(());
         }
+
         let contexts = &self.sessions.contexts;
         let store = &self.sessions.storage.store;
         let mut writes = Vec::new();
         let _writing = contexts.writing.lock().await;
-        for (key, (before, after)) in self
-            .seen
-            .into_iter()
-            .filter(|(_, (before, after))| before != after)
-        {
+        for (key, (before, after)) in self.seen {
+            if before == after {
+                continue;
+            }
+
+            // Another request may have changed the context since this one read it.
             let stored = contexts.read(store, &key)?;
             let merged = SessionContext {
                 first: merge(stored.first, &before.first, after.first),
@@ -279,16 +284,16 @@ impl<'a> ContextUpdate<'a> {
             };
             writes.push(contexts.write(key, merged));
         }
+
         store.write_best_effort(writes).await;
         Ok(())
     }
 
     fn context(&mut self, session: &str) -> Result<&mut SessionContext, Fault> {
         use std::collections::btree_map::Entry;
-        match self
-            .seen
-            .entry(format!("context:{}\n{session}", self.caller))
-        {
+
+        let key = format!("context:{}\n{session}", self.caller);
+        match self.seen.entry(key) {
             Entry::Occupied(seen) => Ok(&mut seen.into_mut().1),
             Entry::Vacant(unseen) => {
                 let stored = self
@@ -310,6 +315,7 @@ fn read_credential(given: &Value) -> Result<v1::Credential, ApiError> {
         _ => proofline_forms::from_json("Credential", given)
             .map_err(|error| ApiError::invalid("credential", error.to_string()))?,
     };
+
     if credential.credential_id.is_empty() {
         return Err(ApiError::invalid(
             "credential",

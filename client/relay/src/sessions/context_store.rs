@@ -96,18 +96,18 @@ impl SessionContexts {
     }
 
     pub(crate) fn write(&self, key: String, context: SessionContext) -> WriteOp {
-        // Cannot fail: it has no floats, and no maps.
-        let record = serde_json::to_vec(&context).unwrap_or_default();
+        let record = serde_json::to_vec(&context).expect("a context has no maps");
+
         let recent = &mut *self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         if recent.by_key.insert(key.clone(), context).is_none() {
             recent.order.push_back(key.clone());
         }
-        if let Some(oldest) = (recent.order.len() > RECENT_MAX)
-            .then(|| recent.order.pop_front())
-            .flatten()
+        if recent.order.len() > RECENT_MAX
+            && let Some(oldest) = recent.order.pop_front()
         {
             recent.by_key.remove(&oldest);
         }
+
         WriteOp::PutIdempotencyRecord {
             key,
             record,

@@ -17,6 +17,7 @@ impl Sessions {
         let mut last_error = String::new();
         loop {
             self.memory.expire();
+
             let error = self
                 .apply_erasures()
                 .await
@@ -29,6 +30,7 @@ impl Sessions {
                 );
             }
             last_error = error;
+
             tokio::time::sleep(ERASURE_POLL_INTERVAL).await;
         }
     }
@@ -39,17 +41,17 @@ impl Sessions {
             let after = cursor
                 .and_then(|cursor| cursor.try_into().ok())
                 .map_or(0, u64::from_be_bytes);
-            let page = match self
-                .registration
-                .client
-                .erasures_after(&self.registration.collector_id, after)
-                .await
-            {
+
+            let client = &self.registration.client;
+            let collector_id = &self.registration.collector_id;
+            let page = match client.erasures_after(collector_id, after).await {
                 Ok(page) if page.next_after > after => page,
                 // Health checks report an outage.
                 Ok(_) | Err(CallError::GaveUp { .. }) => return Ok(()),
                 Err(error) => return Err(error.into()),
             };
+
+            // The cursor moves only once the erasures are durable, so a crash repeats them.
             self.memory.erase(&page.erasures).await?;
             self.storage
                 .store

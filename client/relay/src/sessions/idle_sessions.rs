@@ -31,7 +31,9 @@ impl IdleSessions {
     /// Returns the current session of a caller, agent and person, given their digest.
     pub(crate) async fn current(&self, store: &RelayStore, owner: &[u8]) -> Result<String, Fault> {
         let key = format!("mcp-session:{}", hex::encode(owner));
-        let (mut known, now_s) = (self.0.lock().await, now_s());
+        let mut known = self.0.lock().await;
+        let now_s = now_s();
+
         let last = match known.get(&key) {
             Some(last) => Some(last.clone()),
             None => store.json_record(&key)?,
@@ -41,12 +43,12 @@ impl IdleSessions {
             Some(last) => last.id,
             None => format!("mcp-{}", uuid::Uuid::now_v7()),
         };
+
         let session = IdleSession {
             id: id.clone(),
             used_s: now_s,
         };
-        // Cannot fail: it has no floats, and no maps.
-        let record = serde_json::to_vec(&session).unwrap_or_default();
+        let record = serde_json::to_vec(&session).expect("a session has no maps");
         store
             .write_best_effort(vec![WriteOp::PutIdempotencyRecord {
                 key: key.clone(),
@@ -54,6 +56,7 @@ impl IdleSessions {
                 at_s: NEVER_EXPIRES_S,
             }])
             .await;
+
         known.retain(|_, other| now_s < other.used_s + IDLE_S);
         known.insert(key, session);
         Ok(id)

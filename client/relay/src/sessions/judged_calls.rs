@@ -89,9 +89,8 @@ pub(crate) struct UnmatchedCall {
 /// Removes the description of a command: the model words it differently each time, and an approval
 /// is for one exact call.
 pub(crate) fn remove_description(arguments: &mut Value) {
-    if let Some(arguments) = arguments
-        .as_object_mut()
-        .filter(|it| it.contains_key("command"))
+    if let Some(arguments) = arguments.as_object_mut()
+        && arguments.contains_key("command")
     {
         arguments.remove("description");
     }
@@ -104,10 +103,11 @@ pub(crate) fn arguments_digest(
 ) -> Result<Vec<u8>, Fault> {
     remove_description(&mut arguments);
     arguments.sort_all_objects();
-    Ok(content
+
+    let digest = content
         .policy
-        .keyed_digest(tenant, &["call arguments", &arguments.to_string()])?
-        .to_vec())
+        .keyed_digest(tenant, &["call arguments", &arguments.to_string()])?;
+    Ok(digest.to_vec())
 }
 
 /// Returns the session that holds a conversation's calls, including those of its sub-agents.
@@ -129,6 +129,7 @@ impl JudgedCall {
         if request.action_key.is_none() || request.call_id.is_empty() {
             return Ok(None);
         }
+
         // The relay gives a call without an id that of its request.
         let has_own_id = request.id.as_ref() != Some(&request.call_id);
         let call = Self {
@@ -145,10 +146,9 @@ impl JudgedCall {
                 arguments_digest(content, &event.tenant_id, request.arguments.clone())?
             },
         };
-        Ok(Some((
-            root(&request.session, &request.parent_session).to_owned(),
-            call,
-        )))
+
+        let root = root(&request.session, &request.parent_session);
+        Ok(Some((root.to_owned(), call)))
     }
 
     pub(crate) fn tool(&self) -> Option<&v1::Tool> {
@@ -182,6 +182,9 @@ impl CallerRecords<'_> {
             call.encode_to_vec(),
             CALL_KEPT_S,
         )];
+
+        // Later reports find a call without an id by its arguments. The time in the key sorts such
+        // calls, oldest first.
         if !call.arguments_digest.is_empty() {
             let position = format!("{:020} {}", clock::now_unix_ns(), call.id());
             writes.push(put(
@@ -190,6 +193,7 @@ impl CallerRecords<'_> {
                 CALL_KEPT_S,
             ));
         }
+
         if call.is_allowed {
             self.store.write_best_effort(writes).await;
         } else if let Err(fault) = self.store.write(writes).await {
@@ -210,15 +214,13 @@ impl CallerRecords<'_> {
         let mut calls = Vec::new();
         for position in self.store.idempotency_keys(&prefix)? {
             let key = format!("{prefix}{position}");
-            if let Some(id) = self
-                .store
-                .idempotency_record(&key)?
-                .filter(|id| !id.is_empty())
+
+            // `UnmatchedCall::matched` leaves an empty record.
+            if let Some(id) = self.store.idempotency_record(&key)?
+                && !id.is_empty()
+                && let Some(call) = self.call(root, &String::from_utf8_lossy(&id))?
             {
-                calls.extend(
-                    self.call(root, &String::from_utf8_lossy(&id))?
-                        .map(|call| UnmatchedCall { key, call }),
-                );
+                calls.push(UnmatchedCall { key, call });
             }
         }
         Ok(calls)
@@ -248,12 +250,8 @@ impl CallerRecords<'_> {
             hooked.encode_to_vec(),
             CONVERSATION_KEPT_S,
         );
-        self.store
-            .write_best_effort(vec![
-                session,
-                self.note_sighting(SightingKind::Hook, &hooked.session),
-            ])
-            .await;
+        let sighting = self.note_sighting(SightingKind::Hook, &hooked.session);
+        self.store.write_best_effort(vec![session, sighting]).await;
     }
 
     pub(crate) fn session(self, conversation: &str) -> Result<Option<HookedSession>, Fault> {
@@ -261,15 +259,12 @@ impl CallerRecords<'_> {
     }
 
     pub(crate) fn note_sighting(self, kind: SightingKind, session: &str) -> WriteOp {
-        put(
-            self.key(kind.name(), &[]),
-            Sighting {
-                session: session.to_owned(),
-                at_s: now_s(),
-            }
-            .encode_to_vec(),
-            CONVERSATION_KEPT_S,
-        )
+        let key = self.key(kind.name(), &[]);
+        let sighting = Sighting {
+            session: session.to_owned(),
+            at_s: now_s(),
+        };
+        put(key, sighting.encode_to_vec(), CONVERSATION_KEPT_S)
     }
 
     pub(crate) fn sighting(self, kind: SightingKind) -> Result<Option<Sighting>, Fault> {

@@ -125,7 +125,8 @@ pub(crate) struct SessionMemory {
 
 impl SessionMemory {
     pub(crate) fn open(directory: &Path, bytes_max: u64) -> Result<Self> {
-        let (mut index, mut dropped) = (MemoryIndex::default(), Vec::new());
+        let mut index = MemoryIndex::default();
+        let mut dropped = Vec::new();
         let store = SealedStore::open(directory, |id, _, record| {
             match serde_json::from_slice(&record) {
                 Ok(stored) => dropped.extend(
@@ -137,12 +138,16 @@ impl SessionMemory {
                 Err(_) => dropped.push(id),
             }
         });
+
         let memory = Self {
             store: store.with_context(|| format!("cannot open {}", directory.display()))?,
             index: Mutex::new(index),
             bytes_max,
         };
-        dropped.into_iter().for_each(|id| memory.store.remove(id));
+
+        for id in dropped {
+            memory.store.remove(id);
+        }
         memory.expire();
         Ok(memory)
     }
@@ -159,26 +164,35 @@ impl SessionMemory {
             scope: scope.clone(),
             item,
         };
-        // Cannot fail: every map has strings as keys.
-        let record = serde_json::to_vec(&stored).unwrap_or_default();
-        let (bytes, mut index) = (record.len(), self.index());
-        let (kind, was_empty) = (index.kind(&stored.item), !index.trees.contains_key(tree));
+        let record = serde_json::to_vec(&stored).expect("every map has strings as keys");
+        let bytes = record.len();
+
+        let mut index = self.index();
+        let kind = index.kind(&stored.item);
+        let was_empty = !index.trees.contains_key(tree);
+
         let has_room = self.store.free_bytes() >= DISK_RESERVE_BYTES
             && self.store.unwritten_bytes() <= UNWRITTEN_BYTES_MAX;
         // A result has its call's arguments beside it, and JSON escapes some letters.
-        if !has_room || bytes > 3 * TEXT_BYTES_MAX || bytes as u64 > self.bytes_max {
-            index
-                .take_named(tree, kind)
-                .into_iter()
-                .for_each(|outdated| self.store.remove(outdated.id));
+        let is_too_large = bytes > 3 * TEXT_BYTES_MAX || bytes as u64 > self.bytes_max;
+        if !has_room || is_too_large {
+            // An older item of the same name must not pass for the newest.
+            if let Some(outdated) = index.take_named(tree, kind) {
+                self.store.remove(outdated.id);
+            }
             return StoreResult {
                 was_empty,
                 lost_written: kind == ItemKind::Written,
             };
         }
-        let dropped = index.insert(self.store.put(None, record), bytes, stored);
-        dropped.iter().for_each(|item| self.store.remove(item.id));
+
+        let id = self.store.put(None, record);
+        let dropped = index.insert(id, bytes, stored);
+        for item in &dropped {
+            self.store.remove(item.id);
+        }
         self.forget_oldest(&mut index, |index, _| index.bytes > self.bytes_max);
+
         StoreResult {
             was_empty,
             lost_written: dropped.iter().any(|item| item.kind == ItemKind::Written),
@@ -192,6 +206,7 @@ impl SessionMemory {
                 !matches!(kind, ItemKind::Record(_) | ItemKind::Call(_))
             })
             .await;
+
         let text = |item| {
             if let Some(MemoryItem::Text(text, source)) = item {
                 (text, source)
@@ -217,6 +232,7 @@ impl SessionMemory {
             .map(|uri| ItemKind::Record(self.index().hasher.hash_one(uri)))
             .collect();
         let items = self.read(tree, |kind| kinds.contains(&kind)).await;
+
         items
             .into_iter()
             .filter_map(|item| {
@@ -233,6 +249,8 @@ impl SessionMemory {
     pub(crate) async fn call(&self, tree: &str, request_key: &str) -> Option<Box<ToolCall>> {
         let wanted = ItemKind::Call(self.index().hasher.hash_one(request_key));
         let item = self.read(tree, |kind| kind == wanted).await.pop()??;
+
+        // The index has only the key's hash, which another key may share.
         if let MemoryItem::Call(key, call) = item {
             (key == request_key).then_some(call)
         } else {
@@ -243,10 +261,9 @@ impl SessionMemory {
     pub(crate) fn forget_call(&self, tree: &str, request_key: &str) {
         let mut index = self.index();
         let kind = ItemKind::Call(index.hasher.hash_one(request_key));
-        index
-            .take_named(tree, kind)
-            .into_iter()
-            .for_each(|item| self.store.remove(item.id));
+        if let Some(item) = index.take_named(tree, kind) {
+            self.store.remove(item.id);
+        }
     }
 
     /// Forgets the trees that have been idle for too long.
@@ -259,11 +276,15 @@ impl SessionMemory {
     /// Forgets every tree that an erasure concerns. On return that is durable.
     pub(crate) async fn erase(&self, erasures: &[v1::ErasureSummary]) -> std::io::Result<()> {
         let is_erased = |scope: &ErasureScope| {
-            erasures.iter().any(|it| {
-                scope.subjects.contains(&it.subject)
-                    || it.session_ids.iter().any(|id| scope.sessions.contains(id))
+            erasures.iter().any(|erasure| {
+                scope.subjects.contains(&erasure.subject)
+                    || erasure
+                        .session_ids
+                        .iter()
+                        .any(|id| scope.sessions.contains(id))
             })
         };
+
         {
             let mut index = self.index();
             let erased: Vec<_> = index
@@ -277,6 +298,7 @@ impl SessionMemory {
                 .flat_map(|key| index.remove(key))
                 .for_each(|item| self.store.remove(item.id));
         }
+
         self.sync().await
     }
 
@@ -297,17 +319,14 @@ impl SessionMemory {
         index: &mut MemoryIndex,
         is_due: impl Fn(&MemoryIndex, &TreeIndex) -> bool,
     ) {
-        while let Some(key) = index
-            .by_age
-            .values()
-            .next()
-            .filter(|key| index.trees.get(*key).is_some_and(|it| is_due(index, it)))
-            .cloned()
+        while let Some(key) = index.by_age.values().next()
+            && let Some(oldest) = index.trees.get(key)
+            && is_due(index, oldest)
         {
-            index
-                .remove(&key)
-                .into_iter()
-                .for_each(|item| self.store.remove(item.id));
+            let key = key.clone();
+            for item in index.remove(&key) {
+                self.store.remove(item.id);
+            }
         }
     }
 
@@ -327,6 +346,7 @@ impl SessionMemory {
         if ids.is_empty() {
             return Vec::new();
         }
+
         let records = self.store.read(ids).await.into_iter();
         records
             .map(|record| {
@@ -363,16 +383,20 @@ impl MemoryIndex {
             bytes: ITEM_BYTES_MIN.max(bytes as u64),
         };
         let mut dropped = Vec::from_iter(self.take_named(&stored.tree, item.kind));
+
         let tree = self.trees.entry(stored.tree.clone()).or_default();
         if self.by_age.get(&tree.newest) == Some(&stored.tree) {
             self.by_age.remove(&tree.newest);
         }
-        (tree.last_s, tree.newest) = (stored.at_s, id.0);
+        tree.last_s = stored.at_s;
+        tree.newest = id.0;
         self.by_age.insert(id.0, stored.tree);
+
         tree.scope.subjects.extend(stored.scope.subjects);
         tree.scope.sessions.extend(stored.scope.sessions);
         tree.items.push(item);
         self.bytes += item.bytes;
+
         while let Some(position) = tree.next_to_drop() {
             let item = tree.items.remove(position);
             self.bytes -= item.bytes;
@@ -383,12 +407,13 @@ impl MemoryIndex {
 
     /// Takes the record or the call of the same name.
     fn take_named(&mut self, tree: &str, kind: ItemKind) -> Option<IndexedItem> {
-        let items = &mut self
-            .trees
-            .get_mut(tree)
-            .filter(|_| matches!(kind, ItemKind::Record(_) | ItemKind::Call(_)))?
-            .items;
-        let item = items.remove(items.iter().rposition(|item| item.kind == kind)?);
+        if !matches!(kind, ItemKind::Record(_) | ItemKind::Call(_)) {
+            return None;
+        }
+
+        let items = &mut self.trees.get_mut(tree)?.items;
+        let position = items.iter().rposition(|item| item.kind == kind)?;
+        let item = items.remove(position);
         self.bytes -= item.bytes;
         Some(item)
     }
@@ -407,25 +432,27 @@ impl TreeIndex {
     /// Prompts, and what agents wrote, may take a quarter and a half of a full tree. Of the rest,
     /// untrusted results go last: they are the only record of what an attacker has suggested.
     fn next_to_drop(&self) -> Option<usize> {
-        let bytes = |of: &dyn Fn(ItemKind) -> bool| {
+        let bytes = |is_counted: &dyn Fn(ItemKind) -> bool| {
             self.items
                 .iter()
-                .filter(|item| of(item.kind))
+                .filter(|item| is_counted(item.kind))
                 .map(|item| item.bytes)
                 .sum::<u64>()
         };
         if bytes(&|_| true) <= TREE_BYTES_MAX {
             return None;
         }
+
         let shares = [
             (ItemKind::Prompt, 4),
             (ItemKind::Written, 2),
             (ItemKind::Result { is_untrusted: true }, 4),
         ];
-        let over = shares
+        let over_share = shares
             .iter()
-            .find(|(kind, part)| bytes(&|it| it == *kind) > TREE_BYTES_MAX / part);
-        self.items.iter().position(|item| match over {
+            .find(|(kind, divisor)| bytes(&|other| other == *kind) > TREE_BYTES_MAX / divisor);
+
+        self.items.iter().position(|item| match over_share {
             Some((kind, _)) => item.kind == *kind,
             None => shares.iter().all(|(kind, _)| item.kind != *kind),
         })

@@ -72,9 +72,10 @@ pub(crate) fn session_texts(prompt: &str, intent: &v1::IntentDeclared) -> Vec<Se
 }
 
 fn is_own_result(inserted: &str) -> bool {
-    RESULT_MARKERS
+    let begins_with_result = RESULT_MARKERS
         .iter()
-        .any(|marker| inserted.trim_start().starts_with(marker))
+        .any(|marker| inserted.trim_start().starts_with(marker));
+    begins_with_result
         && !MESSAGE_MARKERS
             .iter()
             .any(|marker| inserted.contains(marker))

@@ -37,12 +37,12 @@ impl PromptRecord {
         session: &str,
         turn: Option<&str>,
     ) -> Vec<WriteOp> {
-        // Cannot fail: it has no floats, and no maps with non-string keys.
-        let record = serde_json::to_vec(self).unwrap_or_default();
+        let record = serde_json::to_vec(self).expect("the record has no maps");
         let keys = [
             Some(key(caller.name(), session, None)),
             turn.map(|turn| key(caller.name(), session, Some(turn))),
         ];
+
         keys.into_iter()
             .flatten()
             .map(|key| WriteOp::PutIdempotencyRecord {

@@ -49,31 +49,35 @@ impl Sessions {
     ) -> Result<(), Fault> {
         for item in items {
             if matches!(item, MemoryItem::Text(SessionText::Gap, _)) {
-                update.mark(
-                    session,
-                    TreeState {
-                        has_gap: true,
-                        ..TreeState::default()
-                    },
-                )?;
+                let gap = TreeState {
+                    has_gap: true,
+                    ..TreeState::default()
+                };
+                update.mark(session, gap)?;
                 continue;
             }
+
             let tree = update.tree(session)?;
             let has_written = matches!(item, MemoryItem::Text(SessionText::Written(_), _));
-            let read_free_text = matches!(&item, MemoryItem::Text(SessionText::Result(result), _) if result.is_free_text());
+            let read_free_text = match &item {
+                MemoryItem::Text(SessionText::Result(result), _) => result.is_free_text(),
+                _ => false,
+            };
+
             // After a gap no result vouches, so it no longer matters what agents write.
-            if !(has_written && tree.state.has_gap) {
-                let stored = self.memory.remember(&tree.key, scope, item);
-                let has_gap = stored.lost_written || (stored.was_empty && tree.state.has_written);
-                update.mark(
-                    session,
-                    TreeState {
-                        read_free_text,
-                        has_written,
-                        has_gap,
-                    },
-                )?;
+            if has_written && tree.state.has_gap {
+                continue;
             }
+
+            // If agents have written in a tree whose memory is empty, that text was forgotten.
+            let stored = self.memory.remember(&tree.key, scope, item);
+            let has_gap = stored.lost_written || (stored.was_empty && tree.state.has_written);
+            let state = TreeState {
+                read_free_text,
+                has_written,
+                has_gap,
+            };
+            update.mark(session, state)?;
         }
         Ok(())
     }
@@ -85,27 +89,20 @@ impl Sessions {
             let Some(name) = name else {
                 return Ok(BTreeSet::new());
             };
-            Ok([
-                name.clone(),
-                self.storage
-                    .content
-                    .privacy
-                    .pseudonym(self.registration.tenant_id(), name)?,
-            ]
-            .into())
+            let privacy = &self.storage.content.privacy;
+            let pseudonym = privacy.pseudonym(self.registration.tenant_id(), name)?;
+            Ok([name.clone(), pseudonym].into())
         };
-        let mut subjects = spellings(
-            event
-                .attribution
-                .as_ref()
-                .and_then(|by| by.initiator.as_ref())
-                .map(|it| &it.subject),
-        )?;
+
+        let initiator = event
+            .attribution
+            .as_ref()
+            .and_then(|attribution| attribution.initiator.as_ref());
+        let mut subjects = spellings(initiator.map(|initiator| &initiator.subject))?;
         subjects.extend(proofline_client::owner_tags(event));
-        Ok(ErasureScope {
-            subjects,
-            sessions: spellings(event.session.as_ref().map(|it| &it.session_id))?,
-        })
+
+        let sessions = spellings(event.session.as_ref().map(|session| &session.session_id))?;
+        Ok(ErasureScope { subjects, sessions })
     }
 
     /// Notes that a call runs of which the relay no longer knows anything.
@@ -130,24 +127,22 @@ impl Sessions {
                 TextSource::default(),
             )
         });
-        self.remember(
-            &mut update,
-            &call.session,
-            &call.scope,
-            written.into_iter().chain(MemoryItem::of_call(key, call)),
-        )?;
-        update.mark(
-            &call.session,
-            TreeState {
-                read_free_text: call.is_untrusted,
-                ..TreeState::default()
-            },
-        )?;
+        let items = written.into_iter().chain(MemoryItem::of_call(key, call));
+        self.remember(&mut update, &call.session, &call.scope, items)?;
+
+        let state = TreeState {
+            read_free_text: call.is_untrusted,
+            ..TreeState::default()
+        };
+        update.mark(&call.session, state)?;
         update.commit().await?;
-        let learned = call
-            .new_targets
+
+        let judged_targets: &[String] = match clearance {
+            Clearance::Verdict => &call.new_targets,
+            Clearance::FailOpen => &[],
+        };
+        let learned = judged_targets
             .iter()
-            .filter(|_| clearance == Clearance::Verdict)
             .map(|key| WriteOp::PutIdempotencyRecord {
                 key: key.clone(),
                 record: Vec::new(),
@@ -162,7 +157,8 @@ impl Sessions {
                 at_s: now_s(),
             });
         let writes: Vec<_> = learned.chain(spawned).collect();
-        // The next request must see them.
+
+        // This write is awaited, because the next request must see these records.
         if writes.is_empty() {
             Ok(())
         } else {
@@ -178,10 +174,16 @@ impl Sessions {
         intent: &v1::Event,
         arguments: &Value,
     ) -> Result<Vec<String>, Fault> {
-        let is_spawn = matches!(&intent.body, Some(Body::ActionIntent(intent)) if intent.verb() == v1::ActionVerb::Spawn);
+        let is_spawn = match &intent.body {
+            Some(Body::ActionIntent(action)) => action.verb() == v1::ActionVerb::Spawn,
+            _ => false,
+        };
+        if !is_spawn {
+            return Ok(Vec::new());
+        }
+
         let texts = arguments
             .as_object()
-            .filter(|_| is_spawn)
             .into_iter()
             .flat_map(|members| members.values().filter_map(Value::as_str));
         texts
@@ -192,23 +194,20 @@ impl Sessions {
     }
 
     fn spawn_key(&self, caller: &str, event: &v1::Event, prompt: &str) -> Result<String, Fault> {
+        let content = &self.storage.content;
+        let tenant_id = self.registration.tenant_id();
+
         let subject = event
             .attribution
             .as_ref()
-            .and_then(|by| by.initiator.as_ref())
-            .map_or("", |it| &it.subject);
-        let subject = self
-            .storage
-            .content
-            .privacy
-            .pseudonym(self.registration.tenant_id(), subject)?;
-        Ok(format!(
-            "spawned:{}",
-            hex::encode(self.storage.content.policy.keyed_digest(
-                self.registration.tenant_id(),
-                &["spawn", caller, &subject, prompt.trim()]
-            )?)
-        ))
+            .and_then(|attribution| attribution.initiator.as_ref())
+            .map_or("", |initiator| &initiator.subject);
+        let subject = content.privacy.pseudonym(tenant_id, subject)?;
+
+        let digest = content
+            .policy
+            .keyed_digest(tenant_id, &["spawn", caller, &subject, prompt.trim()])?;
+        Ok(format!("spawned:{}", hex::encode(digest)))
     }
 
     /// Links the sessions that a reported event shows to be parent and child.
@@ -227,15 +226,15 @@ impl Sessions {
                 update.link(&handed.to_session_id, &report.session)
             }
             (Some(Body::IntentDeclared(_)), Some(prompt)) => {
-                let spawner = self.storage.store.idempotency_record(&self.spawn_key(
-                    caller.name(),
-                    event,
-                    prompt,
-                )?)?;
-                update.link(
-                    &report.session,
-                    &String::from_utf8_lossy(&spawner.unwrap_or_default()),
-                )
+                // A prompt that a spawning call has passed on makes this session the child of that
+                // call's session. An empty parent links nothing.
+                let key = self.spawn_key(caller.name(), event, prompt)?;
+                let spawner = self
+                    .storage
+                    .store
+                    .idempotency_record(&key)?
+                    .unwrap_or_default();
+                update.link(&report.session, &String::from_utf8_lossy(&spawner))
             }
             _ => Ok(()),
         }
@@ -301,6 +300,7 @@ impl Sessions {
                 format!("the stored definition of tool {tool:?} is damaged: {error}"),
             )
         };
+
         let record = self
             .storage
             .store
@@ -320,6 +320,7 @@ pub(crate) fn hints_write(
     let Some(Body::ToolDefined(tool)) = &event.body else {
         return None;
     };
+
     let record = serde_json::to_vec(&ToolHints::of_definition(report.definition.as_ref()?)).ok()?;
     Some(WriteOp::PutIdempotencyRecord {
         key: hints_key(caller, &tool.server_id, &tool.name),

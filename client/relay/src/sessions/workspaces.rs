@@ -37,6 +37,7 @@ pub(crate) async fn project(
     let Some(project) = inherited.or_else(|| cwd.map(str::to_owned)) else {
         return Ok(None);
     };
+
     store
         .put_idempotency_record(key, project.clone().into_bytes(), now_s() + PROJECT_KEPT_S)
         .await?;
@@ -86,10 +87,10 @@ pub(crate) fn of_reported_call(
     let Some(project) = read(store, &project_key(caller, session))? else {
         return Ok(None);
     };
+
+    let cwd = read(store, &call_key(caller, session, call_id))?;
     Ok(Some(Workspace::new(
-        read(store, &call_key(caller, session, call_id))?
-            .as_ref()
-            .unwrap_or(&project),
+        cwd.as_ref().unwrap_or(&project),
         &project,
     )))
 }

@@ -51,23 +51,23 @@ impl TenantContent {
         let privacy = Privacy::new(client, directory).with_redactor(redactor(config)?);
         privacy.digest_key(&config.id)?;
         privacy.pseudonym(&config.id, "anyone@example.com")?;
+
         let mut limits = ContentLimits::default();
-        (limits.bytes, limits.callers, limits.unclaimed_timeout) = (
-            config.content_max_mib.saturating_mul(1 << 20),
-            callers,
-            None,
-        );
+        limits.bytes = config.content_max_mib.saturating_mul(1 << 20);
+        limits.callers = callers;
+        // `UnclaimedSweep` decides instead, because it knows what has been delivered.
+        limits.unclaimed_timeout = None;
+
         let path = directory.join("content");
-        let queue =
-            ContentQueue::open(client, collector_id, &path, limits).map_err(|error| match error
-                .kind()
-            {
-                std::io::ErrorKind::WouldBlock => anyhow!(
-                    "{} is in use by another process: stop the relay first",
-                    directory.display()
-                ),
-                _ => anyhow!("cannot open {}: {error}", path.display()),
-            })?;
+        let open_error = |error: std::io::Error| match error.kind() {
+            std::io::ErrorKind::WouldBlock => anyhow!(
+                "{} is in use by another process: stop the relay first",
+                directory.display()
+            ),
+            _ => anyhow!("cannot open {}: {error}", path.display()),
+        };
+        let queue = ContentQueue::open(client, collector_id, &path, limits).map_err(open_error)?;
+
         Ok(Self {
             policy: ContentPolicy::new(privacy.clone()),
             privacy,
@@ -115,10 +115,12 @@ impl TenantContent {
         caller: &str,
         result: Option<&Value>,
     ) -> Result<Option<v1::Commitment>, Fault> {
-        let Some(result) = result.filter(|_| self.stores(ContentKind::Result)) else {
-            return Ok(None);
-        };
-        Ok(Some(self.queue.push(caller, self.policy.result(result)?)))
+        match result {
+            Some(result) if self.stores(ContentKind::Result) => {
+                Ok(Some(self.queue.push(caller, self.policy.result(result)?)))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Filters the event of a report, and returns the content to attach to it. Payloads are stored
@@ -135,6 +137,7 @@ impl TenantContent {
             ));
         }
         self.privacy.filter(event).map_err(Fault::from)?;
+
         let mut contents = Vec::new();
         for payload in &report.payloads {
             let (bytes, media_type) = read(payload)?;
@@ -143,6 +146,7 @@ impl TenantContent {
             } else {
                 &payload.media_type
             };
+
             let content = match (
                 &event.body,
                 payload.name.as_str(),
@@ -155,6 +159,7 @@ impl TenantContent {
             };
             contents.push(content.map_err(Fault::from)?);
         }
+
         let is_given = |name: &str| report.payloads.iter().any(|payload| payload.name == name);
         let (kind, content) = match (
             &event.body,
@@ -181,6 +186,9 @@ impl TenantContent {
             }
         };
         let content = content.map_err(Fault::from)?;
+
+        // Binding the arguments has added their commitment to the event. It must not stay if they
+        // are not stored.
         if self.stores(kind) {
             contents.push(content);
         } else {
@@ -228,6 +236,7 @@ impl UnclaimedSweep {
             self.since = Instant::now();
             return;
         };
+
         if self.since.elapsed() >= UNCLAIMED_TIMEOUT
             && settled >= *self.position.get_or_insert(newest)
         {

@@ -66,6 +66,7 @@ impl TenantDirectory {
             lane: 0,
         };
         let signer = LaneSigner::new(lane, Arc::new(read_key(&collector.key)?));
+
         let path = tenant_path(&relay.data_dir, &config.id);
         fs::DirBuilder::new()
             .recursive(true)
@@ -73,6 +74,7 @@ impl TenantDirectory {
             .create(&path)
             .with_context(|| path.display().to_string())?;
         client.keep_members_in(&path.join("members"));
+
         let callers = relay
             .callers
             .iter()
@@ -81,6 +83,7 @@ impl TenantDirectory {
         let content =
             TenantContent::open(config, callers, &client, &signer.name().collector_id, &path)?;
         let document_keys = Arc::new(DocumentKeys::open(&path.join("telemetry-keys"))?);
+
         Ok(Self {
             path,
             client,
@@ -175,6 +178,7 @@ fn collector(config: &TenantConfig) -> Result<CollectorTable> {
         "collector {:?} is registered for another tenant",
         own.id
     );
+
     Ok(CollectorTable {
         key: config
             .profile
@@ -187,17 +191,14 @@ fn collector(config: &TenantConfig) -> Result<CollectorTable> {
 
 /// Returns the name of a directory for a tenant: any two have different ones.
 fn file_name(tenant: &str) -> String {
-    let plain = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'_';
-    tenant
-        .bytes()
-        .map(|it| {
-            if plain(it) {
-                char::from(it).to_string()
-            } else {
-                format!("%{it:02x}")
-            }
-        })
-        .collect()
+    let escape = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_' {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02x}")
+        }
+    };
+    tenant.bytes().map(escape).collect()
 }
 
 #[cfg(test)]

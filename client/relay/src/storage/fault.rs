@@ -141,7 +141,7 @@ impl From<AppendError> for Fault {
 
 impl From<Fault> for ApiError {
     fn from(fault: Fault) -> Self {
-        let word = match fault.cause {
+        let code = match fault.cause {
             FaultCause::DiskFull | FaultCause::DiskError | FaultCause::QueueFull => {
                 ErrorCode::JournalFull
             }
@@ -150,6 +150,6 @@ impl From<Fault> for ApiError {
             | FaultCause::QuotaExceeded
             | FaultCause::LedgerRefuses => ErrorCode::LedgerAway,
         };
-        Self::new(word, fault.message)
+        Self::new(code, fault.message)
     }
 }

@@ -20,7 +20,7 @@ impl QueuedEvent {
         let session = event
             .session
             .as_ref()
-            .map_or_else(String::new, |it| it.session_id.clone());
+            .map_or_else(String::new, |session| session.session_id.clone());
         Self {
             event: event.encode_to_vec().into(),
             session,

@@ -81,28 +81,31 @@ impl SpooledDocument {
             troubles,
             instances,
             ..
-        } = match self.is_json {
-            true => read_json(
+        } = if self.is_json {
+            read_json(
                 &String::from_utf8_lossy(&self.body),
                 InputPosition::default(),
-            )?,
-            false => read_protobuf(&self.body, InputPosition::default())?,
+            )?
+        } else {
+            read_protobuf(&self.body, InputPosition::default())?
         };
+
         let why = troubles
             .first()
-            .map(|it| format!("{}: {}", it.span, it.fault))
+            .map(|trouble| format!("{}: {}", trouble.span, trouble.fault))
             .unwrap_or_default();
         let mut refused = RejectedRecords {
             count: troubles.len() as u64,
             why,
         };
-        let is_own = |mut span: Span| {
+
+        let without_service = |mut span: Span| {
             if self.agent.is_some() {
                 span.forget_service();
             }
             span
         };
-        let may_say = |span: &Span| {
+        let is_permitted = |span: &Span| {
             let acts_as_own = self.agent.is_some() && span.sub_agent().is_some();
             let foreign = span
                 .agent()
@@ -117,7 +120,12 @@ impl SpooledDocument {
             }
             foreign.is_none()
         };
-        let spans = spans.into_iter().map(is_own).filter(may_say).collect();
+
+        let spans = spans
+            .into_iter()
+            .map(without_service)
+            .filter(is_permitted)
+            .collect();
         Ok((spans, instances, refused))
     }
 }
@@ -131,7 +139,8 @@ pub(crate) struct DocumentKeys {
 
 impl DocumentKeys {
     pub(crate) fn open(directory: &Path) -> Result<Self> {
-        let (mut keys, mut unused) = (HashMap::new(), Vec::new());
+        let mut keys = HashMap::new();
+        let mut unused = Vec::new();
         let found = |id, number: Option<u64>, key: Vec<u8>| match number
             .zip(SealingKey::from_bytes(&key))
         {
@@ -142,7 +151,10 @@ impl DocumentKeys {
         };
         let store = SealedStore::open(directory, found)
             .with_context(|| format!("cannot open {}", directory.display()))?;
-        unused.into_iter().for_each(|id| store.remove(id));
+
+        for id in unused {
+            store.remove(id);
+        }
         Ok(Self {
             store,
             keys: Mutex::new(keys),
@@ -158,15 +170,17 @@ impl DocumentKeys {
     pub(crate) fn seal(&self, number: u64, document: &SpooledDocument) -> io::Result<Vec<u8>> {
         let mut body = document.body.to_vec();
         let key = SealingKey::seal(&mut body)?;
+
         let id = self.store.put(Some(number), key.as_bytes().to_vec());
         if let Some((earlier, _)) = self.keys().insert(number, (id, key)) {
             self.store.remove(earlier);
         }
-        Ok(SpooledDocument {
+
+        let sealed = SpooledDocument {
             body: body.into(),
             ..document.clone()
-        }
-        .encode_to_vec())
+        };
+        Ok(sealed.encode_to_vec())
     }
 
     /// Encrypts the row of a document that release 0.2.0 wrote.

@@ -125,21 +125,23 @@ impl RelayStore {
     pub(crate) fn open(path: &Path, waiting_max: u64, gaps: GapPolicy) -> Result<Self> {
         let database = Arc::new(Database::new(path));
         let (newest, newest_seen) = watch::channel(gaps.read_to.max(database.reopen(&gaps)?));
-        let (orders, taken) = mpsc::channel(QUEUE_CAPACITY);
+
+        let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let writer = StoreWriter::new(Arc::clone(&database), newest, gaps);
         let thread = std::thread::Builder::new()
             .name("records".to_owned())
-            .spawn(move || writer.run(taken))?;
+            .spawn(move || writer.run(receiver))?;
+
         Ok(Self {
             database,
-            requests: orders,
+            requests,
             newest: newest_seen,
             waiting_max,
             _thread: JoinOnDrop(Some(thread)),
         })
     }
 
-    /// Returns the position of the newest event, and hears of newer ones.
+    /// Returns a receiver for the position of the newest event.
     pub(crate) fn newest(&self) -> watch::Receiver<u64> {
         self.newest.clone()
     }
@@ -172,11 +174,13 @@ impl RelayStore {
         if self.requests.is_closed() {
             return Err(writer_ended());
         }
+
         // The database rounds a large value up to a power of two.
         let needed = RESERVE_BYTES + 2 * bytes as u64;
         match self.free_bytes()? {
             Some(free) if free < needed => {
-                let (free, needed) = (free >> 10, needed >> 10);
+                let free = free >> 10;
+                let needed = needed >> 10;
                 Err(Fault::new(
                     FaultCause::DiskFull,
                     format!(
@@ -194,6 +198,7 @@ impl RelayStore {
         if self.waiting_bytes() + bytes as u64 <= self.waiting_max {
             return Ok(());
         }
+
         let message = format!(
             "{} KiB wait for the ledger, which is all that `journal_max_mib` allows",
             self.waiting_bytes() >> 10
@@ -218,15 +223,11 @@ impl RelayStore {
     /// writer recover from a failure.
     pub(crate) async fn write_best_effort(&self, writes: Vec<WriteOp>) {
         let count = writes.len();
-        // Callers can do nothing about it. `check_disk` fails from now on, so no further call is
-        // allowed.
-        if self
-            .requests
-            .send(WriteRequest { writes, done: None })
-            .await
-            .is_err()
-            && count > 0
-        {
+        let request = WriteRequest { writes, done: None };
+
+        // Callers can do nothing about a writer that has ended. `check_disk` fails from then on, so
+        // no further call is allowed.
+        if self.requests.send(request).await.is_err() && count > 0 {
             tracing::error!(count, "writes were lost: {}", writer_ended());
         }
     }
@@ -304,7 +305,8 @@ impl RelayStore {
         limit: BatchLimit,
     ) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
-            let (mut found, mut event_bytes) = (Vec::new(), 0);
+            let mut found = Vec::new();
+            let mut event_bytes = 0;
             for row in ReadTable::open(read, EVENTS)?
                 .rows((Bound::Excluded(&position.to_be_bytes()), Bound::Unbounded))?
                 .take(limit.events)

@@ -51,18 +51,22 @@ pub(crate) async fn upgrade_store(
     content: &TenantContent,
     documents: &DocumentKeys,
 ) -> Result<()> {
-    let (upgraded, retired) = (path.with_extension("new"), path.with_extension("old"));
+    let upgraded = path.with_extension("new");
+    let retired = path.with_extension("old");
     let context = || {
         format!(
             "cannot upgrade {}, which needs as much free space as its queue takes",
             path.display()
         )
     };
+
     if copy_legacy_store(path, &upgraded, |row| convert(row, content, documents))
         .with_context(context)?
     {
+        // What has moved out of the store must be durable before the store is replaced.
         content.queue.sync().await.with_context(context)?;
         documents.sync().await.with_context(context)?;
+
         let replace = || {
             // An earlier run may have left a link to the file itself.
             fs::remove_file(&retired).or_else(|error| {
@@ -72,12 +76,16 @@ pub(crate) async fn upgrade_store(
                     Err(error)
                 }
             })?;
+
+            // The link keeps the old file reachable, so that it can be overwritten after a crash
+            // too.
             fs::hard_link(path, &retired)?;
             fs::rename(&upgraded, path)?;
             File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
         };
         replace().with_context(context)?;
     }
+
     if retired.exists() {
         overwrite_and_remove(&retired).with_context(context)?;
     }
@@ -94,6 +102,7 @@ fn convert(
         record,
         at_s: Some(now_s() + LEGACY_KEPT_S),
     };
+
     Ok(match row {
         StoreRow::Event(position, row) => {
             for LegacyPayload {
@@ -109,6 +118,8 @@ fn convert(
                     .queue
                     .restore("", Content::verbatim("", "", salt, bytes));
             }
+
+            // Encoding the event again leaves out the payloads, whose tag it no longer has.
             vec![StoreRow::Event(
                 position,
                 QueuedEvent::decode(row.as_slice())?.encode_to_vec(),
@@ -130,6 +141,7 @@ fn convert(
             let Some(waits) = json.get_mut("waits").and_then(Value::as_object_mut) else {
                 return Ok(vec![StoreRow::IdempotencyRecord { key, record, at_s }]);
             };
+
             waits.remove("arguments");
             let event: Vec<u8> =
                 serde_json::from_value(waits.get("event").cloned().unwrap_or(Value::Null))?;

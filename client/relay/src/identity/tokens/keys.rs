@@ -66,7 +66,7 @@ struct DiscoveryDocument {
 
 impl JwksCache {
     pub(super) fn new(config: &IdentityConfig) -> Result<Self> {
-        let place = match &config.keys {
+        let source = match &config.keys {
             Some(keys) if keys.contains("://") => JwksSource::Address(secure(keys)?),
             Some(file) => JwksSource::File(file.clone()),
             None => {
@@ -79,8 +79,9 @@ impl JwksCache {
                 JwksSource::Discovery(secure(issuer)?)
             }
         };
+
         Ok(Self {
-            source: place,
+            source,
             cached: Mutex::default(),
             attempted_at: tokio::sync::Mutex::default(),
         })
@@ -94,29 +95,26 @@ impl JwksCache {
         field: &str,
     ) -> Result<Jwk, ApiError> {
         let (is_known, is_old) = {
-            let held = self.cached();
-            (
-                held.key(id).is_some(),
-                held.fetched_at.is_none_or(|at| at.elapsed() >= CACHE_TTL),
-            )
+            let cached = self.cached();
+            let is_old = cached.fetched_at.is_none_or(|at| at.elapsed() >= CACHE_TTL);
+            (cached.key(id).is_some(), is_old)
         };
+
         if is_old || !is_known {
-            let (cache, patience) = (
-                Arc::clone(self),
-                if is_known {
-                    KNOWN_KEY_TIMEOUT
-                } else {
-                    Duration::MAX
-                },
-            );
-            // The refresh continues after the timeout.
-            drop(
-                tokio::time::timeout(patience, tokio::spawn(async move { cache.refresh().await }))
-                    .await,
-            );
+            let timeout = if is_known {
+                KNOWN_KEY_TIMEOUT
+            } else {
+                Duration::MAX
+            };
+
+            // In a task of its own, so that the refresh continues after the timeout.
+            let cache = Arc::clone(self);
+            let refresh = tokio::spawn(async move { cache.refresh().await });
+            drop(tokio::time::timeout(timeout, refresh).await);
         }
-        let held = self.cached();
-        match (held.key(id), &held.fault) {
+
+        let cached = self.cached();
+        match (cached.key(id), &cached.fault) {
             (Some(key), _) => Ok(key.clone()),
             (None, Some(fault)) => Err(ApiError::new(ErrorCode::IssuerAway, fault)),
             (None, None) => Err(ApiError::invalid(
@@ -134,16 +132,16 @@ impl JwksCache {
         if attempted_at.is_some_and(|at| at.elapsed() < REFRESH_INTERVAL_MIN) {
             return;
         }
+
         let read = self.read().await;
         *attempted_at = Some(Instant::now());
-        let mut held = self.cached();
-        held.fault = read.as_ref().err().map(|error| format!("{error:#}"));
+
+        let mut cached = self.cached();
+        cached.fault = read.as_ref().err().map(|error| format!("{error:#}"));
         match read {
             Ok(set) => {
-                (held.keys, held.fetched_at) = (
-                    set.keys.into_iter().filter_map(signing_key).collect(),
-                    *attempted_at,
-                )
+                cached.keys = set.keys.into_iter().filter_map(signing_key).collect();
+                cached.fetched_at = *attempted_at;
             }
             Err(error) => tracing::warn!("the keys of an issuer cannot be read: {error:#}"),
         }
@@ -187,11 +185,14 @@ impl JwksCache {
 impl CachedKeys {
     /// Without a name the only key is meant.
     fn key(&self, id: Option<&str>) -> Option<&Jwk> {
+        if self.fetched_at.is_none_or(|at| at.elapsed() >= STALE_MAX) {
+            return None;
+        }
+
         match (id, self.keys.as_slice()) {
-            _ if self.fetched_at.is_none_or(|at| at.elapsed() >= STALE_MAX) => None,
             (Some(id), keys) => keys
                 .iter()
-                .find(|it| it.common.key_id.as_deref() == Some(id)),
+                .find(|key| key.common.key_id.as_deref() == Some(id)),
             (None, [only]) => Some(only),
             (None, _) => None,
         }
@@ -207,12 +208,14 @@ fn signing_key(mut key: Map<String, Value>) -> Option<Jwk> {
     let may_verify = key
         .get("key_ops")
         .and_then(Value::as_array)
-        .is_none_or(|operations| operations.iter().any(|it| it == "verify"));
+        .is_none_or(|operations| operations.iter().any(|operation| operation == "verify"));
+    if !is_for_tokens || !may_verify {
+        return None;
+    }
+
     // The library does not know every algorithm that a key may name.
     key.remove("alg");
-    serde_json::from_value(key.into())
-        .ok()
-        .filter(|_| is_for_tokens && may_verify)
+    serde_json::from_value(key.into()).ok()
 }
 
 pub(in crate::identity) fn client(address: &str) -> Result<reqwest::Client> {

@@ -55,6 +55,7 @@ impl<'a> SignedToken<'a> {
         if let Some(extension) = self.header.crit.first() {
             return Err(format!("it needs the extension {extension:?}"));
         }
+
         let is_signed = if self.header.alg == ES512 {
             self.verify_es512(key).is_some()
         } else {
@@ -72,13 +73,21 @@ impl<'a> SignedToken<'a> {
         if key.family() == AlgorithmFamily::Hmac {
             return Err("it is signed with a shared secret, which proves nothing".to_owned());
         }
-        let algorithm = self.header.alg.parse::<Algorithm>().ok().filter(|it| {
-            Validation::new_for_family(key.family())
-                .algorithms
-                .contains(it)
-        });
+
+        // The token chooses the algorithm, so it must be one for this kind of key.
+        let algorithm = self
+            .header
+            .alg
+            .parse::<Algorithm>()
+            .ok()
+            .filter(|algorithm| {
+                Validation::new_for_family(key.family())
+                    .algorithms
+                    .contains(algorithm)
+            });
         let algorithm =
             algorithm.ok_or_else(|| format!("its key does not sign with {:?}", self.header.alg))?;
+
         jsonwebtoken::crypto::verify(self.signature, self.message.as_bytes(), &key, algorithm)
             .map_err(|error| error.to_string())
     }
@@ -87,37 +96,30 @@ impl<'a> SignedToken<'a> {
         let AlgorithmParameters::EllipticCurve(key) = &key.algorithm else {
             return None;
         };
+        if key.curve != EllipticCurve::P521 {
+            return None;
+        }
+
         // Some issuers leave out leading zeros.
         let coordinate = |text: &str| {
-            let bytes = BASE64_URL_SAFE_NO_PAD
-                .decode(text)
-                .ok()
-                .filter(|_| key.curve == EllipticCurve::P521)?;
-            Some(
-                [
-                    vec![0; P521_COORDINATE_BYTES.checked_sub(bytes.len())?],
-                    bytes,
-                ]
-                .concat(),
-            )
+            let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
+            let padding = vec![0; P521_COORDINATE_BYTES.checked_sub(bytes.len())?];
+            Some([padding, bytes].concat())
         };
-        let key = VerifyingKey::from_sec1_bytes(
-            &[vec![4], coordinate(&key.x)?, coordinate(&key.y)?].concat(),
-        )
-        .ok()?;
-        key.verify(
-            self.message.as_bytes(),
-            &Signature::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(self.signature).ok()?).ok()?,
-        )
-        .ok()
+
+        // In SEC 1, an uncompressed point begins with the byte 4.
+        let point = [vec![4], coordinate(&key.x)?, coordinate(&key.y)?].concat();
+        let key = VerifyingKey::from_sec1_bytes(&point).ok()?;
+
+        let signature = BASE64_URL_SAFE_NO_PAD.decode(self.signature).ok()?;
+        let signature = Signature::from_slice(&signature).ok()?;
+        key.verify(self.message.as_bytes(), &signature).ok()
     }
 }
 
 fn json<T: DeserializeOwned>(part: &str) -> Result<T, String> {
-    serde_json::from_slice(
-        &BASE64_URL_SAFE_NO_PAD
-            .decode(part)
-            .map_err(|error| error.to_string())?,
-    )
-    .map_err(|error| error.to_string())
+    let bytes = BASE64_URL_SAFE_NO_PAD
+        .decode(part)
+        .map_err(|error| error.to_string())?;
+    serde_json::from_slice(&bytes).map_err(|error| error.to_string())
 }

@@ -41,8 +41,8 @@ pub struct HookArguments {
 /// Answers one hook, whose JSON comes on standard input. The answer goes to standard output, a
 /// failure to standard error.
 pub async fn hook(arguments: &HookArguments) -> ExitCode {
+    // The read may block, since nothing else runs in this process.
     let mut input = Vec::new();
-    // Nothing else runs in this process. What is cut off is no JSON, and blocks.
     let read = if arguments.status {
         Ok(0)
     } else {
@@ -51,19 +51,20 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
             .context("standard input")
     };
     let input = Bytes::from(input);
+
     let answered = match read {
         Ok(_) => answer(arguments, input.clone()).await,
         Err(error) => Err(error),
     };
+
     match answered {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Proofline: {error:#}");
-            ExitCode::from(if arguments.agent.blocking_event_in(&input).is_some() {
-                EXIT_BLOCK
-            } else {
-                EXIT_WARN
-            })
+
+            // Input that is cut off before it names its event blocks too.
+            let must_block = arguments.agent.blocking_event_in(&input).is_some();
+            ExitCode::from(if must_block { EXIT_BLOCK } else { EXIT_WARN })
         }
     }
 }
@@ -78,21 +79,21 @@ async fn answer(arguments: &HookArguments, input: Bytes) -> Result<()> {
     let (status, answer) = RelayClient::new(&arguments.relay)?
         .call(method, &path, input, REQUEST_TIMEOUT)
         .await?;
-    let said: Option<Map<String, Value>> = serde_json::from_slice(&answer).ok();
+
     // Agents treat output that is not JSON as no decision.
-    let said = said.with_context(|| {
+    let members: Option<Map<String, Value>> = serde_json::from_slice(&answer).ok();
+    let members = members.with_context(|| {
         format!(
             "the server at {} is not a relay: it answered {status}",
             arguments.relay.relay
         )
     })?;
-    ensure!(
-        status.is_success() || arguments.status,
-        "{}",
-        said.get("message")
-            .and_then(Value::as_str)
-            .unwrap_or(status.as_str())
-    );
+    let message = members
+        .get("message")
+        .and_then(Value::as_str)
+        .unwrap_or(status.as_str());
+    ensure!(status.is_success() || arguments.status, "{message}");
+
     let mut output = io::stdout().lock();
     output
         .write_all(&answer)

@@ -87,7 +87,7 @@ impl HookInput {
     pub(super) fn server(&self) -> &str {
         self.mcp_context
             .as_ref()
-            .map_or("", |of| of.server_name.as_str())
+            .map_or("", |context| context.server_name.as_str())
     }
 }
 
@@ -141,6 +141,7 @@ impl CodingAgent {
             .skip(1)
             .map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
         let named: Vec<_> = values.flatten().collect();
+
         Agent::from(self)
             .blocking_events()
             .iter()
@@ -155,11 +156,11 @@ impl CodingAgent {
                 input.tool_name.as_deref(),
                 Some("CronCreate" | "ScheduleWakeup")
             );
-        input
-            .tool_input
-            .get("prompt")
-            .and_then(Value::as_str)
-            .filter(|_| schedules)
+        if !schedules {
+            return None;
+        }
+
+        input.tool_input.get("prompt").and_then(Value::as_str)
     }
 
     /// Returns the answer that stops a call. Claude Code takes only one that names the hook's own
@@ -175,14 +176,20 @@ impl CodingAgent {
 
     /// Says how a call ended.
     pub(super) fn status(self, input: &HookInput) -> ReportedStatus {
-        let member = |name: &str| input.tool_response.get(name).filter(|it| !it.is_null());
+        let member = |name: &str| {
+            input
+                .tool_response
+                .get(name)
+                .filter(|value| !value.is_null())
+        };
+
         match self {
             _ if input.proofline_self_test => ReportedStatus::Cancelled,
             Self::ClaudeCode if input.hook_event_name == "PostToolUse" => ReportedStatus::Succeeded,
             Self::ClaudeCode if input.is_interrupt == Some(true) => ReportedStatus::Cancelled,
             Self::ClaudeCode => ReportedStatus::Failed,
             Self::Codex if member("isError") == Some(&Value::Bool(true)) => ReportedStatus::Failed,
-            // Of a command there is the output, without its exit code. Other tools that fail run no
+            // Codex reports a command's output without its exit code. Other tools that fail run no
             // hook.
             Self::Codex
                 if input.tool_name.as_deref() == Some("Bash") && member("isError").is_none() =>
@@ -215,8 +222,9 @@ impl CodingAgent {
                         "Signal: ",
                     ]
                     .iter()
-                    .any(|it| line.starts_with(it))
+                    .any(|prefix| line.starts_with(prefix))
                 };
+
                 input
                     .tool_response
                     .get("llmContent")?
@@ -227,6 +235,7 @@ impl CodingAgent {
             }
             _ => return None,
         };
+
         code.parse().ok().filter(|code| *code != 0)
     }
 }

@@ -6,7 +6,10 @@
 use proofline_client::AUTOMATIC_PROMPT;
 use serde_json::json;
 
-use super::{CallIds, CodingAgent, HookInput};
+use super::{
+    call_ids::CallIds,
+    dialect::{CodingAgent, HookInput},
+};
 use crate::{
     clock::now_s,
     identity::caller::Caller,
@@ -63,6 +66,7 @@ pub(super) async fn record(
             json!({ "template": AUTOMATIC_PROMPT }),
         );
     }
+
     tenant
         .recorder
         .record_events(&[report], caller, Acknowledgement::EventsOnDisk)
@@ -76,14 +80,10 @@ pub(super) async fn remember_schedule(
     caller: &Caller,
     tenant: &Tenant,
 ) -> Result<(), Fault> {
-    tenant
-        .storage
-        .store
-        .put_idempotency_record(
-            schedule_key(prompt, caller, tenant)?,
-            Vec::new(),
-            now_s() + SCHEDULE_KEPT_S,
-        )
+    let key = schedule_key(prompt, caller, tenant)?;
+    let store = &tenant.storage.store;
+    store
+        .put_idempotency_record(key, Vec::new(), now_s() + SCHEDULE_KEPT_S)
         .await
 }
 

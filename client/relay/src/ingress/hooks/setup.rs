@@ -35,17 +35,20 @@ pub struct SetupArguments {
 /// # Errors
 /// The settings would not work: there is no token, or the relay's address is none.
 pub fn setup(arguments: &SetupArguments) -> Result<()> {
-    let (agent, RemoteArguments { relay, token_file }) =
-        (Agent::from(arguments.agent), &arguments.relay);
+    let agent = Agent::from(arguments.agent);
+    let RemoteArguments { relay, token_file } = &arguments.relay;
+
     let is_socket = relay.starts_with("unix:");
     ensure!(
         is_socket || token_file.is_some(),
         "the hooks need the caller's token: give --token-file FILE, or let `proofline connect` \
          make one"
     );
+    // The client is built only to check the address and the token.
     RelayClient::new(&arguments.relay)?;
+
     let hook = match token_file {
-        // It calls HTTP itself, but not over a socket.
+        // Claude Code can send a hook over HTTP itself, but not over a Unix socket.
         Some(file) if agent == Agent::ClaudeCode && !is_socket => {
             Hook::http(agent, relay, &Token::read(file)?)
         }
@@ -56,23 +59,21 @@ pub fn setup(arguments: &SetupArguments) -> Result<()> {
             token_file.as_deref(),
         )?,
     };
-    println!(
-        "{}",
-        Settings {
-            agent,
-            hook,
-            telemetry: None
-        }
-        .to_text()?
-        .trim()
-    );
-    let place = match agent {
+    let settings = Settings {
+        agent,
+        hook,
+        telemetry: None,
+    };
+    println!("{}", settings.to_text()?.trim());
+
+    let instructions = match agent {
         Agent::ClaudeCode => CLAUDE_CODE,
         Agent::Codex => CODEX,
         Agent::GeminiCli => GEMINI_CLI,
     };
     eprintln!(
-        "\n{place}\nThen run `proofline doctor {}`: without rules in force, every call is allowed.",
+        "\n{instructions}\nThen run `proofline doctor {}`: without rules in force, every call is \
+         allowed.",
         agent.name()
     );
     eprintln!(

@@ -20,7 +20,7 @@ const LEDGER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn status(
     relay: &Relay,
     agent: &str,
-    shown: Option<&str>,
+    authorization: Option<&str>,
     origin: RequestOrigin,
 ) -> Result<HookStatus, ApiError> {
     let agent = CodingAgent::named(agent).ok_or_else(|| {
@@ -29,29 +29,29 @@ pub(super) async fn status(
             format!("there are no hooks for {agent:?}"),
         )
     })?;
-    let (caller, tenant) = relay.caller_with(shown, origin)?;
-    let has_rules = match tokio::time::timeout(
-        LEDGER_TIMEOUT,
-        tenant
-            .registration
-            .client
-            .active_rules(&tenant.registration.collector_id, 0),
-    )
-    .await
-    {
+    let (caller, tenant) = relay.caller_with(authorization, origin)?;
+
+    // The rest of the status is useful even while the ledger is unreachable.
+    let registration = &tenant.registration;
+    let active_rules = registration
+        .client
+        .active_rules(&registration.collector_id, 0);
+    let has_rules = match tokio::time::timeout(LEDGER_TIMEOUT, active_rules).await {
         Ok(Ok(response)) => response.map(|response| !response.rules.is_empty()),
         Ok(Err(_)) | Err(_) => None,
     };
+
     let records = CallerRecords {
         store: &tenant.storage.store,
         caller: caller.name(),
     };
     let sighting = |kind| {
-        Ok::<_, Fault>(records.sighting(kind)?.map(|it| Sighting {
-            session: it.session,
-            at_unix_s: it.at_s,
+        Ok::<_, Fault>(records.sighting(kind)?.map(|stored| Sighting {
+            session: stored.session,
+            at_unix_s: stored.at_s,
         }))
     };
+
     Ok(HookStatus {
         caller: caller.name().to_owned(),
         tenant: tenant.id().to_owned(),

@@ -26,6 +26,7 @@ pub(super) async fn record_run(
     if records.has_outcome(root, call.id())? {
         return Ok(());
     }
+
     let id = uuid::Uuid::now_v7();
     let intent = v1::Event {
         event_id: id.as_bytes().to_vec(),
@@ -38,11 +39,7 @@ pub(super) async fn record_run(
         ..Default::default()
     };
     let outcome = outcome_event(intent.clone(), ran, Vec::new());
-    tenant
-        .queue
-        .enqueue(
-            &[intent, outcome],
-            vec![records.note_outcome(root, call.id())],
-        )
-        .await
+
+    let note = records.note_outcome(root, call.id());
+    tenant.queue.enqueue(&[intent, outcome], vec![note]).await
 }

@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 
 use axum::http::Request;
+use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::*;
 use crate::{
     identity::{caller::CallerRegistry, tokens::TokenVerifier},
     ingress::mcp::UpstreamServers,
-    protocol::request::ReportedStatus,
+    protocol::{
+        request::ReportedStatus,
+        response::{AuthorizationResponse, Verdict},
+    },
 };
 
 fn claude_code(event: &str) -> Value {

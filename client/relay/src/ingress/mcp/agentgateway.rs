@@ -143,33 +143,39 @@ async fn check_request(
         message,
     }: GrpcCall,
 ) -> Result<CheckResult, ApiError> {
-    let asked: McpRequest = decoded(message)?;
-    let said = asked
+    let request: McpRequest = decoded(message)?;
+
+    // The gateway's metadata comes last, so it overrides a client's header of the same name.
+    let client_headers = request
         .headers
         .into_iter()
-        .filter_map(|it| Some((it.key, String::from_utf8(it.value).ok()?)));
-    let said = said.chain(texts(asked.metadata_context)).collect();
-    let by = identify_client(&relay, origin, &headers, &asked.service_names, &said)?;
-    if !McpCall::is_call(&asked.method) {
+        .filter_map(|header| Some((header.key, String::from_utf8(header.value).ok()?)));
+    let metadata = client_headers
+        .chain(texts(request.metadata_context))
+        .collect();
+    let client = identify_client(&relay, origin, &headers, &request.service_names, &metadata)?;
+
+    if !McpCall::is_call(&request.method) {
         return Ok(CheckResult::pass());
     }
-    let params: Value = read(&asked.mcp_request)?;
-    let call = McpCall::read(&asked.method, &params).ok_or_else(|| {
+    let params: Value = read(&request.mcp_request)?;
+    let call = McpCall::read(&request.method, &params).ok_or_else(|| {
         ApiError::invalid("mcp_request", "the call names nothing to call or to read")
     })?;
-    Ok(match relay.mcp.gate.authorize(&by, &call).await {
-        Ok(open) => {
-            let set = vec![Header {
-                key: REQUEST_ID_HEADER.to_owned(),
-                value: open.request_id.clone().into_bytes(),
-            }];
-            relay.mcp.gate.track(by.scoped(&open.request_id), open);
-            CheckResult {
-                header_mutation: Some(HeaderMutation { set }),
-                ..CheckResult::pass()
-            }
-        }
-        Err(why) => CheckResult::refused(why),
+
+    let open = match relay.mcp.gate.authorize(&client, &call).await {
+        Ok(open) => open,
+        Err(why) => return Ok(CheckResult::refused(why)),
+    };
+
+    let set = vec![Header {
+        key: REQUEST_ID_HEADER.to_owned(),
+        value: open.request_id.clone().into_bytes(),
+    }];
+    relay.mcp.gate.track(client.scoped(&open.request_id), open);
+    Ok(CheckResult {
+        header_mutation: Some(HeaderMutation { set }),
+        ..CheckResult::pass()
     })
 }
 
@@ -182,24 +188,26 @@ async fn check_response(
         message,
     }: GrpcCall,
 ) -> Result<CheckResult, ApiError> {
-    let told: McpResponse = decoded(message)?;
-    let said = texts(told.metadata_context).collect();
-    let by = identify_client(&relay, origin, &headers, &told.service_names, &said)?;
-    let result: Value = read(&told.mcp_response)?;
-    if McpCall::is_call(&told.method) {
+    let response: McpResponse = decoded(message)?;
+    let metadata = texts(response.metadata_context).collect();
+    let client = identify_client(&relay, origin, &headers, &response.service_names, &metadata)?;
+    let result: Value = read(&response.mcp_response)?;
+
+    let gate = &relay.mcp.gate;
+    if McpCall::is_call(&response.method) {
         // After a restart the gate no longer knows the call, but the relay does.
-        if let Some(id) = said
-            .get(REQUEST_ID_HEADER)
-            .filter(|id| !relay.mcp.gate.on_result(&by, &by.scoped(id), &result))
+        if let Some(id) = metadata.get(REQUEST_ID_HEADER)
+            && !gate.on_result(&client, &client.scoped(id), &result)
             && let CallProgress::Ended(outcome) = CallProgress::of_result(&result)
-            && let Err(message) = by.ledger.report(id, outcome).await
+            && let Err(message) = client.ledger.report(id, outcome).await
         {
             tracing::warn!("cannot record the outcome of a call: {message}");
         }
-    } else if told.service_names.len() == 1 {
+    } else if response.service_names.len() == 1 {
         // In a response merged from several servers, the tools cannot be attributed.
-        relay.mcp.gate.on_other_result(&by, &result);
+        gate.on_other_result(&client, &result);
     }
+
     Ok(CheckResult::pass())
 }
 
@@ -210,7 +218,7 @@ fn decoded<T: Message + Default>(message: Bytes) -> Result<T, ApiError> {
 fn texts(metadata: Option<Metadata>) -> impl Iterator<Item = (String, String)> {
     metadata
         .into_iter()
-        .flat_map(|it| it.fields)
+        .flat_map(|metadata| metadata.fields)
         .map(|(key, text)| (key, text.value))
 }
 
@@ -225,12 +233,18 @@ fn identify_client(
 ) -> Result<McpClient, ApiError> {
     let (caller, tenant) = relay.caller(headers, origin)?;
     let server = servers.first().map_or("", String::as_str);
+
     Ok(client_from_headers(
         tenant,
         caller,
         server,
         "agentgateway",
-        |name| metadata.get(name).filter(|it| !it.is_empty()).cloned(),
+        |name| {
+            metadata
+                .get(name)
+                .filter(|value| !value.is_empty())
+                .cloned()
+        },
     ))
 }
 

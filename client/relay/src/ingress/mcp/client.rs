@@ -50,7 +50,7 @@ impl McpClient {
     /// # Errors
     /// Why it may not, for the model.
     pub(super) async fn authorize(&self, call: &McpCall<'_>) -> Result<String, String> {
-        let asking = async {
+        let authorizing = async {
             let mut request = self.context(&self.session_of(call.meta).await?);
             request.extend([
                 ("server".to_owned(), self.server.clone().into()),
@@ -64,38 +64,47 @@ impl McpClient {
             ]);
             self.ledger.authorize(request.into()).await
         };
-        match asking.await {
+
+        match authorizing.await {
             Ok(answer) if answer.go => Ok(answer.id),
             Ok(answer) => Err(denial_message(call.tool, &answer)),
             Err(message) => Err(no_verdict_message(call.tool, &message)),
         }
     }
 
-    /// Returns the session of a request with this `_meta`. Since 2026 a connection is no
-    /// conversation, so a trace comes before it.
+    /// Returns the session of a request with this `_meta`: the one that the client names, or else
+    /// that of its trace or its connection.
     pub(super) async fn session_of(&self, meta: &Value) -> Result<String, String> {
-        let trace =
-            trace_id(meta).filter(|_| self.session.is_none() || self.protocol.get().is_some());
-        let known = self
+        let named = self
             .named_session
             .as_deref()
             .or_else(|| text(meta, CODEX_SESSION));
-        if let Some(known) = known.or(self.session.as_deref().filter(|_| trace.is_none())) {
-            return Ok(known.to_owned());
+        if let Some(named) = named {
+            return Ok(named.to_owned());
         }
-        let own = self.ledger.identity().await?;
-        let (agent, subject) = (
-            self.agent.as_ref().unwrap_or(&own.agent),
-            self.subject.as_ref().unwrap_or(&own.subject),
-        );
+
+        // Since the revisions of 2026 a connection is not a conversation, so a trace takes
+        // precedence over it. Only requests of those revisions name their protocol.
+        let trace = trace_id(meta);
+        if let Some(session) = &self.session
+            && (trace.is_none() || self.protocol.get().is_none())
+        {
+            return Ok(session.clone());
+        }
+
+        let identity = self.ledger.identity().await?;
+        let agent = self.agent.as_ref().unwrap_or(&identity.agent);
+        let subject = self.subject.as_ref().unwrap_or(&identity.subject);
+
         match (trace, &self.ledger) {
             (None, LedgerHandle::InProcess(tenant, _)) => {
-                let owner = tenant
-                    .storage
-                    .content
-                    .policy
-                    .keyed_digest(tenant.id(), &["mcp session", &own.caller, agent, subject]);
-                let owner = owner.map_err(|error| error.to_string())?;
+                let policy = &tenant.storage.content.policy;
+                let owner = policy
+                    .keyed_digest(
+                        tenant.id(),
+                        &["mcp session", &identity.caller, agent, subject],
+                    )
+                    .map_err(|error| error.to_string())?;
                 tenant
                     .sessions
                     .of_stateless_client(&owner)
@@ -105,7 +114,8 @@ impl McpClient {
             // Anybody can name a trace, so it leads to another session for every caller, agent and
             // person.
             (trace, _) => {
-                let digest = Sha256::digest(json!([own.caller, agent, subject, trace]).to_string());
+                let digest =
+                    Sha256::digest(json!([identity.caller, agent, subject, trace]).to_string());
                 Ok(format!("mcp-trace-{}", hex::encode(digest.split_at(16).0)))
             }
         }
@@ -152,27 +162,25 @@ impl McpClient {
     /// Reads which server an answer comes from: before 2026 only the first answer says so, later
     /// each one may.
     pub(super) fn connected(&self, result: &Value) -> Option<ServerUpdate> {
-        let of_each = || meta(result).get("io.modelcontextprotocol/serverInfo");
-        let server = result.get("serverInfo").or_else(of_each)?;
-        let (name, version) = (
-            text(server, "name").unwrap_or_default(),
-            text(server, "version").unwrap_or_default(),
-        );
+        let from_meta = || meta(result).get("io.modelcontextprotocol/serverInfo");
+        let server = result.get("serverInfo").or_else(from_meta)?;
+
+        let name = text(server, "name").unwrap_or_default();
+        let version = text(server, "version").unwrap_or_default();
         let protocol = text(result, "protocolVersion")
             .or_else(|| self.protocol.get().map(String::as_str))
             .unwrap_or_default();
         let capabilities = result.get("capabilities").and_then(Value::as_object);
-        let capabilities: Vec<&String> =
-            capabilities.into_iter().flat_map(|it| it.keys()).collect();
-        let key = self.scoped(
-            &json!([
-                self.agent,
-                self.subject,
-                self.named_session.as_ref().or(self.session.as_ref())
-            ])
-            .to_string(),
-        );
+        let capabilities: Vec<&String> = capabilities
+            .into_iter()
+            .flat_map(|members| members.keys())
+            .collect();
+
+        // A server is recorded once for each session, and again if its identity changes.
+        let session = self.named_session.as_ref().or(self.session.as_ref());
+        let key = self.scoped(&json!([self.agent, self.subject, session]).to_string());
         let digest = Sha256::digest(json!([name, version, protocol]).to_string()).into();
+
         let body = json!({
             "server_id": self.server,
             "name": name,
@@ -194,11 +202,12 @@ impl McpClient {
         let mut exact = tool.clone();
         exact.sort_all_objects();
         let digest: [u8; 32] = Sha256::digest(exact.to_string()).into();
-        // What a server does not say of a tool, the protocol says: it may destroy something, and
-        // reach anywhere.
+
+        // The protocol's defaults apply to hints that a server leaves out: the tool may destroy
+        // something, and reach anywhere.
         let hint = |member: &str, otherwise: bool| {
             tool.get("annotations")
-                .and_then(|it| it.get(member))
+                .and_then(|annotations| annotations.get(member))
                 .and_then(Value::as_bool)
                 .unwrap_or(otherwise)
         };
@@ -214,6 +223,7 @@ impl McpClient {
                 "open_world": hint("openWorldHint", true),
             },
         });
+
         let key = self.scoped(&json!([self.agent, name]).to_string());
         Some(ServerUpdate {
             key,
@@ -226,8 +236,8 @@ impl McpClient {
 /// Returns the trace id of a valid `traceparent` (W3C Trace Context).
 fn trace_id(meta: &Value) -> Option<&str> {
     let id = text(meta, "traceparent")?.split('-').nth(1)?;
-    (id.len() == 32
+    let is_valid = id.len() == 32
         && id.bytes().all(|digit| digit.is_ascii_hexdigit())
-        && id.bytes().any(|digit| digit != b'0'))
-    .then_some(id)
+        && id.bytes().any(|digit| digit != b'0');
+    is_valid.then_some(id)
 }

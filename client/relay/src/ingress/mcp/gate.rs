@@ -54,6 +54,7 @@ impl CallGate {
         let unreadable = |code, why| {
             GateDecision::Unreadable(error(&salvage_id(sent).unwrap_or_default(), code, why))
         };
+
         let Some(MessageBatch { messages, is_batch }) = read(sent) else {
             return unreadable(
                 PARSE_ERROR,
@@ -62,7 +63,7 @@ impl CallGate {
         };
         if messages
             .iter()
-            .any(|it| it.is_call() && it.call().is_none())
+            .any(|message| message.is_call() && message.call().is_none())
         {
             return unreadable(
                 INVALID_REQUEST,
@@ -70,10 +71,12 @@ impl CallGate {
                  `uri`",
             );
         }
-        if let Some(protocol) = messages.iter().find_map(|it| it.protocol()) {
-            // The first request says it for the connection.
+
+        // The first request that names a revision sets it for the connection.
+        if let Some(protocol) = messages.iter().find_map(|message| message.protocol()) {
             drop(client.protocol.set(protocol.to_owned()));
         }
+
         let mut allowed = Vec::new();
         for (id, call) in messages.iter().filter_map(JsonRpcMessage::call) {
             let why = match self.authorize(client, &call).await {
@@ -83,35 +86,44 @@ impl CallGate {
                 }
                 Err(why) => why,
             };
-            // A batch goes through whole or not at all.
-            allowed
-                .into_iter()
-                .for_each(|(_, open)| self.report(client, open, cancelled()));
+
+            // A batch is forwarded whole or not at all, so its allowed calls will never run.
+            for (_, open) in allowed {
+                self.report(client, open, cancelled());
+            }
+
             let requests = messages
                 .iter()
-                .filter(|it| it.method.is_some())
-                .filter_map(|it| Some((it, it.id.as_ref()?)));
-            let mut answers = requests.map(|(request, own)| match own == id {
-                true => request.refused(id, &why),
-                false => error(
-                    own,
-                    INVALID_REQUEST,
-                    "this was not sent to the server, because a call in the same batch was refused",
-                ),
+                .filter(|message| message.method.is_some())
+                .filter_map(|message| Some((message, message.id.as_ref()?)));
+            let mut answers = requests.map(|(request, request_id)| {
+                if request_id == id {
+                    request.refused(id, &why)
+                } else {
+                    error(
+                        request_id,
+                        INVALID_REQUEST,
+                        "this was not sent to the server, because a call in the same batch was \
+                         refused",
+                    )
+                }
             });
-            return GateDecision::Respond(if is_batch {
+            let answer = if is_batch {
                 answers.collect()
             } else {
                 answers.next().unwrap_or_default()
-            });
+            };
+            return GateDecision::Respond(answer);
         }
-        messages
-            .iter()
-            .for_each(|message| self.note_request(client, message));
+
+        for message in &messages {
+            self.note_request(client, message);
+        }
+
         let keys = allowed.iter().map(|(key, _)| key.clone()).collect();
-        allowed
-            .into_iter()
-            .for_each(|(key, open)| self.track(key, open));
+        for (key, open) in allowed {
+            self.track(key, open);
+        }
         GateDecision::Forward(keys)
     }
 
@@ -127,6 +139,7 @@ impl CallGate {
         call: &McpCall<'_>,
     ) -> Result<OpenCall, String> {
         let digest = client.call_digest(call);
+
         let paused = call.round.and_then(|state| {
             self.open()
                 .take(&Awaited::Round(digest.clone(), state.map(str::to_owned)))
@@ -144,6 +157,7 @@ impl CallGate {
             }
             self.report(client, open, cancelled());
         }
+
         self.reports.wait(client.ledger.caller()).await;
         Ok(OpenCall {
             request_id: client.authorize(call).await?,
@@ -163,21 +177,23 @@ impl CallGate {
         if let Some(id) = message.cancelled() {
             self.end(client, &client.key(id), cancelled());
         }
-        let Some((method, task)) = message
-            .task()
-            .map(|(method, task)| (method, client.scoped(task)))
-        else {
+
+        let Some((method, task)) = message.task() else {
             return;
         };
+        let task = client.scoped(task);
+
+        // A client that polls still waits for the task, so the relay must not expire its call.
         let mut open = self.open();
-        if let Some(call) = open
-            .task(&task)
-            .filter(|call| call.prolonged.elapsed() >= PROLONG_INTERVAL)
+        if let Some(call) = open.task(&task)
+            && call.prolonged.elapsed() >= PROLONG_INTERVAL
         {
             call.prolonged = Instant::now();
-            let (client, id) = (client.clone(), call.request_id.clone());
+            let client = client.clone();
+            let id = call.request_id.clone();
             self.spawn(async move { _ = client.ledger.prolong(&id, &client.server).await });
         }
+
         if let ("tasks/result", Some(id)) = (method, &message.id) {
             open.expect_result(client.key(id), task);
         }
@@ -188,10 +204,12 @@ impl CallGate {
     pub(super) fn on_server_message(self: &Arc<Self>, client: &McpClient, sent: &[u8]) {
         let Some(batch) = read(sent) else {
             let call = salvage_id(sent).and_then(|id| self.open().answered(&client.key(&id)));
-            return call
-                .into_iter()
-                .for_each(|call| self.report(client, call, unreadable()));
+            if let Some(call) = call {
+                self.report(client, call, unreadable());
+            }
+            return;
         };
+
         for message in batch.messages {
             match (&message.method, &message.id, &message.result) {
                 (None, Some(id), Some(result)) => {
@@ -202,9 +220,9 @@ impl CallGate {
                 }
                 (None, Some(id), None) => {
                     let call = self.open().answered(&client.key(id));
-                    call.into_iter().for_each(|call| {
-                        self.report(client, call, failure(message.error.as_ref()))
-                    });
+                    if let Some(call) = call {
+                        self.report(client, call, failure(message.error.as_ref()));
+                    }
                 }
                 (Some(_), None, _) if message.task().is_some() => {
                     self.on_task(client, &message.params)
@@ -219,6 +237,7 @@ impl CallGate {
         let Some(call) = self.open().answered(key) else {
             return false;
         };
+
         match CallProgress::of_result(result) {
             CallProgress::Ended(outcome) => self.report(client, call, outcome),
             CallProgress::NeedsInput(state) => self
@@ -236,14 +255,17 @@ impl CallGate {
     }
 
     fn on_task(&self, client: &McpClient, task: &Value) {
-        let Some((id, outcome)) =
-            text(task, "taskId").and_then(|id| Some((id, task_outcome(task)?)))
-        else {
+        let Some(id) = text(task, "taskId") else {
             return;
         };
+        let Some(outcome) = task_outcome(task) else {
+            return;
+        };
+
         let call = self.open().take(&Awaited::Task(client.scoped(id)));
-        call.into_iter()
-            .for_each(|call| self.report(client, call, outcome.clone()));
+        if let Some(call) = call {
+            self.report(client, call, outcome);
+        }
     }
 
     /// Reports the outcome of a call, if it still awaits its response.
@@ -262,36 +284,42 @@ impl CallGate {
             .and_then(Value::as_array)
             .map(Vec::as_slice)
             .unwrap_or_default();
-        let mut news: Vec<ServerUpdate> = client
+        let mut updates: Vec<ServerUpdate> = client
             .connected(result)
             .into_iter()
             .chain(tools.iter().filter_map(|tool| client.defined(tool)))
             .collect();
-        let mut told = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.len() > RECORDED_MAX {
-            told.clear();
+
+        let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        if recorded.len() > RECORDED_MAX {
+            recorded.clear();
         }
-        news.retain(|it| told.insert(it.key.clone(), it.digest) != Some(it.digest));
-        drop(told);
-        if news.is_empty() {
+        updates.retain(|update| {
+            recorded.insert(update.key.clone(), update.digest) != Some(update.digest)
+        });
+        drop(recorded);
+        if updates.is_empty() {
             return;
         }
-        let (gate, client, in_flight) = (
-            Arc::clone(self),
-            client.clone(),
-            self.reports.begin(client.ledger.caller()),
-        );
+
+        // The report is in flight before its task starts, so that the client's next call waits for
+        // it.
+        let gate = Arc::clone(self);
+        let client = client.clone();
+        let in_flight = self.reports.begin(client.ledger.caller());
         self.spawn(async move {
-            let (keys, mut events): (Vec<_>, Vec<_>) =
-                news.into_iter().map(|it| (it.key, it.event)).unzip();
+            let (keys, mut events): (Vec<_>, Vec<_>) = updates
+                .into_iter()
+                .map(|update| (update.key, update.event))
+                .unzip();
             let recording = async {
                 let context = client.context(&client.session_of(&Value::Null).await?);
-                events
-                    .iter_mut()
-                    .filter_map(Value::as_object_mut)
-                    .for_each(|event| event.extend(context.clone()));
+                for event in events.iter_mut().filter_map(Value::as_object_mut) {
+                    event.extend(context.clone());
+                }
                 client.ledger.record(&events).await
             };
+
             if let Err(message) = recording.await {
                 tracing::warn!("cannot record a server and its tools: {message}");
                 gate.recorded
@@ -308,10 +336,9 @@ impl CallGate {
         if let Some(outcome) = outcome.as_object_mut() {
             outcome.insert("duration_ms".to_owned(), took.into());
         }
-        let (ledger, in_flight) = (
-            client.ledger.clone(),
-            self.reports.begin(client.ledger.caller()),
-        );
+
+        let ledger = client.ledger.clone();
+        let in_flight = self.reports.begin(client.ledger.caller());
         self.spawn(async move {
             if let Err(message) = ledger.report(&call.request_id, outcome).await {
                 tracing::warn!("cannot record the outcome of a call: {message}");
@@ -333,16 +360,14 @@ impl CallGate {
     pub(super) async fn close(&self, client: &McpClient) {
         let left = self.open().take_all();
         for (awaited, call) in left {
-            self.report(
-                client,
-                call,
-                if matches!(awaited, Awaited::Round(..)) {
-                    cancelled()
-                } else {
-                    json!({ "status": "unknown" })
-                },
-            );
+            let outcome = if matches!(awaited, Awaited::Round(..)) {
+                cancelled()
+            } else {
+                json!({ "status": "unknown" })
+            };
+            self.report(client, call, outcome);
         }
+
         self.tasks.close();
         self.tasks.wait().await;
     }

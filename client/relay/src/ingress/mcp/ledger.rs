@@ -99,8 +99,8 @@ impl LedgerHandle {
                     .await
                     .map_err(error_message)
             }
-            Self::Remote(beyond) => {
-                let answer = beyond.send(Method::POST, "/mcp", &request).await?;
+            Self::Remote(relay) => {
+                let answer = relay.send(Method::POST, "/mcp", &request).await?;
                 serde_json::from_slice(&answer)
                     .map_err(|error| format!("the relay's answer cannot be read: {error}"))
             }
@@ -110,7 +110,7 @@ impl LedgerHandle {
     pub(super) async fn identity(&self) -> Result<CallerIdentity, String> {
         match self {
             Self::InProcess(tenant, caller) => Ok(CallerIdentity::of(tenant, caller)),
-            Self::Remote(beyond) => beyond.identity().await.cloned(),
+            Self::Remote(relay) => relay.identity().await.cloned(),
         }
     }
 
@@ -122,17 +122,12 @@ impl LedgerHandle {
                 .prolong(request_id, caller, server)
                 .await
                 .is_ok_and(|go| go),
-            Self::Remote(beyond) => {
-                let answer = beyond
-                    .send(
-                        Method::PUT,
-                        "/mcp",
-                        &json!(RunningCallName {
-                            id: request_id.to_owned(),
-                            server: server.to_owned()
-                        }),
-                    )
-                    .await;
+            Self::Remote(relay) => {
+                let call = RunningCallName {
+                    id: request_id.to_owned(),
+                    server: server.to_owned(),
+                };
+                let answer = relay.send(Method::PUT, "/mcp", &json!(call)).await;
                 answer.is_ok_and(|answer| {
                     serde_json::from_slice::<Value>(&answer)
                         .is_ok_and(|answer| answer.get("go") == Some(&true.into()))
@@ -156,14 +151,10 @@ impl LedgerHandle {
                     .map(drop)
                     .map_err(error_message)
             }
-            Self::Remote(beyond) => beyond
-                .send(
-                    Method::POST,
-                    &format!("/v1/ask/{request_id}/outcome"),
-                    &outcome,
-                )
-                .await
-                .map(drop),
+            Self::Remote(relay) => {
+                let path = format!("/v1/ask/{request_id}/outcome");
+                relay.send(Method::POST, &path, &outcome).await.map(drop)
+            }
         }
     }
 
@@ -183,7 +174,7 @@ impl LedgerHandle {
                         .map(drop)
                         .map_err(error_message)?;
                 }
-                Self::Remote(beyond) => beyond
+                Self::Remote(relay) => relay
                     .send(Method::POST, "/v1/events", &json!({ "events": events }))
                     .await
                     .map(drop)?,
@@ -194,6 +185,7 @@ impl LedgerHandle {
 }
 
 impl RemoteRelay {
+    /// Sends a request, once the relay's vantage has been checked.
     async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Bytes, String> {
         self.identity().await?;
         self.call(method, path, body.to_string()).await
@@ -209,12 +201,14 @@ impl RemoteRelay {
             if found.vantage == v1::Vantage::SelfReported.as_str_name() {
                 return Ok(found);
             }
+
             Err(
                 "this relay records what is observed outside of agents. A proxy on the machine of \
                  the agent needs a relay with `vantage = \"self-reported\"`"
                     .to_owned(),
             )
         };
+
         self.identity.get_or_try_init(fetch).await
     }
 
@@ -227,6 +221,7 @@ impl RemoteRelay {
         if matches!(status, StatusCode::OK | StatusCode::ACCEPTED) {
             return Ok(answer);
         }
+
         let problem: Value = serde_json::from_slice(&answer).unwrap_or_default();
         Err(text(&problem, "message")
             .map_or_else(|| format!("the relay answered {status}"), str::to_owned))
@@ -251,16 +246,14 @@ pub(super) async fn authorize_action(
     }
     action.sort_all_objects();
     let action = format!("mcp:{}", hex::encode(Sha256::digest(action.to_string())));
+
+    let request = AuthorizationRequest {
+        via: "/mcp",
+        ..request
+    };
     tenant
         .authorizer
-        .authorize_action(
-            AuthorizationRequest {
-                via: "/mcp",
-                ..request
-            },
-            &action,
-            caller,
-        )
+        .authorize_action(request, &action, caller)
         .await
 }
 

@@ -69,18 +69,15 @@ pub(super) fn refusal_code(protocol: Option<&str>) -> i32 {
 pub(super) fn read(text: &[u8]) -> Option<MessageBatch> {
     // Servers are more lenient than this parser, so text is forwarded only if it cannot contain a
     // message.
-    if !text.iter().any(|it| matches!(it, b'{' | b'[')) {
+    if !text.iter().any(|byte| matches!(byte, b'{' | b'[')) {
         return Some(MessageBatch {
             messages: Vec::new(),
             is_batch: false,
         });
     }
-    let is_batch = text
-        .strip_prefix("\u{feff}".as_bytes())
-        .unwrap_or(text)
-        .trim_ascii_start()
-        .first()
-        == Some(&b'[');
+
+    let without_bom = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+    let is_batch = without_bom.trim_ascii_start().first() == Some(&b'[');
     let messages = if is_batch {
         request::read(text)
     } else {
@@ -96,12 +93,15 @@ pub(super) fn read(text: &[u8]) -> Option<MessageBatch> {
 pub(super) fn salvage_id(text: &[u8]) -> Option<Value> {
     let mut scanner = JsonScanner::default();
     text.iter().enumerate().find_map(|(position, byte)| {
-        let rest = text
-            .get(position..)
-            .filter(|_| scanner.is_top_level())
-            .and_then(|rest| rest.strip_prefix(b"\"id\""));
+        let is_top_level = scanner.is_top_level();
         scanner.step(*byte);
-        serde_json::Deserializer::from_slice(rest?.trim_ascii_start().strip_prefix(b":")?)
+        if !is_top_level {
+            return None;
+        }
+
+        let after_name = text.get(position..)?.strip_prefix(b"\"id\"")?;
+        let value = after_name.trim_ascii_start().strip_prefix(b":")?;
+        serde_json::Deserializer::from_slice(value)
             .into_iter()
             .next()?
             .ok()
@@ -113,7 +113,7 @@ pub(super) fn text<'a>(object: &'a Value, member: &str) -> Option<&'a str> {
     object
         .get(member)
         .and_then(Value::as_str)
-        .filter(|it| !it.is_empty())
+        .filter(|text| !text.is_empty())
 }
 
 /// Returns `_meta`: what clients and servers add to the protocol.
@@ -129,12 +129,13 @@ impl<'a> McpCall<'a> {
 
     /// Reads the `params` of a call; `None` if they name nothing to call or to read.
     pub(super) fn read(method: &'a str, params: &'a Value) -> Option<Self> {
-        // A call without arguments has none, which is known: an approval can bind it.
+        // Missing arguments are known to be empty, so an approval can be bound to them.
         let given = params
             .get("arguments")
-            .filter(|it| !it.is_null())
+            .filter(|arguments| !arguments.is_null())
             .cloned()
             .unwrap_or_else(|| json!({}));
+
         let (tool, arguments) = match method {
             TOOL_CALL => (text(params, "name")?, given),
             "prompts/get" => (
@@ -143,16 +144,19 @@ impl<'a> McpCall<'a> {
             ),
             "resources/read" => match text(params, "uri")? {
                 uri if uri.len() <= URI_BYTES_MAX => (method, json!({ "uri": uri })),
-                uri => (
-                    method,
-                    json!({ "uri": format!("{}…", uri.split_at(uri.floor_char_boundary(URI_BYTES_MAX - 4)).0), "whole_uri": uri }),
-                ),
+                uri => {
+                    let end = uri.floor_char_boundary(URI_BYTES_MAX - 4);
+                    let shortened = format!("{}…", uri.split_at(end).0);
+                    (method, json!({ "uri": shortened, "whole_uri": uri }))
+                }
             },
             _ => return None,
         };
+
         let state = params.get("requestState").and_then(Value::as_str);
-        let round = (state.is_some() || params.get("inputResponses").is_some_and(Value::is_object))
-            .then_some(state);
+        let has_responses = params.get("inputResponses").is_some_and(Value::is_object);
+        let round = (state.is_some() || has_responses).then_some(state);
+
         Some(Self {
             method,
             tool,
@@ -170,20 +174,18 @@ impl JsonRpcMessage {
 
     /// Returns a call with its id, if this is one that can be answered.
     pub(super) fn call(&self) -> Option<(&Value, McpCall<'_>)> {
-        Some((
-            self.id.as_ref()?,
-            McpCall::read(self.method.as_deref()?, &self.params)?,
-        ))
+        let id = self.id.as_ref()?;
+        let call = McpCall::read(self.method.as_deref()?, &self.params)?;
+        Some((id, call))
     }
 
     /// Returns the method and the task of a request or a notification about one.
     pub(super) fn task(&self) -> Option<(&str, &str)> {
-        Some((
-            self.method
-                .as_deref()
-                .filter(|method| method.contains("tasks"))?,
-            text(&self.params, "taskId")?,
-        ))
+        let method = self
+            .method
+            .as_deref()
+            .filter(|method| method.contains("tasks"))?;
+        Some((method, text(&self.params, "taskId")?))
     }
 
     /// Returns the id of the request that the client does not wait for any more.
@@ -210,6 +212,7 @@ impl JsonRpcMessage {
         if self.method.as_deref() != Some(TOOL_CALL) {
             return error(id, refusal_code(self.protocol()), why);
         }
+
         let result = json!({ "resultType": "complete", "content": [{ "type": "text", "text": why }], "isError": true });
         json!({ "jsonrpc": "2.0", "id": id, "result": result })
     }
@@ -235,7 +238,8 @@ pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> Stri
     let explanation = answer
         .explanation
         .as_ref()
-        .map_or_else(String::new, |it| format!(" {it}"));
+        .map_or_else(String::new, |text| format!(" {text}"));
+
     let more = match answer.verdict {
         Verdict::Deny if answer.explanation.is_some() => {
             return format!(
@@ -251,7 +255,7 @@ pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> Stri
             let place = answer
                 .sign_in
                 .as_deref()
-                .map_or_else(String::new, |it| format!(" at {it}"));
+                .map_or_else(String::new, |address| format!(" at {address}"));
             format!(
                 "{rules} requires that the person you work for signs in \
                  again{place}.{explanation} Then call the tool again."
@@ -262,6 +266,7 @@ pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> Stri
         }
         Verdict::RequireApproval | Verdict::Allow | Verdict::Unavailable => answer.message.clone(),
     };
+
     format!("The tool {tool:?} was not called: {more}")
 }
 

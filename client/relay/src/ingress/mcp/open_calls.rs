@@ -12,7 +12,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug)]
 pub(super) struct OpenCall {
-    /// Of its authorization request.
+    /// The id of its authorization request.
     pub(super) request_id: String,
     /// See [`super::client::McpClient::call_digest`].
     pub(super) digest: String,
@@ -49,6 +49,7 @@ impl OpenCalls {
         });
         self.result_requests
             .retain(|_, task| self.calls.contains_key(&Awaited::Task(task.clone())));
+
         self.calls.entry(awaited).or_default().push(call);
     }
 

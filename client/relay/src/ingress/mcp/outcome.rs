@@ -25,6 +25,7 @@ impl CallProgress {
         if let Some((task, id)) = task.and_then(|task| Some((task, text(task, "taskId")?))) {
             return task_outcome(task).map_or_else(|| Self::Task(id.to_owned()), Self::Ended);
         }
+
         match text(result, "resultType") {
             Some("input_required") => Self::NeedsInput(
                 result
@@ -84,8 +85,12 @@ fn content(result: &Value) -> Value {
         .chain(list("messages").filter_map(|message| message.get("content")));
     let texts = blocks
         .filter_map(|block| text(block, "text").or_else(|| text(block.get("resource")?, "text")));
-    let said = texts.collect::<Vec<_>>().join("\n");
-    let envelope = json!({ "content": [{ "type": "text", "text": said }], "structuredContent": result.get("structuredContent") });
+    let joined = texts.collect::<Vec<_>>().join("\n");
+
+    let envelope = json!({
+        "content": [{ "type": "text", "text": joined }],
+        "structuredContent": result.get("structuredContent"),
+    });
     let read = ToolResult::read(envelope.clone());
     if read.other_text.is_some() {
         envelope

@@ -1,7 +1,7 @@
 //! An incremental parser of server-sent events. The proxy inspects their data without delaying the
 //! stream.
 
-/// A longer line is no answer that could be looked at.
+/// The rest of a longer line is not inspected.
 const LINE_BYTES_MAX: usize = 24 << 20;
 
 /// The parser state of one event stream.
@@ -15,7 +15,7 @@ pub(super) struct SseParser {
 }
 
 impl SseParser {
-    /// Reads on, and returns the data of the events that ended.
+    /// Parses the next bytes, and returns the data of the events that they complete.
     pub(super) fn read(&mut self, bytes: &[u8]) -> Vec<Vec<u8>> {
         let mut ended = Vec::new();
         for &byte in bytes {
@@ -36,8 +36,10 @@ impl SseParser {
     fn end_line(&mut self) -> Option<Vec<u8>> {
         let line = std::mem::take(&mut self.line);
         if line.is_empty() {
-            return Some(std::mem::take(&mut self.data)).filter(|data| !data.is_empty());
+            let data = std::mem::take(&mut self.data);
+            return (!data.is_empty()).then_some(data);
         }
+
         self.is_resumable |= line.starts_with(b"id:");
         if let Some(data) = line.strip_prefix(b"data:") {
             if !self.data.is_empty() {

@@ -74,6 +74,7 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
     let [program, rest @ ..] = arguments.command.as_slice() else {
         bail!("no server is named: proofline-relay mcp -- COMMAND")
     };
+
     if let Some(proxy) = arguments.server_of {
         // Only the child can ask for that signal, and safe code cannot run between fork and exec.
         set_parent_process_death_signal(Some(Signal::KILL))?;
@@ -81,8 +82,9 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
         return Err(std::process::Command::new(program).args(rest).exec())
             .with_context(|| format!("cannot start {}", program.display()));
     }
+
     let remote = RelayClient::new(&arguments.relay)?;
-    let of_program = || {
+    let program_name = || {
         Path::new(program)
             .file_name()
             .unwrap_or(program)
@@ -90,23 +92,26 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
             .into_owned()
     };
     let connection = uuid::Uuid::now_v7().to_string();
-    let by = McpClient {
+    let mcp_client = McpClient {
         ledger: LedgerHandle::remote(remote),
-        server: arguments.name.clone().unwrap_or_else(of_program),
+        server: arguments.name.clone().unwrap_or_else(program_name),
         transport: "stdio",
         agent: arguments.agent.clone(),
         subject: arguments.subject.clone(),
         purpose: arguments.purpose.clone(),
-        named_session: arguments.session.clone().filter(|it| !it.is_empty()),
+        named_session: arguments.session.clone().filter(|id| !id.is_empty()),
         session: Some(format!("mcp-{connection}")),
         connection,
         protocol: OnceLock::new(),
     };
+
     let mut signals = [
         signal(SignalKind::terminate())?,
         signal(SignalKind::interrupt())?,
         signal(SignalKind::hangup())?,
     ];
+
+    // This program runs once more, and becomes the server: see `--server-of` above.
     let mut command = Command::new("/proc/self/exe");
     command
         .args(["mcp", "--server-of", &std::process::id().to_string(), "--"])
@@ -119,6 +124,7 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .kill_on_drop(true);
+
     let mut server = command
         .spawn()
         .with_context(|| format!("cannot start {}", program.display()))?;
@@ -130,19 +136,23 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
 
     let proxy = StdioProxy {
         gate: Arc::default(),
-        mcp_client: by,
+        mcp_client,
         client: Mutex::new(tokio::io::stdout()),
     };
-    let (terminated, pid) = (
-        CancellationToken::new(),
-        server
-            .id()
-            .and_then(|id| Pid::from_raw(id.try_into().ok()?)),
-    );
+
+    let terminated = CancellationToken::new();
+    let pid = server
+        .id()
+        .and_then(|id| Pid::from_raw(id.try_into().ok()?));
     let passing_signals = async {
         let [terminate, interrupt, hangup] = &mut signals;
         loop {
-            let received = tokio::select! { _ = terminate.recv() => Signal::TERM, _ = interrupt.recv() => Signal::INT, _ = hangup.recv() => Signal::HUP };
+            let received = tokio::select! {
+                _ = terminate.recv() => Signal::TERM,
+                _ = interrupt.recv() => Signal::INT,
+                _ = hangup.recv() => Signal::HUP,
+            };
+
             // It may have ended already. It is not reaped while this runs, so the id is still its
             // own.
             let _ = pid.map(|pid| kill_process(pid, received));
@@ -155,31 +165,35 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
             .await;
         timeout(SHUTDOWN_TIMEOUT, server.wait()).await
     };
-    let ended = match tokio::select! { ended = serving => ended.ok(), () = passing_signals => None }
-    {
+
+    let in_time = tokio::select! {
+        ended = serving => ended.ok(),
+        () = passing_signals => None,
+    };
+    let ended = match in_time {
         Some(ended) => ended?,
         None => {
             server.start_kill()?;
             server.wait().await?
         }
     };
+
     proxy.gate.close(&proxy.mcp_client).await;
     Ok(exit_code(ended))
 }
 
-/// Reads what the client says. The thread ends with the process: nothing else ends a read from
-/// there.
+/// Reads the client's lines in a thread that ends only with the process, because a read from
+/// standard input cannot be cancelled.
 fn lines() -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {
         let mut client = std::io::stdin().lock();
         loop {
             let mut line = Vec::new();
-            if !client
+            let is_line = client
                 .read_until(b'\n', &mut line)
-                .is_ok_and(|read| read > 0)
-                || sender.blocking_send(line).is_err()
-            {
+                .is_ok_and(|read| read > 0);
+            if !is_line || sender.blocking_send(line).is_err() {
                 return;
             }
         }
@@ -211,11 +225,12 @@ impl StdioProxy {
         output: ChildStdout,
         terminated: impl Future<Output = ()>,
     ) {
-        // With this future the server's input ends.
+        // This future owns the server's input, and closes it when it ends.
         let client = async move {
             tokio::select! { () = self.to_server(lines, input) => (), () = terminated => () }
         };
         let mut server = pin!(self.to_client(output));
+
         tokio::select! {
             () = client => drop(timeout(SHUTDOWN_TIMEOUT, server.as_mut()).await),
             () = server.as_mut() => (),
@@ -245,6 +260,7 @@ impl StdioProxy {
                 .read_until(b'\n', &mut line)
                 .await
                 .is_ok_and(|read| read > 0);
+
             self.gate.on_server_message(&self.mcp_client, &line);
             if !is_line || self.write_to_client(&line).await.is_err() {
                 return;

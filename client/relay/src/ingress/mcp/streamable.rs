@@ -89,10 +89,12 @@ pub(crate) struct UpstreamMarker;
 impl UpstreamServers {
     pub(crate) fn new(configured: &[ServerConfig]) -> Result<Self> {
         let mut known = BTreeMap::new();
-        for of in configured {
-            let server = UpstreamServer::new(of).with_context(|| format!("mcp {:?}", of.name))?;
-            known.insert((of.tenant.clone(), of.name.clone()), server);
+        for config in configured {
+            let server =
+                UpstreamServer::new(config).with_context(|| format!("mcp {:?}", config.name))?;
+            known.insert((config.tenant.clone(), config.name.clone()), server);
         }
+
         Ok(Self {
             known,
             gate: Arc::default(),
@@ -111,6 +113,7 @@ fn follow_own_redirect(attempt: reqwest::redirect::Attempt<'_>) -> reqwest::redi
         .previous()
         .first()
         .is_some_and(|first| first.origin() == attempt.url().origin());
+
     if keeps_request && is_own && attempt.previous().len() <= REDIRECTS_MAX {
         attempt.follow()
     } else {
@@ -127,6 +130,7 @@ impl UpstreamServer {
             "{:?} is neither http nor https",
             config.url
         );
+
         let mut headers = HeaderMap::new();
         for (name, value) in &config.headers {
             let place = || format!("the header {name:?}");
@@ -135,6 +139,7 @@ impl UpstreamServer {
                 value.parse::<HeaderValue>().with_context(place)?,
             );
         }
+
         if let Some(file) = &config.token_file {
             let is_here = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
             ensure!(
@@ -185,23 +190,20 @@ async fn by_header(
     mut headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    // It is the relay's own token, and nothing for the server.
+    // The header has the relay's own token, which must not reach the server.
     let authorization = headers
         .remove(header::AUTHORIZATION)
         .map(|value| value.to_str().unwrap_or_default().to_owned());
-    proxy_request(
-        &relay,
-        &name,
-        authorization,
-        ClientRequest {
-            origin,
-            method,
-            headers,
-            body,
-        },
-    )
-    .await
-    .unwrap_or_else(ApiError::into_http_response)
+
+    let request = ClientRequest {
+        origin,
+        method,
+        headers,
+        body,
+    };
+    proxy_request(&relay, &name, authorization, request)
+        .await
+        .unwrap_or_else(ApiError::into_http_response)
 }
 
 async fn by_path(
@@ -212,19 +214,15 @@ async fn by_path(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    proxy_request(
-        &relay,
-        &name,
-        Some(format!("Bearer {token}")),
-        ClientRequest {
-            origin,
-            method,
-            headers,
-            body,
-        },
-    )
-    .await
-    .unwrap_or_else(ApiError::into_http_response)
+    let request = ClientRequest {
+        origin,
+        method,
+        headers,
+        body,
+    };
+    proxy_request(&relay, &name, Some(format!("Bearer {token}")), request)
+        .await
+        .unwrap_or_else(ApiError::into_http_response)
 }
 
 /// Passes a request on, unless it is to be answered here.
@@ -245,13 +243,16 @@ async fn proxy_request(
             format!("the configuration has no [[mcp]] named {name:?}"),
         )
     })?;
+
+    // The server could find a call in a body that the gate cannot read.
     if request.headers.contains_key(header::CONTENT_ENCODING) {
         return Err(ApiError::invalid(
             "content-encoding",
             "the proxy cannot read compressed requests",
         ));
     }
-    let by = client_from_headers(tenant, caller.clone(), name, "streamable-http", |header| {
+
+    let client = client_from_headers(tenant, caller.clone(), name, "streamable-http", |header| {
         request
             .headers
             .get(header)?
@@ -261,7 +262,7 @@ async fn proxy_request(
     });
     let is_message = request.method == Method::POST;
     let calls = if is_message {
-        match relay.mcp.gate.decide(&by, &request.body).await {
+        match relay.mcp.gate.decide(&client, &request.body).await {
             GateDecision::Forward(calls) => calls,
             GateDecision::Respond(answer) => return Ok(response(StatusCode::OK, &answer)),
             GateDecision::Unreadable(answer) => {
@@ -271,28 +272,30 @@ async fn proxy_request(
     } else {
         Vec::new()
     };
-    let mut passing = ResponseTap {
+
+    // From here on, dropping the tap gives every allowed call an outcome. Since 2026 a client
+    // cancels a request by closing its stream.
+    let fallback_outcome = if client.protocol.get().is_some() {
+        cancelled()
+    } else {
+        json!({ "status": "unknown" })
+    };
+    let mut tap = ResponseTap {
         gate: Arc::clone(&relay.mcp.gate),
-        // Since 2026 a client cancels a request by closing its stream.
-        fallback_outcome: if by.protocol.get().is_some() {
-            cancelled()
-        } else {
-            json!({ "status": "unknown" })
-        },
-        client: by,
+        fallback_outcome,
+        client,
         calls,
         parser: BodyParser::Nothing,
     };
 
-    let (mut headers, id) = (
-        forwarded_headers(&request.headers),
-        salvage_id(&request.body).unwrap_or_default(),
-    );
+    let id = salvage_id(&request.body).unwrap_or_default();
+    let mut headers = forwarded_headers(&request.headers);
     let has_own_token = headers.contains_key(header::AUTHORIZATION);
     for (name, value) in &server.headers {
         headers.insert(name.clone(), value.clone());
     }
-    // Other methods have no message, and nothing else could be decided.
+
+    // The gate has inspected only the body of a POST, so no other is forwarded.
     let body = if is_message {
         request.body
     } else {
@@ -304,26 +307,31 @@ async fn proxy_request(
         .headers(headers)
         .body(body)
         .send();
+
     match caller.until_revoked(sending).await? {
         Ok(answer) => {
-            passing.begin(&answer);
-            Ok(match unsupported(name, &answer, has_own_token) {
-                // While it negotiates a version, the TypeScript SDK shows the message of no other
-                // error status.
-                Some(message) => response(
-                    StatusCode::BAD_REQUEST,
-                    &error(
-                        &id,
-                        refusal_code(passing.client.protocol.get().map(String::as_str)),
-                        &message,
-                    ),
-                ),
-                None => stream_response(answer, passing, &caller),
-            })
+            tap.begin(&answer);
+            let Some(message) = unsupported(name, &answer, has_own_token) else {
+                return Ok(stream_response(answer, tap, &caller));
+            };
+
+            // While it negotiates a version, the TypeScript SDK shows the message of no other error
+            // status.
+            let code = refusal_code(tap.client.protocol.get().map(String::as_str));
+            Ok(response(
+                StatusCode::BAD_REQUEST,
+                &error(&id, code, &message),
+            ))
         }
         Err(error) => {
-            passing.fallback_outcome =
-                json!({ "status": if error.is_connect() { "failed" } else { "unknown" } });
+            // Once the connection is made, the server may have run the call.
+            let status = if error.is_connect() {
+                "failed"
+            } else {
+                "unknown"
+            };
+            tap.fallback_outcome = json!({ "status": status });
+
             let message = format!(
                 "the MCP server {name:?} does not answer: {}",
                 error.without_url()
@@ -357,7 +365,7 @@ fn unsupported(name: &str, answer: &reqwest::Response, has_own_token: bool) -> O
     }
 }
 
-/// Says who speaks, from what the client says in headers.
+/// Builds the client from the headers in which it names its agent, person, purpose and session.
 pub(super) fn client_from_headers(
     tenant: Arc<Tenant>,
     caller: Caller,
@@ -365,7 +373,9 @@ pub(super) fn client_from_headers(
     transport: &'static str,
     header: impl Fn(&str) -> Option<String>,
 ) -> McpClient {
-    let (agent, connection) = (header(AGENT), header(MCP_SESSION));
+    let agent = header(AGENT);
+    let connection = header(MCP_SESSION);
+
     McpClient {
         ledger: LedgerHandle::InProcess(tenant, caller),
         server: server.to_owned(),
@@ -381,20 +391,20 @@ pub(super) fn client_from_headers(
     }
 }
 
-/// Names a session after a connection, whose own name opens it to everybody who reads it.
+/// Names a session after the digest of a connection's id. The id itself would let everybody who
+/// reads the log use the connection.
 fn session_of(connection: &str) -> String {
     format!("mcp-{}", hex::encode(Sha256::digest(connection)))
 }
 
 fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
-    let mut passed = headers.clone();
-    for name in headers
-        .keys()
-        .filter(|it| HOP_BY_HOP_HEADERS.contains(&it.as_str()) || it.as_str().starts_with(OWN))
-    {
-        passed.remove(name);
+    let mut forwarded = headers.clone();
+    for name in headers.keys() {
+        if HOP_BY_HOP_HEADERS.contains(&name.as_str()) || name.as_str().starts_with(OWN) {
+            forwarded.remove(name);
+        }
     }
-    passed
+    forwarded
 }
 
 /// Inspects a response while it streams through. On drop, calls that it did not respond to get the
@@ -404,7 +414,7 @@ struct ResponseTap {
     client: McpClient,
     calls: Vec<String>,
     parser: BodyParser,
-    /// What came of calls that it does not answer.
+    /// The outcome of the calls that the response does not answer.
     fallback_outcome: Value,
 }
 
@@ -416,17 +426,16 @@ enum BodyParser {
 
 impl ResponseTap {
     fn begin(&mut self, answer: &reqwest::Response) {
-        let is = |kind: &str| {
-            answer
-                .headers()
-                .get(header::CONTENT_TYPE)
-                .is_some_and(|it| it.as_bytes().starts_with(kind.as_bytes()))
+        let content_type = answer.headers().get(header::CONTENT_TYPE);
+        let has_type = |kind: &str| {
+            content_type.is_some_and(|value| value.as_bytes().starts_with(kind.as_bytes()))
         };
-        if is("text/event-stream") {
+        if has_type("text/event-stream") {
             self.parser = BodyParser::Events(SseParser::default());
-        } else if is("application/json") {
+        } else if has_type("application/json") {
             self.parser = BodyParser::Whole(Vec::new());
         }
+
         // The first answer of a connection names it.
         if let Some(id) = answer
             .headers()
@@ -435,6 +444,7 @@ impl ResponseTap {
         {
             self.client.session = Some(session_of(id));
         }
+
         if !answer.status().is_success() {
             self.fallback_outcome =
                 json!({ "status": "failed", "error_type": answer.status().as_u16().to_string() });
@@ -475,6 +485,7 @@ impl Drop for ResponseTap {
             BodyParser::Events(events) if events.is_resumable => return,
             BodyParser::Events(_) | BodyParser::Nothing => {}
         }
+
         for call in &self.calls {
             self.gate
                 .end(&self.client, call, self.fallback_outcome.clone());
@@ -483,24 +494,24 @@ impl Drop for ResponseTap {
 }
 
 /// Lets an answer through as it comes, as long as the caller has access.
-fn stream_response(
-    answer: reqwest::Response,
-    passing: ResponseTap,
-    caller: &Caller,
-) -> Response<Body> {
-    let (status, mut headers) = (answer.status(), forwarded_headers(answer.headers()));
-    // Its challenge would start an OAuth flow for another address than the proxy's.
+fn stream_response(answer: reqwest::Response, tap: ResponseTap, caller: &Caller) -> Response<Body> {
+    let status = answer.status();
+    let mut headers = forwarded_headers(answer.headers());
+
+    // The server's challenge would start an OAuth flow for another address than the proxy's.
     if headers.remove(header::WWW_AUTHENTICATE).is_some() {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     }
-    let stream = stream::unfold((answer, passing), |(mut answer, mut passing)| async move {
+
+    let stream = stream::unfold((answer, tap), |(mut answer, mut tap)| async move {
         let chunk = answer.chunk().await.transpose();
         match &chunk {
-            Some(Ok(bytes)) => passing.feed(bytes),
-            ended => passing.finish(ended.is_none()),
+            Some(Ok(bytes)) => tap.feed(bytes),
+            ended => tap.finish(ended.is_none()),
         }
-        Some((chunk?, (answer, passing)))
+        Some((chunk?, (answer, tap)))
     });
+
     let mut response = Response::new(Body::from_stream(stream.take_until(caller.revoked())));
     *response.status_mut() = status;
     *response.headers_mut() = headers;

@@ -56,12 +56,14 @@ impl ToolMaps {
         let Some(name) = caller.hook_map() else {
             return Ok(self.active());
         };
+
         let mut selection = self.selection();
         if selection.has(name) {
             return Ok(self.active());
         } else if let Some(maps) = selection.of_agents.get(name) {
             return Ok(Arc::clone(maps));
         }
+
         let select = || {
             let configured = [vec![read_map(name)?], selection.configured.clone()].concat();
             ActiveMaps::select(&configured, &LoggedMaps::cached(&self.store)?)
@@ -71,6 +73,7 @@ impl ToolMaps {
                 "no verdict without the tool map {name:?}: {error:#}"
             ))
         })?;
+
         Ok(Arc::clone(
             selection.of_agents.entry(name).or_insert(Arc::new(maps)),
         ))
@@ -81,6 +84,7 @@ impl ToolMaps {
         if self.selection().names == names {
             return Ok(());
         }
+
         let new = Selection::read(names)?;
         let mut selection = self.selection();
         self.activate(&new)?;

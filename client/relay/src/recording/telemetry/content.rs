@@ -31,7 +31,9 @@ pub(super) fn prepare(
             .find(|part| part.name == name)
             .map(|part| part.text.as_str())
     };
+
     content.privacy.filter(&mut event)?;
+
     let prompt = |mut event: v1::Event, text: &str| -> Result<Option<v1::Event>, Fault> {
         let session = event
             .session
@@ -43,11 +45,13 @@ pub(super) fn prepare(
         {
             return Ok(None);
         }
+
         content
             .queue
             .attach(caller, &mut event, content.policy.prompt(text)?);
         Ok(Some(event))
     };
+
     match (
         &event.body,
         part(PROMPT),
@@ -59,15 +63,12 @@ pub(super) fn prepare(
             return Ok(prompt(event, text)?.into_iter().collect());
         }
         (Some(Body::RunStarted(_)), _, Some(messages), ..) => {
-            let body = Some(Body::IntentDeclared(v1::IntentDeclared::default()));
-            let declared = prompt(
-                v1::Event {
-                    event_id: prompt_id(&event.event_id),
-                    body,
-                    ..event.clone()
-                },
-                &user_text(messages),
-            )?;
+            let declared = v1::Event {
+                event_id: prompt_id(&event.event_id),
+                body: Some(Body::IntentDeclared(v1::IntentDeclared::default())),
+                ..event.clone()
+            };
+            let declared = prompt(declared, &user_text(messages))?;
             return Ok([Some(event), declared].into_iter().flatten().collect());
         }
         (Some(Body::ActionIntent(intent)), _, _, Some(exact), _)
@@ -88,6 +89,7 @@ pub(super) fn prepare(
         }
         _ => {}
     }
+
     Ok(vec![event])
 }
 
@@ -116,6 +118,7 @@ pub(super) fn resolve_paths(
     else {
         return Ok(());
     };
+
     let call = Call {
         server: &tool.server_id,
         tool: &tool.name,
@@ -125,8 +128,11 @@ pub(super) fn resolve_paths(
         .in_workspace(workspace)
         .intend(&call)
         .intent;
+
     tool.tier = read.tool.map_or(tool.tier, |read| read.tier);
-    (intent.verb, intent.resources, intent.egress) = (read.verb, read.resources, read.egress);
+    intent.verb = read.verb;
+    intent.resources = read.resources;
+    intent.egress = read.egress;
     Ok(())
 }
 
@@ -152,6 +158,7 @@ fn user_text(input: &str) -> String {
             .iter()
             .rfind(|message| message.get("role").is_some_and(|role| role == "user"))?;
         let parts = message.get("parts").or_else(|| message.get("content"))?;
+
         let text = |part: &Value| {
             part.get("content")
                 .or_else(|| part.get("text"))?
@@ -170,6 +177,7 @@ fn user_text(input: &str) -> String {
         };
         parts.as_str().map(str::to_owned).or_else(texts)
     };
+
     last_message().unwrap_or_else(|| input.to_owned())
 }
 

@@ -48,7 +48,9 @@ pub(super) fn reconcile(
             "telemetry is recorded without regard to hooks: {fault}"
         )
     };
-    let (mut intents, mut outcomes, mut redundant) = (Vec::new(), HashMap::new(), HashSet::new());
+
+    let mut intents = Vec::new();
+    let mut outcomes = HashMap::new();
     for (position, mapped) in events.iter_mut().enumerate() {
         reconciler
             .join_hooked_session(&mut mapped.event)
@@ -61,10 +63,13 @@ pub(super) fn reconcile(
             _ => {}
         }
     }
-    for positions in intents
+
+    // Only a call with both its intent and its outcome in this batch is reconciled.
+    let mut redundant = HashSet::new();
+    let calls = intents
         .into_iter()
-        .filter_map(|(position, id)| Some([position, *outcomes.get(&id)?]))
-    {
+        .filter_map(|(position, id)| Some([position, *outcomes.get(&id)?]));
+    for positions in calls {
         let Ok([intent, outcome]) = events.get_disjoint_mut(positions) else {
             continue;
         };
@@ -78,11 +83,11 @@ pub(super) fn reconcile(
         }
     }
     events.retain(|mapped| !redundant.contains(&mapped.event.event_id));
-    reconciler.writes.extend(
-        reconciler
-            .unguarded
-            .map(|session| records.note_sighting(SightingKind::UnguardedCall, &session)),
-    );
+
+    if let Some(session) = &reconciler.unguarded {
+        let sighting = records.note_sighting(SightingKind::UnguardedCall, session);
+        reconciler.writes.push(sighting);
+    }
     reconciler.writes
 }
 
@@ -118,14 +123,19 @@ impl Reconciler<'_> {
         else {
             return Ok(());
         };
+
         let Some(hooked) = self.records.session(&conversation.value)? else {
             if matches!(event.body, Some(Body::ActionIntent(_))) {
                 self.unguarded = Some(session.session_id.clone());
             }
             return Ok(());
         };
-        (session.session_id, session.parent_session_id) = (hooked.session, hooked.parent_session);
-        if let Some(agent) = event.attribution.as_mut().and_then(|by| by.agent.as_mut()) {
+
+        session.session_id = hooked.session;
+        session.parent_session_id = hooked.parent_session;
+        if let Some(attribution) = &mut event.attribution
+            && let Some(agent) = &mut attribution.agent
+        {
             agent.agent_id = hooked.agent;
         }
         Ok(())
@@ -145,6 +155,7 @@ impl Reconciler<'_> {
         let root = root(&session.session_id, &session.parent_session_id);
         let has_run =
             ended.status() == OutcomeStatus::Succeeded || ended.error_type.starts_with(EXIT_CODE);
+
         let Some(call) = self.find(root, intent, ended.status())? else {
             // Earlier versions raise the alarm for a denied call only on this status, and the
             // verdict is not known here.
@@ -153,6 +164,7 @@ impl Reconciler<'_> {
             }
             return Ok(Report::Informative);
         };
+
         // A proxy's denial is a result, which many clients report as a success.
         let is_evidence = has_run
             && (call.is_hooked || result.is_some_and(|result| !result.contains(DENIAL_MARK)));
@@ -164,18 +176,23 @@ impl Reconciler<'_> {
         if !adds_outcome || self.records.has_outcome(root, call.id())? {
             return Ok(Report::Redundant);
         }
+
         self.writes.push(self.records.note_outcome(root, call.id()));
         if !call.is_allowed {
             // Rules raise the alarm on this status. The exit code stays in `error_type`.
             ended.set_status(OutcomeStatus::Succeeded);
         }
-        // Their paths were read without the working directory. The intent has the right ones.
+
+        // Telemetry's file paths were read without the working directory. The hook's intent has the
+        // right ones.
         ended.accesses.retain(|access| {
             access
                 .resource
                 .as_ref()
                 .is_none_or(|resource| !resource.uri.starts_with("file:"))
         });
+
+        // The report repeats the intent that was judged, so that the ledger sees the same call.
         intent.content.clear();
         for event in [&mut intent.event, &mut outcome.event] {
             event.session.clone_from(&call.event.session);
@@ -202,10 +219,12 @@ impl Reconciler<'_> {
         if let Some(call) = self.records.call(root, &tool.call_id)? {
             return Ok(Some(call));
         }
+
         let mut candidates = self.records.unmatched_calls(root)?;
         if candidates.is_empty() {
             return Ok(None);
         }
+
         // Exporters omit arguments, or truncate them.
         let arguments = part(reported, ARGUMENTS)
             .and_then(|text| serde_json::from_str(text).ok())
@@ -213,25 +232,33 @@ impl Reconciler<'_> {
         let digest = arguments
             .map(|arguments| arguments_digest(self.content, &reported.event.tenant_id, arguments))
             .transpose()?;
+
         let agrees = |call: &JudgedCall| call.is_allowed != (status == OutcomeStatus::Denied);
-        candidates.retain(|it| {
+        candidates.retain(|candidate| {
             // Telemetry may keep the server's name before the tool's.
-            let is_same_tool = it
+            let prefix = candidate
                 .call
                 .tool()
                 .and_then(|known| tool.name.strip_suffix(&known.name));
             let is_same_tool =
-                is_same_tool.is_some_and(|prefix| prefix.is_empty() || prefix.starts_with("mcp_"));
-            is_same_tool
-                && !self.matched.contains(&it.key)
-                && digest
-                    .as_ref()
-                    .map_or(agrees(&it.call), |own| it.call.has_arguments(own))
+                prefix.is_some_and(|prefix| prefix.is_empty() || prefix.starts_with("mcp_"));
+
+            let is_same_call = match &digest {
+                Some(digest) => candidate.call.has_arguments(digest),
+                None => agrees(&candidate.call),
+            };
+            is_same_tool && is_same_call && !self.matched.contains(&candidate.key)
         });
-        // Of a call that was approved, one attempt was stopped and an equal one ran.
-        let Some(found) = candidates.into_iter().min_by_key(|it| !agrees(&it.call)) else {
+
+        // An approved call has two equal attempts: one was stopped, and one ran. The one whose
+        // verdict agrees with the reported status is preferred.
+        let Some(found) = candidates
+            .into_iter()
+            .min_by_key(|candidate| !agrees(&candidate.call))
+        else {
             return Ok(None);
         };
+
         self.writes.push(found.matched());
         self.matched.insert(found.key);
         Ok(Some(found.call))

@@ -25,7 +25,7 @@ const SESSION: u8 = b's';
 /// caller.
 const GATE_INSTANCES: [(&str, ExporterId); 2] = [("/hook", ExporterId(1)), ("/mcp", ExporterId(2))];
 
-/// Returns who watches where the relay is asked about each call.
+/// Returns the exporter that stands for a caller's hooks, or for its proxies.
 pub(crate) fn gate_instance(via: &str) -> ExporterId {
     GATE_INSTANCES
         .iter()
@@ -83,7 +83,7 @@ pub(crate) struct CoverageReport {
 }
 
 impl SessionMonitor {
-    /// Takes back what the disk knows.
+    /// Restores a session or a process from its stored state.
     pub(crate) fn restore(&mut self, key: &[u8], value: &[u8]) {
         let Some((kind, rest)) = key.split_first() else {
             return;
@@ -92,6 +92,7 @@ impl SessionMonitor {
             return;
         };
         let instance = ExporterId(u64::from_be_bytes(*instance));
+
         match (
             *kind,
             WatchedSession::decode(value),
@@ -103,14 +104,14 @@ impl SessionMonitor {
                     session,
                 );
             }
-            (PROCESS, _, Some((heard, signs))) => {
-                let heard_s = u64::from_be_bytes(*heard);
+            (PROCESS, _, Some((time, flags))) => {
+                let last_message_s = u64::from_be_bytes(*time);
                 self.processes.insert(
                     instance,
                     ExporterState {
-                        last_message_s: heard_s,
-                        persisted_s: heard_s,
-                        sends_heartbeats: signs == [1],
+                        last_message_s,
+                        persisted_s: last_message_s,
+                        sends_heartbeats: flags == [1],
                     },
                 );
             }
@@ -118,7 +119,7 @@ impl SessionMonitor {
         }
     }
 
-    /// Takes note of a message; one that tells of no agent is a sign of life.
+    /// Takes note of a message. One that reports on no agent is a heartbeat.
     pub(crate) fn note_message(&mut self, instance: ExporterId, now_s: u64, is_heartbeat: bool) {
         let process = self.processes.entry(instance).or_default();
         process.sends_heartbeats |= is_heartbeat;
@@ -130,6 +131,7 @@ impl SessionMonitor {
         let Some(session) = &event.session else {
             return;
         };
+
         let at = event.observed_unix_ns;
         let known = self
             .sessions
@@ -143,11 +145,12 @@ impl SessionMonitor {
                 by: event.attribution.clone(),
                 ..WatchedSession::default()
             });
+
         known.since_unix_ns = known.since_unix_ns.min(at);
         known.seen_s = now_s;
         if at >= known.newest_unix_ns {
-            (known.newest_unix_ns, known.is_over) =
-                (at, matches!(event.body, Some(Body::RunEnded(_))));
+            known.newest_unix_ns = at;
+            known.is_over = matches!(event.body, Some(Body::RunEnded(_)));
         }
     }
 
@@ -164,7 +167,9 @@ impl SessionMonitor {
         silent_after_s: u64,
         is_refused: impl Fn(&str) -> bool,
     ) -> (Vec<CoverageReport>, Vec<StateUpdate>) {
-        let (mut said, mut kept) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut updates = Vec::new();
+
         self.sessions.retain(|(instance, id), session| {
             let process = self
                 .processes
@@ -174,48 +179,61 @@ impl SessionMonitor {
                     last_message_s: session.seen_s,
                     ..ExporterState::default()
                 });
-            let heard_s = process.last_message_s;
-            let is_lost =
-                process.sends_heartbeats && now_s.saturating_sub(heard_s) >= silent_after_s;
-            if !is_lost && session.by.as_ref().is_none_or(|by| by.agent.is_none()) {
+            let silent_s = now_s.saturating_sub(process.last_message_s);
+            let is_lost = process.sends_heartbeats && silent_s >= silent_after_s;
+            let has_agent = session
+                .by
+                .as_ref()
+                .is_some_and(|attribution| attribution.agent.is_some());
+            if !is_lost && !has_agent {
                 // A single call without a known session needs no monitoring.
                 return false;
             }
+
             let Some(state) = session.next(process, now_s, silent_after_s) else {
                 return true;
             };
-            let was_said = std::mem::replace(&mut session.said_s, now_s) > 0;
-            let is_refused = was_said && is_refused(id);
-            let goes_on = matches!(state, WatchState::Watching { .. }) && !is_refused;
+            let was_reported = std::mem::replace(&mut session.said_s, now_s) > 0;
+            let is_refused = was_reported && is_refused(id);
+            let continues = matches!(state, WatchState::Watching { .. }) && !is_refused;
+
             if !is_refused {
-                let asking = GATE_INSTANCES.iter().find(|(_, known)| known == instance);
-                let connector = asking.map_or_else(
-                    || format!("{caller}/{:08x}", instance.0 >> 32),
-                    |(via, _)| format!("{caller}{via}"),
-                );
-                let at_unix_ns = session.newest_unix_ns.max(if session.is_over {
-                    0
+                let gate = GATE_INSTANCES.iter().find(|(_, known)| known == instance);
+                let connector = match gate {
+                    Some((via, _)) => format!("{caller}{via}"),
+                    None => format!("{caller}/{:08x}", instance.0 >> 32),
+                };
+
+                // Coverage lasts until the end of the run, or else until the last message.
+                let at_unix_ns = if session.is_over {
+                    session.newest_unix_ns
                 } else {
-                    heard_s * NS_PER_S
-                });
+                    session
+                        .newest_unix_ns
+                        .max(process.last_message_s * NS_PER_S)
+                };
+
                 let watch = Watch {
                     connector,
                     since_unix_ns: session.since_unix_ns,
                     state,
                 };
-                said.push(CoverageReport {
+                reports.push(CoverageReport {
                     session: session.session.clone().unwrap_or_default(),
                     attribution: session.by.clone(),
                     at_unix_ns,
                     watch,
                 });
             }
-            if goes_on || was_said {
+
+            // A session is stored from its first report, so only then is there one to delete.
+            if continues || was_reported {
                 let key = [&[SESSION][..], &instance.0.to_be_bytes(), id.as_bytes()].concat();
-                kept.push((key, goes_on.then(|| session.encode_to_vec())));
+                updates.push((key, continues.then(|| session.encode_to_vec())));
             }
-            goes_on
+            continues
         });
+
         self.processes.retain(|instance, process| {
             let is_forgotten = now_s.saturating_sub(process.last_message_s) >= PROCESS_EXPIRY_S;
             if is_forgotten || process.last_message_s >= process.persisted_s + PERSIST_INTERVAL_S {
@@ -228,23 +246,25 @@ impl SessionMonitor {
                     ]
                     .concat()
                 };
-                kept.push((key, (!is_forgotten).then(value)));
+                updates.push((key, (!is_forgotten).then(value)));
             }
             !is_forgotten
         });
-        (said, kept)
+
+        (reports, updates)
     }
 }
 
 impl WatchedSession {
     /// Returns the session's next state, if a report is due.
-    fn next(&self, by: ExporterState, now_s: u64, silent_after_s: u64) -> Option<WatchState> {
+    fn next(&self, process: ExporterState, now_s: u64, silent_after_s: u64) -> Option<WatchState> {
         let since = |then_s: u64| now_s.saturating_sub(then_s);
         let every_s = (silent_after_s * 2 / 5).max(1);
+
         if self.is_over {
             Some(WatchState::Ended)
-        } else if since(by.last_message_s) >= silent_after_s {
-            Some(if by.sends_heartbeats {
+        } else if since(process.last_message_s) >= silent_after_s {
+            Some(if process.sends_heartbeats {
                 WatchState::Lost
             } else {
                 WatchState::Ended

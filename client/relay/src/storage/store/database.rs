@@ -56,8 +56,11 @@ impl Database {
         let mut handle = self.handle.write().unwrap_or_else(PoisonError::into_inner);
         // The old handle has the file's lock.
         *handle = None;
+
         let (database, backlog, newest) = self.open(gaps).map_err(|error| self.fail(&error))?;
-        (*handle, *locked(&self.backlog), *locked(&self.failure)) = (Some(database), backlog, None);
+        *handle = Some(database);
+        *locked(&self.backlog) = backlog;
+        *locked(&self.failure) = None;
         Ok(newest)
     }
 
@@ -127,6 +130,8 @@ impl Database {
     ) -> Result<(), Fault> {
         let handle = self.handle.read().unwrap_or_else(PoisonError::into_inner);
         let database = handle.as_ref().ok_or_else(|| self.closed())?;
+
+        // The backlog changes only if the transaction commits.
         let mut backlog = self.backlog();
         let commit = || {
             let mut transaction = database.begin_write()?;
@@ -185,13 +190,15 @@ fn open_current(path: &Path) -> Result<redb::Database, redb::Error> {
 
 /// Returns the backlog, and the position of the newest event.
 fn measure(transaction: &ReadTransaction) -> Result<(Backlog, u64), redb::Error> {
-    let (mut backlog, mut newest) = (Backlog::default(), 0);
+    let mut backlog = Backlog::default();
+    let mut newest = 0;
     for row in ReadTable::open(transaction, EVENTS)?.rows(ALL)? {
         let (position, event) = row?;
         newest = number(&position)?;
         backlog.events += 1;
         backlog.bytes += event.len() as u64;
     }
+
     for row in ReadTable::open(transaction, DOCUMENTS)?.rows(ALL)? {
         backlog.bytes += row?.1.len() as u64;
     }

@@ -55,21 +55,26 @@ pub(crate) fn copy_legacy_store(
     if tables.is_empty() || tables.iter().any(|name| name == SEALED.name()) {
         return Ok(false);
     }
+
+    // An interrupted run may have left a file there.
     if to.try_exists()? {
         fs::remove_file(to)?;
     }
     let new = create(to)?;
     let write = new.begin_write()?;
     write.open_table(SEALED)?;
+
+    // The tables are closed at the end of this block, before the commit.
     {
-        let (mut events, mut documents) = (write.open_table(EVENTS)?, write.open_table(DOCUMENTS)?);
-        let (mut records, mut ages) = (
-            write.open_table(IDEMPOTENCY_RECORDS)?,
-            write.open_table(AGES)?,
-        );
+        let mut events = write.open_table(EVENTS)?;
+        let mut documents = write.open_table(DOCUMENTS)?;
+        let mut records = write.open_table(IDEMPOTENCY_RECORDS)?;
+        let mut ages = write.open_table(AGES)?;
+
         for row in read.open_table(AGES)?.iter()? {
             ages.insert(row?.0.value(), ())?;
         }
+
         let mut copy = |row| -> Result<()> {
             for row in convert(row)? {
                 match row {
@@ -81,13 +86,15 @@ pub(crate) fn copy_legacy_store(
                     }
                     StoreRow::IdempotencyRecord { key, record, at_s } => {
                         records.insert(key.as_str(), record.as_slice())?;
-                        at_s.map(|at_s| ages.insert((at_s, key.as_str()), ()))
-                            .transpose()?;
+                        if let Some(at_s) = at_s {
+                            ages.insert((at_s, key.as_str()), ())?;
+                        }
                     }
                 }
             }
             Ok(())
         };
+
         for row in read.open_table(EVENTS)?.iter()? {
             let (position, event) = row?;
             copy(StoreRow::Event(position.value(), event.value().to_vec()))?;
@@ -108,6 +115,7 @@ pub(crate) fn copy_legacy_store(
             })?;
         }
     }
+
     for table in [MARKS, WATCHES] {
         let mut copied = write.open_table(table)?;
         for row in read.open_table(table)?.iter()? {
@@ -115,6 +123,7 @@ pub(crate) fn copy_legacy_store(
             copied.insert(key.value(), value.value())?;
         }
     }
+
     write.commit()?;
     Ok(true)
 }

@@ -69,7 +69,8 @@ pub(super) fn is_intact(database: &redb::Database) -> Result<bool, redb::Error> 
     let verify = || {
         let transaction = database.begin_read()?;
         for definition in TABLES {
-            let (table, mut rows) = (ReadTable::open(&transaction, definition)?, 0);
+            let table = ReadTable::open(&transaction, definition)?;
+            let mut rows = 0;
             for row in table.rows(ALL)? {
                 rows += u64::from(table.raw.get(row?.0.as_slice())?.is_some());
             }
@@ -99,7 +100,8 @@ pub(super) fn rebuild(
         fs::remove_file(&staged)?;
     }
 
-    let (rebuilt, mut lost) = (create(&staged)?, LostRecords::default());
+    let rebuilt = create(&staged)?;
+    let mut lost = LostRecords::default();
     let write = rebuilt.begin_write()?;
     legacy::exclude_older_releases(&write)?;
     for definition in TABLES {

@@ -82,9 +82,11 @@ impl<'t> WriteTable<'t> {
         first: &[u8],
         last: &[u8],
     ) -> Result<(u64, u64), redb::Error> {
-        let (mut rows, mut bytes) = (0, 0);
+        let mut rows = 0;
+        let mut bytes = 0;
         for row in self.raw.extract_if(first..=last, |_, _| true)? {
-            (rows, bytes) = (rows + 1, bytes + value_bytes(row?.1.value()));
+            rows += 1;
+            bytes += value_bytes(row?.1.value());
         }
         Ok((rows, bytes))
     }

@@ -63,18 +63,20 @@ impl StoreWriter {
     }
 
     pub(super) fn run(mut self, mut queue: mpsc::Receiver<WriteRequest>) {
-        let mut orders = Vec::new();
-        while queue.blocking_recv_many(&mut orders, GROUP_COMMIT_MAX) > 0 {
-            for write in orders.iter().flat_map(|order| &order.writes) {
+        let mut requests = Vec::new();
+        while queue.blocking_recv_many(&mut requests, GROUP_COMMIT_MAX) > 0 {
+            for write in requests.iter().flat_map(|request| &request.writes) {
                 if let WriteOp::Settled(position) = write {
                     self.settled = self.settled.max(*position);
                 }
             }
-            let written = self.recover().and_then(|()| self.commit(&orders));
-            for done in orders.drain(..).filter_map(|order| order.done) {
+
+            let written = self.recover().and_then(|()| self.commit(&requests));
+            for done in requests.drain(..).filter_map(|request| request.done) {
                 // The caller may have stopped waiting.
                 let _ = done.send(written.clone());
             }
+
             if written.is_ok() {
                 self.shrink_if_needed();
             }
@@ -91,22 +93,25 @@ impl StoreWriter {
         {
             return Err(failure);
         }
+
         self.gaps.read_to = self.gaps.read_to.max(self.settled);
         let reopened = self.database.reopen(&self.gaps);
         self.reopened = Some(Instant::now());
+
         // A commit that failed at its very end may be there after all.
         self.announce(reopened?);
         tracing::info!(%failure, "the queue's file is open again after a failure");
         Ok(())
     }
 
-    fn commit(&self, orders: &[WriteRequest]) -> Result<(), Fault> {
+    fn commit(&self, requests: &[WriteRequest]) -> Result<(), Fault> {
         let mut newest = *self.newest.borrow();
         let committed = self.database.write(|transaction, backlog| {
-            if orders.iter().all(|order| order.done.is_none()) {
+            if requests.iter().all(|request| request.done.is_none()) {
                 transaction.set_durability(Durability::None)?;
             }
-            let writes = orders.iter().flat_map(|order| &order.writes);
+
+            let writes = requests.iter().flat_map(|request| &request.writes);
             apply(
                 transaction,
                 writes.chain([&WriteOp::Settled(self.settled)]),
@@ -114,6 +119,7 @@ impl StoreWriter {
                 backlog,
             )
         });
+
         committed.inspect_err(|fault| tracing::error!(%fault, "a write failed"))?;
         self.announce(newest);
         Ok(())
@@ -147,9 +153,12 @@ fn apply<'a>(
     backlog: &mut Backlog,
 ) -> Result<(), redb::Error> {
     let open = |definition| WriteTable::open(transaction, definition);
-    let (mut events, mut records, mut ages) =
-        (open(EVENTS)?, open(IDEMPOTENCY_RECORDS)?, open(AGES)?);
-    let (mut documents, mut marks, mut watches) = (open(DOCUMENTS)?, open(MARKS)?, open(WATCHES)?);
+    let mut events = open(EVENTS)?;
+    let mut records = open(IDEMPOTENCY_RECORDS)?;
+    let mut ages = open(AGES)?;
+    let mut documents = open(DOCUMENTS)?;
+    let mut marks = open(MARKS)?;
+    let mut watches = open(WATCHES)?;
 
     for write in writes {
         match write {

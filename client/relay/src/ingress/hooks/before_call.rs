@@ -1,0 +1,108 @@
+//! The hook before a tool call: requests a verdict, and explains a denial.
+
+use std::sync::Arc;
+
+use super::{
+    call_ids::{CallIds, id_prefix},
+    dialect::{CodingAgent, HookInput},
+};
+use crate::{
+    identity::caller::Caller,
+    protocol::{
+        request::AuthorizationRequest,
+        response::{ApiError, AuthorizationResponse, Verdict},
+    },
+    sessions::judged_calls::VIA_HOOK,
+    tenant::Tenant,
+};
+
+/// Long enough for the ledger to elect a new leader, and shorter than an agent's hook timeout.
+const AUTHORIZATION_TIMEOUT_MS: u64 = 10_000;
+
+/// Requests a verdict on a call. The caller's own agent acts, also in the sessions of its
+/// sub-agents.
+pub(super) async fn authorize(
+    agent: CodingAgent,
+    call: HookInput,
+    caller: &Caller,
+    tenant: &Arc<Tenant>,
+) -> Result<AuthorizationResponse, ApiError> {
+    let ids = CallIds::new(agent, &call);
+
+    // Without an id each hook is a separate call: two equal calls never share one verdict.
+    let id = match ids.call {
+        Some(id) => id,
+        None => format!(
+            "{}.{}",
+            id_prefix(agent, &ids.action, tenant)?,
+            uuid::Uuid::now_v7().simple()
+        ),
+    };
+
+    let request = AuthorizationRequest {
+        id: Some(id.clone()),
+        session: ids.session,
+        parent_session: ids.parent_session,
+        agent: None,
+        subject: None,
+        purpose: None,
+        credential: None,
+        server: call.server().to_owned(),
+        turn: call.turn(),
+        tool: call.tool_name.unwrap_or_default(),
+        call_id: call.tool_use_id.unwrap_or(id),
+        arguments: call.tool_input,
+        arguments_digest: None,
+        arguments_incomplete: false,
+        cwd: call.cwd,
+        prompt: None,
+        action_key: None,
+        workload_token: None,
+        timeout_ms: AUTHORIZATION_TIMEOUT_MS,
+        via: VIA_HOOK,
+    };
+    tenant
+        .authorizer
+        .authorize_action(request, &ids.action, caller)
+        .await
+}
+
+/// Explains to the model and the user why a call is denied, and what to do next.
+pub(super) fn denial_message(answer: &AuthorizationResponse) -> String {
+    let rules: Vec<_> = answer
+        .why
+        .iter()
+        .map(|finding| finding.rule.as_str())
+        .collect();
+    let rules = if rules.is_empty() {
+        "the ledger".to_owned()
+    } else {
+        rules.join(", ")
+    };
+
+    let explanation = answer
+        .explanation
+        .as_ref()
+        .map_or_else(String::new, |text| format!(" {text}"));
+
+    match (answer.verdict, &answer.index) {
+        (Verdict::Deny, _) if answer.explanation.is_some() => format!("Proofline:{explanation}"),
+        // Without `wait` the approval cannot be granted.
+        (Verdict::RequireApproval, Some(index)) if answer.wait.is_some() => format!(
+            "Proofline: this call needs approval {index}, because of {rules}.{explanation} A \
+             responder can grant it with `proofline approval grant {index}`. Then try the same \
+             call again in this session, with the same arguments."
+        ),
+        (Verdict::StepUp, _) => {
+            let location = answer
+                .sign_in
+                .as_ref()
+                .map_or_else(String::new, |location| format!(" at {location}"));
+            format!(
+                "Proofline: {rules} requires that the person signs in again{location}.{explanation} \
+                 Then try the same call again."
+            )
+        }
+        _ => format!("Proofline: {}", answer.message),
+    }
+}
