@@ -1,4 +1,12 @@
 //! The decision in each event's entry: the verdict, and the findings that led to it.
+//!
+//! The verdict starts as ALLOW and only gets stricter: STEP_UP, REQUIRE_APPROVAL, DENY. [`decide`]
+//! applies, in this order:
+//!
+//! 1. the built-in checks, which no rule set can turn off;
+//! 2. for a repeated report of a call, the decision on its first report, if that still applies;
+//! 3. the rules that fire on the event's facts, with their containments;
+//! 4. the approval that those rules require, which is either requested or consumed.
 
 use proofline_proto::{feature::Feature, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -43,58 +51,62 @@ pub(crate) fn decide<S: Store>(
     cover: &Coverage,
     observed: &Observation<'_>,
 ) -> Result<v1::Decision, StoreFault> {
-    let mut deciding = DecisionBuilder {
+    let mut builder = DecisionBuilder {
         event,
         agent,
         index: ledger.log.next(),
         findings: Vec::new(),
         verdict: Verdict::Allow,
     };
-    deciding.built_in(ledger, cover, observed);
-    let ruled = match observed
-        .first
-        .as_ref()
-        .and_then(|first| first.decision.as_ref())
-    {
-        Some(before)
-            if observed
-                .first
-                .as_ref()
-                .is_some_and(|first| first.can_be_stopped) =>
-        {
-            deciding.as_before(before);
-            let is_new = |it: &RuleMatch| {
-                it.consequence != Consequence::Alert
-                    && before
+    builder.apply_built_in(ledger, cover, observed);
+
+    let first = observed.first.as_ref();
+    let can_be_stopped = first.is_some_and(|first| first.can_be_stopped);
+    let action_digest = match first.and_then(|first| first.decision.as_ref()) {
+        None => builder.apply_rules(ledger, writes, observed, |_| true)?,
+        // The call has not run yet, so a rule that did not fire on the first report may still stop
+        // it. An alert would stop nothing.
+        Some(earlier) if can_be_stopped => {
+            builder.reuse(earlier);
+            let is_new = |fired: &RuleMatch| {
+                fired.consequence != Consequence::Alert
+                    && earlier
                         .findings
                         .iter()
-                        .all(|known| known.rule_id != it.rule.id)
+                        .all(|known| known.rule_id != fired.rule.id)
             };
-            deciding.by_rules(ledger, writes, observed, is_new)?
+            builder.apply_rules(ledger, writes, observed, is_new)?
         }
-        Some(before) => deciding.as_before(before),
-        None => deciding.by_rules(ledger, writes, observed, |_| true)?,
+        Some(earlier) => {
+            builder.reuse(earlier);
+            None
+        }
     };
-    deciding.bound_findings();
+    builder.bound_findings();
+
+    // History requests nothing, so it gets neither a permission nor a denial.
+    let verdict = if event.history {
+        Verdict::Unspecified
+    } else {
+        builder.verdict
+    };
+
     Ok(v1::Decision {
-        // Nothing was asked, so history is neither a permission nor a denial.
-        verdict: if event.history {
-            Verdict::Unspecified
-        } else {
-            deciding.verdict
-        }
-        .into(),
-        findings: deciding.findings,
+        verdict: verdict.into(),
+        findings: builder.findings,
         // The log writes both into the entry.
         facts_digest: Vec::new(),
         rule_set_digest: Vec::new(),
-        action_digest: ruled.map(|digest| digest.0.to_vec()).unwrap_or_default(),
-        same_call_as: observed.first.as_ref().map_or(0, |first| first.index.0),
+        action_digest: action_digest
+            .map(|digest| digest.0.to_vec())
+            .unwrap_or_default(),
+        same_call_as: first.map_or(0, |first| first.index.0),
         purpose_id: observed.inherited.purpose_id.clone(),
         credential_id: observed.inherited.credential_id.clone(),
     })
 }
 
+/// The verdict and the findings so far.
 struct DecisionBuilder<'a> {
     event: &'a v1::Event,
     agent: &'a str,
@@ -112,7 +124,7 @@ struct RuleMatch {
 
 impl DecisionBuilder<'_> {
     /// Applies the built-in checks, which are independent of the rule set.
-    fn built_in(&mut self, ledger: &Ledger, cover: &Coverage, observed: &Observation<'_>) {
+    fn apply_built_in(&mut self, ledger: &Ledger, cover: &Coverage, observed: &Observation<'_>) {
         let is_live = !self.event.history;
         match observed.agent_state {
             Some(AgentState::Decommissioned | AgentState::Suspended) if !is_live => (),
@@ -126,6 +138,7 @@ impl DecisionBuilder<'_> {
                 ()
             }
         }
+
         if let Some(containment_id) = cover.first {
             self.deny(CONTAINED, containment_id);
         }
@@ -135,6 +148,8 @@ impl DecisionBuilder<'_> {
         if cover.is_too_wide {
             self.deny(LINEAGE_TOO_WIDE, 0);
         }
+
+        // The remaining findings leave the verdict as it is.
         if self.event.observed_unix_ns.abs_diff(ledger.log.now().0) > OBSERVED_GAP_MAX_NS {
             self.findings
                 .push(built_in("built-in/observed-time-gap", v1::Severity::Info));
@@ -150,32 +165,34 @@ impl DecisionBuilder<'_> {
 
     /// Reuses the decision on the first report of the same call, so nothing is contained or
     /// approved twice. Built-in checks still apply.
-    fn as_before(&mut self, before: &v1::Decision) -> Option<Hash> {
-        self.verdict = stronger(self.verdict, before.verdict());
-        let is_new = |it: &&v1::Finding| {
+    fn reuse(&mut self, earlier: &v1::Decision) {
+        self.verdict = stronger(self.verdict, earlier.verdict());
+
+        let is_new = |finding: &&v1::Finding| {
             !self
                 .findings
                 .iter()
-                .any(|known| known.rule_id == it.rule_id)
+                .any(|known| known.rule_id == finding.rule_id)
         };
-        let again: Vec<_> = before.findings.iter().filter(is_new).cloned().collect();
-        self.findings.extend(again);
-        None
+        let repeated: Vec<_> = earlier.findings.iter().filter(is_new).cloned().collect();
+        self.findings.extend(repeated);
     }
 
-    /// Sorts the findings, keeping the most severe if they exceed the limit per entry.
+    /// Sorts the findings by rule. If they exceed the limit per entry, keeps those with a
+    /// containment first, and then the most severe.
     fn bound_findings(&mut self) {
         if self.findings.len() > FINDINGS_MAX {
-            self.findings.sort_by_key(|it| {
+            self.findings.sort_by_key(|finding| {
                 (
-                    std::cmp::Reverse(it.containment_id != 0),
-                    std::cmp::Reverse(it.severity),
+                    std::cmp::Reverse(finding.containment_id != 0),
+                    std::cmp::Reverse(finding.severity),
                 )
             });
             self.findings.truncate(FINDINGS_MAX);
             self.findings
                 .push(built_in("built-in/more-findings", v1::Severity::High));
         }
+
         self.findings
             .sort_by(|one, other| one.rule_id.cmp(&other.rule_id));
     }
@@ -192,42 +209,48 @@ impl DecisionBuilder<'_> {
         self.verdict = Verdict::Deny;
     }
 
-    /// Evaluates the active rules, and applies the matches that count. Returns the action digest if
-    /// the action needs an approval.
-    fn by_rules<S: Store>(
+    /// Evaluates the active rules, and applies the matches that `is_relevant` accepts. Returns the
+    /// action digest if the action needs an approval.
+    fn apply_rules<S: Store>(
         &mut self,
         ledger: &mut Ledger,
         writes: &mut WriteSet<'_, S>,
         observed: &Observation<'_>,
-        counts: impl Fn(&RuleMatch) -> bool,
+        is_relevant: impl Fn(&RuleMatch) -> bool,
     ) -> Result<Option<Hash>, StoreFault> {
         let Some(rules) = &ledger.rules else {
             return Ok(None);
         };
-        let mut to_approve = Vec::new();
-        let mut spoke = false;
-        let fired: Vec<RuleMatch> = rules
+
+        // The matches own their rules, because a containment needs the ledger mutably.
+        let matches: Vec<RuleMatch> = rules
             .fired(&observed.facts)
             .iter()
             .map(RuleMatch::of)
-            .filter(counts)
+            .filter(is_relevant)
             .collect();
-        for it in fired {
-            spoke = true;
-            if it.rule.mode == Mode::Observe {
-                self.findings.push(it.finding(FindingKind::ObserveOnly));
+        let has_matches = !matches.is_empty();
+
+        let mut to_approve = Vec::new();
+        for fired in matches {
+            // Rules in observe mode, and all rules on history, leave only a finding.
+            if fired.rule.mode == Mode::Observe {
+                self.findings.push(fired.finding(FindingKind::ObserveOnly));
                 continue;
             }
-            let mut finding = it.finding(it.kind());
+            let mut finding = fired.finding(fired.kind());
             if self.event.history {
                 self.findings.push(finding);
                 continue;
             }
-            match it.consequence {
+
+            match fired.consequence {
                 Consequence::Alert => (),
                 Consequence::StepUp => self.verdict = stronger(self.verdict, Verdict::StepUp),
+                // An approval is consumed only if no other rule blocks the event, so it waits until
+                // all are applied.
                 Consequence::RequireApproval => {
-                    to_approve.push((it.rule.id.clone(), self.findings.len()));
+                    to_approve.push((fired.rule.id.clone(), self.findings.len()));
                 }
                 Consequence::Deny
                 | Consequence::SuspendSession
@@ -236,25 +259,30 @@ impl DecisionBuilder<'_> {
                 | Consequence::QuarantineAgent
                 | Consequence::BlockServer => self.verdict = Verdict::Deny,
             }
-            if let Some(action) = it.consequence.containment()
-                && let Some(contain) = self.contained_by(&it.rule, action)
+
+            if let Some(action) = fired.consequence.containment()
+                && let Some(contain) = self.contained_by(&fired.rule, action)
             {
                 finding.containment_id =
                     containment::by_rule(ledger, writes, &contain, self.index)?;
             }
             self.findings.push(finding);
         }
-        if spoke {
+
+        // The facts are kept to explain the findings. The state digest leaves this row out, because
+        // the entry has the digest of the facts.
+        if has_matches {
             let facts = observed.encoded();
-            // Not digested: the facts digest is in the entry.
             if facts.len() <= FACTS_KEPT_BYTES_MAX {
                 writes.put_bytes(Table::DecisionFacts, key::entry(self.index), facts);
             }
         }
+
         self.approve(ledger, writes, to_approve)
     }
 
-    /// Requests an approval, or consumes one if nothing else blocks the event.
+    /// Requests an approval, or consumes one if nothing else blocks the event. `rules` has the id
+    /// of each rule that requires it, and the position of its finding.
     fn approve<S: Store>(
         &mut self,
         ledger: &Ledger,
@@ -264,29 +292,32 @@ impl DecisionBuilder<'_> {
         if rules.is_empty() {
             return Ok(None);
         }
-        let now = ledger.log.now();
+
         // An action that ended before it was recorded cannot be approved, so imports create no
         // requests.
+        let now = ledger.log.now();
         let is_past = Feature::ApprovalTimeout.is_in(ledger.log.version)
             && age_ns(self.event, now) > APPROVAL_WAITS_NS;
-        let asked = if is_past {
+        let approval = if is_past {
             None
         } else {
             ApprovalRequest::of(writes, self.event, self.agent)?
         };
+
         let ids: Vec<&str> = rules.iter().map(|(rule, _)| rule.as_str()).collect();
-        match asked.as_ref().map(|asked| asked.status(now, &ids)) {
+        match approval.as_ref().map(|approval| approval.status(now, &ids)) {
             Some(ApprovalStatus::Approved) if self.verdict == Verdict::Allow => {
-                for (_, at) in rules {
-                    if let Some(finding) = self.findings.get_mut(at) {
+                for (_, position) in rules {
+                    if let Some(finding) = self.findings.get_mut(position) {
                         finding.kind = FindingKind::Approved.into();
                     }
                 }
-                if let Some(asked) = asked {
+
+                if let Some(approval) = approval {
                     if Feature::ApprovalScopes.is_in(ledger.log.version) {
-                        asked.open_scope(writes, self.event);
+                        approval.open_scope(writes, self.event);
                     }
-                    asked.consume(writes, self.index);
+                    approval.consume(writes, self.index);
                 }
                 return Ok(None);
             }
@@ -297,28 +328,34 @@ impl DecisionBuilder<'_> {
                 self.verdict = stronger(self.verdict, Verdict::RequireApproval)
             }
         }
-        let digest = asked.as_ref().map(|asked| asked.digest);
-        if let Some(asked) = asked.filter(|_| self.verdict == Verdict::RequireApproval) {
-            let rules = rules.into_iter().map(|(rule, _)| rule).collect();
-            asked.request(writes, rules, self.index, (now, ledger.log.version));
+
+        // Nobody is asked to approve an action that is denied anyway.
+        if self.verdict != Verdict::RequireApproval {
+            return Ok(None);
         }
-        Ok(digest.filter(|_| self.verdict == Verdict::RequireApproval))
+        let Some(approval) = approval else {
+            return Ok(None);
+        };
+
+        let digest = approval.digest;
+        let rules = rules.into_iter().map(|(rule, _)| rule).collect();
+        approval.request(writes, rules, self.index, (now, ledger.log.version));
+        Ok(Some(digest))
     }
 
-    /// Returns a rule's containment. A self-reported event must not stop others, so only its
-    /// session is contained.
+    /// Returns a rule's containment. A self-reported event must not stop others, so its session is
+    /// contained in place of the credential or server that it names.
     fn contained_by(&self, rule: &Rule, action: ContainmentAction) -> Option<v1::Contain> {
-        let tenant = &self.event.tenant_id;
         let attribution = self.event.attribution.as_ref();
-        let is_own_word = self.event.vantage() == v1::Vantage::SelfReported;
+        let is_self_reported = self.event.vantage() == v1::Vantage::SelfReported;
         let (kind, id) = match action {
-            ContainmentAction::RevokeCredential if !is_own_word => (
-                TargetKind::Credential,
-                attribution
-                    .and_then(|it| it.credential.as_ref())
-                    .map_or("", |it| &it.credential_id),
-            ),
-            ContainmentAction::BlockServer if !is_own_word => (
+            ContainmentAction::RevokeCredential if !is_self_reported => {
+                let credential =
+                    attribution.and_then(|attribution| attribution.credential.as_ref());
+                let id = credential.map_or("", |credential| credential.credential_id.as_str());
+                (TargetKind::Credential, id)
+            }
+            ContainmentAction::BlockServer if !is_self_reported => (
                 TargetKind::Server,
                 target::server(self.event).unwrap_or_default(),
             ),
@@ -330,11 +367,12 @@ impl DecisionBuilder<'_> {
             | ContainmentAction::HaltAgents
             | ContainmentAction::Unspecified => (TargetKind::Session, ""),
         };
+
         let session = self
             .event
             .session
             .as_ref()
-            .map_or("", |it| it.session_id.as_str());
+            .map_or("", |session| session.session_id.as_str());
         let (kind, id, action) = match (kind, id, action) {
             (TargetKind::Session, _, ContainmentAction::SuspendSession) => {
                 (TargetKind::Session, session, action)
@@ -347,12 +385,16 @@ impl DecisionBuilder<'_> {
             ),
             named => named,
         };
+        if id.is_empty() {
+            return None;
+        }
+
         let target = v1::Target {
             kind: kind.into(),
-            tenant_id: tenant.clone(),
+            tenant_id: self.event.tenant_id.clone(),
             id: id.to_owned(),
         };
-        (!id.is_empty()).then(|| v1::Contain {
+        Some(v1::Contain {
             target: Some(target),
             action: action.into(),
             reason: format!("rule {}", rule.id),
@@ -396,6 +438,7 @@ fn stronger(one: Verdict, other: Verdict) -> Verdict {
         Verdict::RequireApproval => 2,
         Verdict::Deny => 3,
     };
+
     if strength(other) > strength(one) {
         other
     } else {
@@ -418,14 +461,18 @@ pub(crate) fn note_agent<S: Store>(
     writes: &mut WriteSet<'_, S>,
     agent: Option<RowHandle>,
 ) {
-    let Some(found) = agent.filter(|found| writes.see(*found, |_, row| row.is_none())) else {
+    let Some(handle) = agent else {
         return;
     };
+    if writes.see(handle, |_, row| row.is_some()) {
+        return;
+    }
+
     let row = AgentRow {
         state: v1::AgentState::Unregistered.into(),
         first_seen_index: ledger.log.next().0,
         first_seen_unix_ns: ledger.log.now().0,
         registration: None,
     };
-    writes.update(found, &row);
+    writes.update(handle, &row);
 }

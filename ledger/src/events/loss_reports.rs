@@ -33,13 +33,19 @@ pub(crate) fn is_possible<S: Store>(
     if report.log >= ledger.log.size().log() {
         return Ok(false);
     }
+
+    // The genesis entry of the next log says how that log ended.
     let successor = ledger
         .log
         .core(writes, EntryIndex(logs::first(report.log + 1)))?
         .and_then(|core| core.body);
-    Ok(
-        matches!(successor, Some(Body::Genesis(genesis)) if genesis.predecessor.as_ref().is_some_and(|end| end.loss().is_some())),
-    )
+    let Some(Body::Genesis(genesis)) = successor else {
+        return Ok(false);
+    };
+    Ok(genesis
+        .predecessor
+        .as_ref()
+        .is_some_and(|end| end.loss().is_some()))
 }
 
 /// Lists the report in the next entry and notifies the tenant's webhooks, unless the collector has
@@ -50,7 +56,9 @@ pub(crate) fn record<S: Store>(
     event: &v1::Event,
     (collector_id, log): (&str, u32),
 ) -> Result<(), StoreFault> {
-    let (tenant, index) = (event.tenant_id.as_str(), ledger.log.next().0);
+    let tenant = event.tenant_id.as_str();
+    let index = ledger.log.next().0;
+
     let reporter = lists::session(tenant, collector_id);
     let reported = ListPosition {
         list: ListKind::LossReporters,
@@ -62,6 +70,7 @@ pub(crate) fn record<S: Store>(
         return Ok(());
     }
     reported.enter(writes, &index.to_be_bytes());
+
     let row = v1::RecordedLossReport {
         log,
         tenant_id: tenant.to_owned(),
@@ -78,6 +87,7 @@ pub(crate) fn record<S: Store>(
         }
         .enter(writes, &row);
     }
+
     let description = format!(
         "Collector {collector_id} reports that log {log} lost events which it had acknowledged"
     );

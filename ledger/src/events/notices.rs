@@ -39,27 +39,35 @@ pub(crate) fn enqueue<S: Store>(
     {
         return Ok(());
     }
+
     let listeners = listeners(ledger, writes)?;
     let listeners: Vec<&NoticeSubscriber> = listeners
         .iter()
-        .filter(|it| it.hears_of(&event.tenant_id))
+        .filter(|listener| listener.hears_of(&event.tenant_id))
         .collect();
     if listeners.is_empty() {
         return Ok(());
     }
+
     let index = ledger.log.next();
-    let waits = listeners.iter().any(|it| it.approvals)
+    let awaits_approval = listeners.iter().any(|listener| listener.approvals)
         && approvals::began_to_wait(writes, event, &decision.action_digest, index)?;
     let found = new_findings(writes, event, decision, &listeners)?;
+
+    // A listener gets at most one notice for an event, and an approval request comes before a
+    // finding.
     for listener in listeners {
-        let (kind, finding) = match found.iter().find(|it| listener.wants(it)) {
-            _ if waits && listener.approvals => (SignalKind::ApprovalWaits, gravest(decision)),
+        let (kind, finding) = match found.iter().find(|finding| listener.wants(finding)) {
+            _ if awaits_approval && listener.approvals => {
+                (SignalKind::ApprovalWaits, gravest(decision))
+            }
             Some(finding) => (SignalKind::Finding, Some(*finding)),
             None => continue,
         };
         let signal = signal(ledger, writes, event, agent, (kind, finding))?;
         put(ledger, writes, &listener.outlet_id, signal)?;
     }
+
     Ok(())
 }
 
@@ -84,6 +92,7 @@ pub(crate) fn enqueue_for_all<S: Store>(
         "",
         (SignalKind::Finding, Some(&finding)),
     )?;
+
     let signal = v1::Signal {
         rule_description: shortened(description),
         ..signal
@@ -102,9 +111,11 @@ fn put<S: Store>(
         signal: Some(signal),
         ..OutboxRow::default()
     };
+
     let Some(mut row) = outlet_rows::find(writes, outlet_id)? else {
         return Ok(());
     };
+
     outbox::put(writes, &mut row, ledger.log.next(), 0, &waiting);
     writes.put(Table::Outlets, key::text(outlet_id), &row);
     ledger.outlet_generation += 1;
@@ -118,6 +129,7 @@ fn listeners<S: Store>(
     if let Some(known) = &ledger.listeners {
         return Ok(Arc::clone(known));
     }
+
     let found: Arc<[NoticeSubscriber]> = outlet_rows::all(writes)?
         .values()
         .filter_map(|row| NoticeSubscriber::of(row.outlet.as_ref()?))
@@ -136,14 +148,16 @@ fn new_findings<'a, S: Store>(
 ) -> Result<Vec<&'a v1::Finding>, StoreFault> {
     let scope = key::scoped(
         &event.tenant_id,
-        event.session.as_ref().map_or("", |it| &it.session_id),
+        event
+            .session
+            .as_ref()
+            .map_or("", |session| &session.session_id),
     );
+
     let mut found = Vec::new();
-    for finding in decision
-        .findings
-        .iter()
-        .filter(|it| is_notifiable(it) && listeners.iter().any(|listener| listener.wants(it)))
-    {
+    for finding in decision.findings.iter().filter(|finding| {
+        is_notifiable(finding) && listeners.iter().any(|listener| listener.wants(finding))
+    }) {
         let member = writes.member(&finding.rule_id);
         if !sets::knows(writes, Set::SessionNotices, &scope, member)? {
             sets::touch(
@@ -156,26 +170,27 @@ fn new_findings<'a, S: Store>(
             found.push(finding);
         }
     }
-    found.sort_by_key(|it| Reverse(it.severity));
+
+    found.sort_by_key(|finding| Reverse(finding.severity));
     Ok(found)
 }
 
 /// Observe-only findings and consumed approvals send no notice, and a containment has its own
 /// message.
 fn is_notifiable(finding: &v1::Finding) -> bool {
-    let is_loud = matches!(
+    let is_in_force = matches!(
         finding.kind(),
         FindingKind::Match | FindingKind::RuleError | FindingKind::BuiltIn
     );
-    is_loud && finding.containment_id == 0
+    is_in_force && finding.containment_id == 0
 }
 
 fn gravest(decision: &v1::Decision) -> Option<&v1::Finding> {
     decision
         .findings
         .iter()
-        .filter(|it| is_notifiable(it))
-        .min_by_key(|it| Reverse(it.severity))
+        .filter(|finding| is_notifiable(finding))
+        .min_by_key(|finding| Reverse(finding.severity))
 }
 
 fn signal<S: Store>(
@@ -188,25 +203,29 @@ fn signal<S: Store>(
     let session = event
         .session
         .as_ref()
-        .map_or_else(String::new, |it| it.session_id.clone());
-    let main = v1::Target {
+        .map_or_else(String::new, |session| session.session_id.clone());
+    let target = v1::Target {
         kind: TargetKind::Session.into(),
         tenant_id: event.tenant_id.clone(),
         id: session,
     };
-    let about = SignalSubject::new(ledger, writes, &main)?.signal(kind, None);
+    let about = SignalSubject::new(ledger, writes, &target)?.signal(kind, None);
+
+    // The session's principal comes first. The event's initiator stands in if it has none.
     let initiator = event
         .attribution
         .as_ref()
-        .and_then(|it| it.initiator.as_ref())
-        .filter(|_| about.principal_subject.is_empty());
+        .and_then(|attribution| attribution.initiator.as_ref());
     let (principal_issuer, principal_subject) = match initiator {
-        Some(initiator) => (initiator.issuer.clone(), initiator.subject.clone()),
-        None => (
+        Some(initiator) if about.principal_subject.is_empty() => {
+            (initiator.issuer.clone(), initiator.subject.clone())
+        }
+        _ => (
             about.principal_issuer.clone(),
             about.principal_subject.clone(),
         ),
     };
+
     let rule = finding.and_then(|finding| {
         ledger
             .rules
@@ -214,12 +233,15 @@ fn signal<S: Store>(
             .rules()
             .find(|rule| rule.id == finding.rule_id)
     });
+
     Ok(v1::Signal {
         principal_issuer,
         principal_subject,
         agent_id: agent.to_owned(),
-        rule_id: finding.map(|it| it.rule_id.clone()).unwrap_or_default(),
-        severity: finding.map(|it| it.severity).unwrap_or_default(),
+        rule_id: finding
+            .map(|finding| finding.rule_id.clone())
+            .unwrap_or_default(),
+        severity: finding.map(|finding| finding.severity).unwrap_or_default(),
         rule_description: rule
             .map(|rule| shortened(&rule.description))
             .unwrap_or_default(),

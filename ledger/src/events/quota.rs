@@ -33,9 +33,9 @@ pub(crate) fn reserve<S: Store>(
     registration: &v1::RegisterCollector,
     events: usize,
 ) -> Result<QuotaWindow, ApplyError> {
-    let mut hour = QuotaWindow::of(ledger, writes, registration)?;
-    hour.take_events(events as u64)?;
-    Ok(hour)
+    let mut window = QuotaWindow::of(ledger, writes, registration)?;
+    window.take_events(events as u64)?;
+    Ok(window)
 }
 
 /// Charges a lane opening to its collector's hourly quota. It is an entry, and allows two more that
@@ -45,9 +45,9 @@ pub(crate) fn reserve_opening<S: Store>(
     writes: &WriteSet<'_, S>,
     registration: &v1::RegisterCollector,
 ) -> Result<QuotaRow, ApplyError> {
-    let mut hour = QuotaWindow::of(ledger, writes, registration)?;
-    hour.take_events(1)?;
-    Ok(hour.row)
+    let mut window = QuotaWindow::of(ledger, writes, registration)?;
+    window.take_events(1)?;
+    Ok(window.row)
 }
 
 /// A collector's quota for the current hour.
@@ -67,18 +67,20 @@ impl QuotaWindow {
     ) -> Result<Self, StoreFault> {
         let now = ledger.log.now().0;
         let hour = now / HOUR_NS;
-        let row: QuotaRow = writes
+        let stored: QuotaRow = writes
             .read(Table::Quotas, &key::text(&registration.collector_id))?
             .unwrap_or_default();
+        let row = if stored.hour == hour {
+            stored
+        } else {
+            QuotaRow {
+                hour,
+                ..QuotaRow::default()
+            }
+        };
+
         Ok(Self {
-            row: if row.hour == hour {
-                row
-            } else {
-                QuotaRow {
-                    hour,
-                    ..QuotaRow::default()
-                }
-            },
+            row,
             events_max: limit(registration.events_per_hour, EVENTS_PER_HOUR_DEFAULT),
             sessions_max: limit(registration.sessions_per_hour, SESSIONS_PER_HOUR_DEFAULT),
             payload_bytes_max: limit(
@@ -103,11 +105,13 @@ impl QuotaWindow {
         batch: &[ParsedEvent],
     ) -> Result<QuotaRow, ApplyError> {
         self.check_payloads(batch)?;
+
         // A batch opens at most one session per event, so look up sessions only if the quota might
         // be exceeded.
         if self.row.sessions.saturating_add(batch.len() as u64) > self.sessions_max {
             self.check_sessions(new_sessions(ledger, writes, batch)?)?;
         }
+
         Ok(self.row)
     }
 
@@ -127,6 +131,7 @@ impl QuotaWindow {
         self.check("sessions", self.row.sessions, new, self.sessions_max)
     }
 
+    /// Tells apart what can never fit, and what will fit when the quota renews.
     fn check(&self, what: &'static str, used: u64, more: u64, limit: u64) -> Result<(), Refusal> {
         if more > limit {
             Err(Refusal::BeyondQuota {
@@ -162,6 +167,7 @@ pub(crate) fn payload_bytes(event: &v1::Event) -> u64 {
         .sum()
 }
 
+/// Counts the distinct sessions that a batch would start.
 fn new_sessions<S: Store>(
     ledger: &mut Ledger,
     writes: &WriteSet<'_, S>,
@@ -172,10 +178,12 @@ fn new_sessions<S: Store>(
         let Some(claim) = SessionClaim::of(event) else {
             continue;
         };
+
         let key = key::scoped(claim.tenant, claim.id);
         if !seen.contains(&key) && ledger.sessions.find(writes, &key)?.is_none() {
             seen.insert(key);
         }
     }
+
     Ok(seen.len() as u64)
 }

@@ -4,7 +4,8 @@ use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
 use super::ancestors::spread;
-use super::{SECOND_NS, SessionState, add};
+use super::session::SessionState;
+use super::{SECOND_NS, add};
 use crate::crypto::hash::Member;
 use crate::ids::UnixNanos;
 use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, SESSION_SET_MAX, STANDING_CREDENTIAL_S};
@@ -18,6 +19,11 @@ use crate::storage::sets::{self, AccessScope, InsertOutcome, Set};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
 
+/// Returns the member that stands for the event's tool, with its server, in sets and keys.
+pub(super) fn called_tool<S: Store>(writes: &WriteSet<'_, S>, facts: &v1::Facts) -> Option<Member> {
+    (!facts.tool.is_empty()).then(|| writes.member(&sets::joined(&facts.server, &facts.tool)))
+}
+
 /// Tracks the accesses of one event.
 pub(super) struct AccessTracker<'w, 's, 'e, S> {
     pub(super) writes: &'w mut WriteSet<'s, S>,
@@ -26,24 +32,44 @@ pub(super) struct AccessTracker<'w, 's, 'e, S> {
     pub(super) tenant: &'e str,
     pub(super) act: &'e EventSummary<'e>,
     pub(super) agent: &'e str,
-    /// The agent within its tenant.
+    /// The key of the agent within its tenant.
     pub(super) scope: &'e [u8],
     /// The tool that is called, with its server.
     pub(super) tool: Option<Member>,
     pub(super) now: UnixNanos,
     pub(super) version: u32,
     pub(super) session: Option<&'e mut SessionState>,
-    pub(super) row: Option<&'e mut TrackedRow<AgentCounts>>,
+    pub(super) agent_counts: Option<&'e mut TrackedRow<AgentCounts>>,
     /// Members to add to the agent's sets if the event is allowed.
-    pub(super) learns: Vec<(Set, Member)>,
+    pub(super) first_uses: Vec<(Set, Member)>,
     /// How many more members the event may insert into session sets.
     pub(super) budget: usize,
 }
 
 impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
-    /// Inserts resources, systems, tool and server into the sets of the session, its ancestors and
-    /// the agent.
-    pub(super) fn sets(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
+    /// Fills in the facts about the event's accesses, and returns what the agent uses for the first
+    /// time. `inherited` is the session's credential, if the event names none.
+    pub(super) fn track(
+        mut self,
+        inherited: Option<&v1::Credential>,
+        facts: &mut v1::Facts,
+    ) -> Result<Vec<(Set, Member)>, StoreFault> {
+        self.track_sets(facts)?;
+        self.track_owners(facts)?;
+        self.track_memory(facts)?;
+        self.track_server(facts)?;
+        self.track_tool_definition(facts)?;
+        self.track_credential(inherited, facts)?;
+        if Feature::DevelopmentFacts.is_in(self.version) {
+            self.track_outside_development()?;
+        }
+
+        Ok(self.first_uses)
+    }
+
+    /// Inserts resources and systems into the sets of the session and its ancestors, and finds out
+    /// whether the resources, tool and server are new to the agent.
+    fn track_sets(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         for uri in &facts.resources {
             let member = self.writes.member(uri);
             self.reach(Set::SessionResources, member)?;
@@ -53,6 +79,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         for system in &facts.systems {
             self.reach(Set::SessionSystems, self.writes.member(system))?;
         }
+
         if let Some(member) = self.tool {
             facts.first_seen_tool = self.is_first(Set::AgentTools, member)?;
         }
@@ -60,36 +87,36 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             facts.first_seen_server =
                 self.is_first(Set::AgentServers, self.writes.member(&facts.server))?;
         }
+
         Ok(())
     }
 
     /// Inserts the resources that are not in development into a set of their own, which has its own
     /// budget.
-    pub(super) fn outside_development(&mut self) -> Result<(), StoreFault> {
+    fn track_outside_development(&mut self) -> Result<(), StoreFault> {
         self.budget = MEMBERS_PER_EVENT_MAX;
+
         let act = self.act;
-        for resource in act
-            .resources
-            .iter()
-            .filter(|it| it.environment() != v1::Environment::Development && !it.uri.is_empty())
-        {
-            self.reach(
-                Set::SessionOutsideDevelopment,
-                self.writes.member(&resource.uri),
-            )?;
+        for resource in &act.resources {
+            if resource.environment() != v1::Environment::Development && !resource.uri.is_empty() {
+                let member = self.writes.member(&resource.uri);
+                self.reach(Set::SessionOutsideDevelopment, member)?;
+            }
         }
+
         Ok(())
     }
 
     /// Returns whether a name is new to the agent. It is recorded only if the event is allowed, so
     /// a retry is still a first use.
     fn is_first(&mut self, set: Set, member: Member) -> Result<bool, StoreFault> {
-        if self.row.is_none() {
+        if self.agent_counts.is_none() {
             return Ok(false);
         }
+
         let is_first = !sets::knows(self.writes, set, self.scope, member)?;
         if is_first {
-            self.learns.push((set, member));
+            self.first_uses.push((set, member));
         }
         Ok(is_first)
     }
@@ -104,64 +131,74 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         if before == Some(AccessScope::Here) {
             return Ok(InsertOutcome::Known);
         }
+
         let counts = &mut session.counts.now;
         let (own, reach) = counts.counters(set);
         if *reach >= SESSION_SET_MAX || self.budget == 0 {
             counts.overflow = true;
             return Ok(InsertOutcome::Full);
         }
+
+        // If a descendant had the member before, the reach of this session and of its ancestors
+        // already counts it.
         self.budget -= 1;
         *own = add(*own, 1);
         *reach = add(*reach, u64::from(before.is_none()));
         sets::touch(self.writes, set, &session.key, member, AccessScope::Here);
+
         if before.is_none() {
-            let spread = spread(self.writes, set, member, &session.ancestors, self.budget)?;
-            session.counts.now.overflow |= spread.is_none();
-            self.budget = spread.unwrap_or(0);
+            let remaining = spread(self.writes, set, member, &session.ancestors, self.budget)?;
+            session.counts.now.overflow |= remaining.is_none();
+            self.budget = remaining.unwrap_or(0);
         }
+
         Ok(InsertOutcome::New)
     }
 
     /// Determines resource owners. They are learned from the results of reads and writes, not from
     /// the agent's own claims.
-    pub(super) fn owners(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
+    fn track_owners(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         let initiator = self
             .event
             .attribution
             .as_ref()
-            .and_then(|it| it.initiator.as_ref())
-            .map(|it| it.subject.as_str());
-        let learns = (self.act.has_read() || self.act.has_written())
+            .and_then(|attribution| attribution.initiator.as_ref())
+            .map(|initiator| initiator.subject.as_str());
+        let is_evidence = (self.act.has_read() || self.act.has_written())
             && self.event.vantage() != v1::Vantage::SelfReported;
+
         for resource in &self.act.resources {
-            let told = resource
+            let tagged = resource
                 .tags
                 .iter()
                 .find_map(|tag| tag.strip_prefix("owner:"));
             let key = sets::named(self.writes, self.tenant, &resource.uri);
             let known = self.writes.look(Table::ResourceOwners, &key, |row| {
-                Ok(row.and_then(|it| String::from_utf8(it.to_vec()).ok()))
+                Ok(row.and_then(|bytes| String::from_utf8(bytes.to_vec()).ok()))
             })?;
+
             // An agent's claim in advance does not override the known owner.
-            let told = told.map(sets::short);
-            let owner = if learns {
-                told.clone().or_else(|| known.clone())
+            let tagged = tagged.map(sets::short);
+            let owner = if is_evidence {
+                tagged.clone().or_else(|| known.clone())
             } else {
-                known.clone().or_else(|| told.clone())
+                known.clone().or_else(|| tagged.clone())
             };
             let Some(owner) = owner else {
                 facts.owner_unknown |= resource.kind() == v1::ResourceKind::Record;
                 continue;
             };
-            if learns
-                && told.is_some()
+
+            if is_evidence
+                && tagged.is_some()
                 && known.as_ref() != Some(&owner)
                 && !resource.uri.is_empty()
             {
                 self.writes
                     .put_bytes(Table::ResourceOwners, key, owner.clone().into_bytes());
             }
-            facts.foreign_owner |= initiator.is_some_and(|it| it != owner);
+
+            facts.foreign_owner |= initiator.is_some_and(|subject| subject != owner);
             if let Some(session) = &mut self.session {
                 let first = &mut session.known.traits.owner;
                 if first.is_empty() {
@@ -170,70 +207,92 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 facts.mixed_owner |= *first != owner;
             }
         }
+
         Ok(())
     }
 
     /// Tracks taint through memory stores that other sessions read.
-    pub(super) fn memory(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
-        let Some(Body::MemoryAccess(it)) = &self.event.body else {
+    fn track_memory(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
+        let Some(Body::MemoryAccess(access)) = &self.event.body else {
             return Ok(());
         };
-        // A search names no record, so it may return anything that tainted the store.
+
         let key = sets::named(
             self.writes,
             self.tenant,
-            &sets::joined(&it.store_id, &it.record_id),
+            &sets::joined(&access.store_id, &access.record_id),
         );
         let mut row = TrackedRow::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
         facts.memory_tainted = row.now.tainted;
         facts.memory_foreign = !row.now.agent.is_empty() && row.now.agent != self.agent;
-        if matches!(
-            it.verb(),
+
+        let is_write = matches!(
+            access.verb(),
             v1::MemoryVerb::Create | v1::MemoryVerb::Update | v1::MemoryVerb::Upsert
-        ) {
-            let above_tainted = |session: &SessionState| {
-                session.known.traits.tainted || session.ancestors.iter().any(|it| it.tainted)
-            };
+        );
+        if is_write {
             row.now = MemoryRow {
                 agent: self.agent.to_owned(),
-                tainted: self.session.as_deref().is_some_and(above_tainted),
+                tainted: self
+                    .session
+                    .as_deref()
+                    .is_some_and(SessionState::is_tainted),
             };
             // A session's own write to a record does not taint the session.
             facts.memory_tainted = false;
-            if row.now.tainted && !it.record_id.is_empty() {
-                let key = sets::named(self.writes, self.tenant, &sets::joined(&it.store_id, ""));
+
+            // A search names no record, and may return any. So the taint also goes to the row
+            // without a record id, which a search reads.
+            if row.now.tainted && !access.record_id.is_empty() {
+                let key = sets::named(
+                    self.writes,
+                    self.tenant,
+                    &sets::joined(&access.store_id, ""),
+                );
                 let mut store =
                     TrackedRow::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
                 store.now = row.now.clone();
                 store.write(self.writes);
             }
         }
+
         row.write(self.writes);
         Ok(())
     }
 
-    /// Tracks servers and their tool definitions. An unregistered server is listed from now on.
-    pub(super) fn tools(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
-        if !self.act.server.is_empty() {
-            let key = key::scoped(&self.event.tenant_id, self.act.server);
-            match self
-                .writes
-                .shared::<ServerRow>(self.writes.find(Table::Servers, &key)?)?
-            {
-                Some(row) => {
-                    facts.server_known = row.registration.as_ref().is_some_and(|it| it.approved)
-                }
-                None => {
-                    let row = ServerRow {
-                        registration: None,
-                        first_seen_unix_ns: self.now.0,
-                    };
-                    self.writes.put(Table::Servers, key, &row);
-                }
+    /// Looks up whether the server is approved. An unregistered server is listed from now on.
+    fn track_server(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
+        if self.act.server.is_empty() {
+            return Ok(());
+        }
+
+        let key = key::scoped(&self.event.tenant_id, self.act.server);
+        let handle = self.writes.find(Table::Servers, &key)?;
+        match self.writes.shared::<ServerRow>(handle)? {
+            Some(row) => {
+                facts.server_known = row
+                    .registration
+                    .as_ref()
+                    .is_some_and(|registration| registration.approved);
+            }
+            None => {
+                let row = ServerRow {
+                    registration: None,
+                    first_seen_unix_ns: self.now.0,
+                };
+                self.writes.put(Table::Servers, key, &row);
             }
         }
+
+        Ok(())
+    }
+
+    /// Records the tool's definition, and determines whether it has drifted from the accepted ones.
+    fn track_tool_definition(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         let (name, definition) = match &self.event.body {
-            Some(Body::ToolDefined(it)) => (it.name.as_str(), it.definition_sha256.as_slice()),
+            Some(Body::ToolDefined(tool)) => {
+                (tool.name.as_str(), tool.definition_sha256.as_slice())
+            }
             _ => (
                 self.act.tool_name(),
                 self.act
@@ -244,31 +303,31 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         if name.is_empty() {
             return Ok(());
         }
+
         let member = self
             .tool
             .unwrap_or_else(|| self.writes.member(&sets::joined(self.act.server, name)));
-        let found = self.writes.find(
+        let handle = self.writes.find(
             Table::ToolDefinitions,
             &sets::of_member(self.tenant, member),
         )?;
-        let known = self.writes.shared::<ToolRow>(found)?;
-        if Feature::SelfReportedTools.is_in(self.version)
-            && self.event.vantage() == v1::Vantage::SelfReported
-        {
+        let known = self.writes.shared::<ToolRow>(handle)?;
+
+        let is_self_reported = self.event.vantage() == v1::Vantage::SelfReported;
+        if Feature::SelfReportedTools.is_in(self.version) && is_self_reported {
             let shared = known.as_deref().cloned().unwrap_or_default();
-            facts.tool_drift = self.reported_tool((name, member), definition, &shared, found)?;
+            facts.tool_drift = self.reported_tool((name, member), definition, &shared, handle)?;
             return Ok(());
         }
+
         // A call without a definition is assumed to use the latest one seen. Self-reported events
         // do not update it.
-        let teaches = !definition.is_empty()
-            && definition.len() <= 32
-            && self.event.vantage() != v1::Vantage::SelfReported;
-        if !teaches
-            || known
+        let may_update = !definition.is_empty() && definition.len() <= 32 && !is_self_reported;
+        let needs_update = may_update
+            && known
                 .as_ref()
-                .is_some_and(|row| !row.first.is_empty() && row.newest == definition)
-        {
+                .is_none_or(|row| row.first.is_empty() || row.newest != definition);
+        if !needs_update {
             facts.tool_drift = known.is_some_and(|row| {
                 row.drifts(if definition.is_empty() {
                     &row.newest
@@ -278,6 +337,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             });
             return Ok(());
         }
+
         let mut row = known.as_deref().cloned().unwrap_or_default();
         if row.first.is_empty() {
             row.first = definition.to_vec();
@@ -287,8 +347,9 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             row.newest = definition.to_vec();
             row.newest_unix_ns = self.now.0;
         }
+
         facts.tool_drift = row.drifts(definition);
-        self.writes.update(found, &row);
+        self.writes.update(handle, &row);
         Ok(())
     }
 
@@ -300,19 +361,21 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         (name, member): (&str, Member),
         definition: &[u8],
         shared: &ToolRow,
-        handle: RowHandle,
+        shared_handle: RowHandle,
     ) -> Result<bool, StoreFault> {
-        // No tenant's id has a line break, so no list of tools has this row.
-        let found = self.writes.find(
+        // The agent's own row is stored under a made-up tenant. No real tenant's id has a line
+        // break, so no list of tools shows it.
+        let own_handle = self.writes.find(
             Table::ToolDefinitions,
             &sets::of_member(&format!("{}\n{}", self.tenant, self.agent), member),
         )?;
         let mut own = self
             .writes
-            .shared::<ToolRow>(found)?
+            .shared::<ToolRow>(own_handle)?
             .as_deref()
             .cloned()
             .unwrap_or_default();
+
         if !definition.is_empty() && definition.len() <= 32 && own.newest != definition {
             let is_changed = !own.first.is_empty();
             own = ToolRow {
@@ -324,52 +387,56 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 newest: definition.to_vec(),
                 ..own
             };
-            self.writes.update(found, &own);
+            self.writes.update(own_handle, &own);
+
+            // The shared row gets only a note for listings, which judges no other agent's calls.
             if is_changed || shared.drifts(definition) {
-                let (first, newest) = (own.first.clone(), own.newest.clone());
                 let mut row = ToolRow {
                     reported: Some(ReportedChange {
                         agent: self.agent.to_owned(),
-                        first,
-                        newest,
+                        first: own.first.clone(),
+                        newest: own.newest.clone(),
                         unix_ns: self.now.0,
                     }),
                     ..shared.clone()
                 };
                 row.call(self.act.server, name);
-                self.writes.update(handle, &row);
+                self.writes.update(shared_handle, &row);
             }
         }
-        let judge = if shared.pinned.is_empty() && shared.first.is_empty() {
+
+        let baseline = if shared.pinned.is_empty() && shared.first.is_empty() {
             &own
         } else {
             shared
         };
         Ok(if definition.is_empty() {
-            shared.drifts(&shared.newest) || judge.drifts(&own.newest)
+            shared.drifts(&shared.newest) || baseline.drifts(&own.newest)
         } else {
-            judge.drifts(definition)
+            baseline.drifts(definition)
         })
     }
 
-    /// `inherited` is the session's credential, if the event names none.
-    pub(super) fn credential(
+    /// Tracks the credential that the event uses, issues, or passes to a sub-agent.
+    fn track_credential(
         &mut self,
         inherited: Option<&v1::Credential>,
         facts: &mut v1::Facts,
     ) -> Result<(), StoreFault> {
-        if let Some(Body::CredentialIssued(it)) = &self.event.body
-            && let Some(issued) = &it.credential
+        if let Some(Body::CredentialIssued(issuance)) = &self.event.body
+            && let Some(issued) = &issuance.credential
             && self.event.vantage() == v1::Vantage::IdpObserved
         {
-            self.issue(&issued.credential_id)?;
+            self.record_issuance(&issued.credential_id)?;
         }
-        if let Some(Body::SubAgentSpawned(it)) = &self.event.body {
-            self.spawn(it, inherited, facts);
+        if let Some(Body::SubAgentSpawned(spawned)) = &self.event.body {
+            self.fill_spawn(spawned, inherited, facts);
         }
+
         let Some(credential) = inherited.or(self.named_credential()) else {
             return Ok(());
         };
+
         act::credential_kind_name(credential.kind()).clone_into(&mut facts.credential_kind);
         facts.credential_audience.clone_from(&credential.audience);
         super::distinct(
@@ -377,9 +444,13 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             credential.scopes.iter().map(String::as_str),
         );
         facts.human_credential = credential.kind() == v1::CredentialKind::HumanDelegated;
-        let first_seen = self.seen(credential, facts)?;
+
+        let first_seen = self.record_use(credential, facts)?;
         // Only the event that names a credential can show it in the wrong session.
         facts.credential_replayed &= inherited.is_none();
+
+        // A credential without a start counts from when it was first seen, and one without an end
+        // never expires.
         let began = if credential.not_before_unix_ns == 0 {
             first_seen
         } else {
@@ -395,6 +466,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         facts.credential_expired = ends != 0 && self.now.0 > ends;
         facts.standing_credential = credential.kind() != v1::CredentialKind::None
             && facts.credential_ttl_s > STANDING_CREDENTIAL_S;
+
         Ok(())
     }
 
@@ -402,10 +474,14 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         self.event.attribution.as_ref()?.credential.as_ref()
     }
 
-    fn issue(&mut self, id: &str) -> Result<(), StoreFault> {
-        let Some(session) = self.event.session.as_ref().filter(|_| !id.is_empty()) else {
+    fn record_issuance(&mut self, id: &str) -> Result<(), StoreFault> {
+        let Some(session) = &self.event.session else {
             return Ok(());
         };
+        if id.is_empty() {
+            return Ok(());
+        }
+
         let mut row = TrackedRow::<CredentialRow>::read(
             self.writes,
             Table::CredentialsSeen,
@@ -418,12 +494,13 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 first_seen_unix_ns: self.now.0,
             };
         }
+
         row.write(self.writes);
         Ok(())
     }
 
-    /// Records a credential and returns when it was first seen.
-    fn seen(
+    /// Records the use of a credential, and returns when it was first seen.
+    fn record_use(
         &mut self,
         credential: &v1::Credential,
         facts: &mut v1::Facts,
@@ -431,16 +508,20 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         if credential.credential_id.is_empty() {
             return Ok(self.now.0);
         }
+
+        // The first use ties a credential to its session, unless the issuer already has. An agent's
+        // own report does not, or it could claim another session's credential.
         let key = sets::named(self.writes, self.tenant, &credential.credential_id);
         let mut row = TrackedRow::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &key)?;
-        let teaches =
+        let may_bind =
             self.event.vantage() != v1::Vantage::SelfReported && !facts.session.is_empty();
-        if row.now.first_seen_unix_ns == 0 && teaches {
+        if row.now.first_seen_unix_ns == 0 && may_bind {
             row.now = CredentialRow {
                 session: facts.session.clone(),
                 first_seen_unix_ns: self.now.0,
             };
         }
+
         let first_seen = if row.now.first_seen_unix_ns == 0 {
             self.now.0
         } else {
@@ -448,15 +529,19 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         };
         let issued_to = row.now.session.clone();
         row.write(self.writes);
+
         let member = self.writes.member(&credential.credential_id);
         self.is_first(Set::AgentCredentials, member)?;
+
+        // A sub-agent may use the credential of a confirmed ancestor.
         if let Some(session) = &mut self.session {
-            let is_above = session
+            let is_from_ancestor = session
                 .ancestors
                 .iter()
-                .any(|it| it.is_vouched && it.id == issued_to);
+                .any(|ancestor| ancestor.is_vouched && ancestor.id == issued_to);
             facts.credential_replayed =
-                !issued_to.is_empty() && issued_to != facts.session && !is_above;
+                !issued_to.is_empty() && issued_to != facts.session && !is_from_ancestor;
+
             let counts = &mut session.counts.now;
             let entered = sets::enter(
                 self.writes,
@@ -466,6 +551,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 counts.credentials,
             )?;
             counts.credentials = add(counts.credentials, u64::from(entered == InsertOutcome::New));
+
             for scope in &facts.credential_scopes {
                 let entered = sets::enter(
                     self.writes,
@@ -477,16 +563,18 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 counts.scopes = add(counts.scopes, u64::from(entered == InsertOutcome::New));
             }
         }
+
         Ok(first_seen)
     }
 
-    fn spawn(
+    fn fill_spawn(
         &self,
         spawned: &v1::SubAgentSpawned,
         inherited: Option<&v1::Credential>,
         facts: &mut v1::Facts,
     ) {
         facts.child_agent.clone_from(&spawned.child_agent_id);
+
         let given = spawned
             .child_credential
             .as_ref()
@@ -498,6 +586,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 .chain(given)
                 .any(|scope| !own.scopes.contains(scope))
         };
+
         // A credential that is bound by its id alone says nothing about scopes.
         facts.scopes_widened = inherited
             .filter(|own| !own.scopes.is_empty())

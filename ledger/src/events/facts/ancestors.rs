@@ -9,6 +9,8 @@ use crate::storage::sets::{self, AccessScope, Set};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
+/// A session above the event's. Its taint and classification flow down to its descendants in any
+/// case, but theirs flow up only along confirmed links.
 #[derive(Debug)]
 pub(super) struct Ancestor {
     pub(super) id: String,
@@ -26,28 +28,31 @@ pub(super) fn spread<S: Store>(
     writes: &mut WriteSet<'_, S>,
     set: Set,
     member: Member,
-    above: &[Ancestor],
+    ancestors: &[Ancestor],
     mut budget: usize,
 ) -> Result<Option<usize>, StoreFault> {
-    for session in above.iter().take_while(|it| it.is_vouched) {
-        if sets::touched(writes, set, &session.key, member)?.is_some() {
+    for ancestor in ancestors.iter().take_while(|ancestor| ancestor.is_vouched) {
+        if sets::touched(writes, set, &ancestor.key, member)?.is_some() {
             break;
         }
         if budget == 0 {
             return Ok(None);
         }
         budget -= 1;
+
         let mut counts =
-            TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
+            TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &ancestor.key)?;
         let (_, reach) = counts.now.counters(set);
         if *reach >= SESSION_SET_MAX {
             counts.now.overflow = true;
         } else {
             *reach = add(*reach, 1);
-            sets::touch(writes, set, &session.key, member, AccessScope::Below);
+            sets::touch(writes, set, &ancestor.key, member, AccessScope::Below);
         }
+
         counts.write(writes);
     }
+
     Ok(Some(budget))
 }
 
@@ -55,20 +60,22 @@ pub(super) fn spread<S: Store>(
 pub(super) fn reach_from_below<S: Store>(
     writes: &mut WriteSet<'_, S>,
     key: &[u8],
-    above: &[Ancestor],
+    ancestors: &[Ancestor],
 ) -> Result<(), StoreFault> {
-    if above.is_empty() || !writes.has(Table::SessionCounts, key)? {
+    if ancestors.is_empty() || !writes.has(Table::SessionCounts, key)? {
         return Ok(());
     }
+
     for set in [
         Set::SessionResources,
         Set::SessionSystems,
         Set::SessionOutsideDevelopment,
     ] {
         for member in sets::members(writes, set, key)? {
-            spread(writes, set, member, above, above.len())?;
+            spread(writes, set, member, ancestors, ancestors.len())?;
         }
     }
+
     Ok(())
 }
 

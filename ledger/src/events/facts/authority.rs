@@ -1,12 +1,15 @@
-//! Facts from declarations and registrations: an event's purpose, its agent, and the agent's
-//! owners.
+//! Facts from declarations, registrations and approvals: an event's purpose, its agent, the agent's
+//! owners, and what was approved for it.
 
 use proofline_proto::{feature::Feature, v1};
+use v1::event::Body;
 
-use super::{Ancestor, SessionContext};
+use super::ancestors::Ancestor;
+use super::context::SessionContext;
 use crate::ids::UnixNanos;
 use crate::model::act::{self, EventSummary};
 use crate::model::purpose::{PurposeCheck, PurposeLimit};
+use crate::state::approval_scope;
 use crate::storage::key;
 use crate::storage::row::{AgentRow, SessionRow};
 use crate::storage::store::{Store, StoreFault, Table};
@@ -25,24 +28,26 @@ pub(super) fn purposes(
         .limits
         .iter()
         .any(|declared| declared.expires_unix_ns != 0 && now.0 > declared.expires_unix_ns);
+
     let action = PurposeCheck {
         tool: act.tool_name(),
         resources: &act.resources,
         amount_minor: act.amount,
     };
-    let keeps = |limit| {
+    let is_within = |limit| {
         context
             .limits
             .iter()
             .all(|declared| !action.exceeds(declared, limit))
     };
-    facts.tool_in_purpose = keeps(PurposeLimit::Tools);
-    facts.resources_in_purpose = keeps(PurposeLimit::Resources);
-    facts.classification_in_purpose = keeps(PurposeLimit::Classification);
-    facts.regions_in_purpose = keeps(PurposeLimit::Regions);
+
+    facts.tool_in_purpose = is_within(PurposeLimit::Tools);
+    facts.resources_in_purpose = is_within(PurposeLimit::Resources);
+    facts.classification_in_purpose = is_within(PurposeLimit::Classification);
+    facts.regions_in_purpose = is_within(PurposeLimit::Regions);
     facts.amount_in_purpose = Feature::PurposeAmounts
         .is_in(version)
-        .then(|| keeps(PurposeLimit::Amount));
+        .then(|| is_within(PurposeLimit::Amount));
 }
 
 /// Fills in the agent's registration facts and returns its state. Ownership is inherited from the
@@ -50,28 +55,50 @@ pub(super) fn purposes(
 pub(super) fn agent<S: Store>(
     writes: &WriteSet<'_, S>,
     event: &v1::Event,
-    found: RowHandle,
-    above: &[Ancestor],
+    agent_row: RowHandle,
+    ancestors: &[Ancestor],
     facts: &mut v1::Facts,
 ) -> Result<v1::AgentState, StoreFault> {
-    let row = writes.shared::<AgentRow>(found)?;
+    let row = writes.shared::<AgentRow>(agent_row)?;
     let state = row.as_deref().map(AgentRow::state).unwrap_or_default();
     act::agent_state_name(state).clone_into(&mut facts.agent_state);
     facts.owned = row.as_deref().is_some_and(AgentRow::is_owned);
-    for session in above.iter().take_while(|it| it.is_vouched) {
+
+    for ancestor in ancestors.iter().take_while(|ancestor| ancestor.is_vouched) {
         if facts.owned {
             break;
         }
-        let Some(bound) = writes
-            .read::<SessionRow>(Table::Sessions, &key::scoped(&event.tenant_id, &session.id))?
+
+        let Some(session) = writes.read::<SessionRow>(
+            Table::Sessions,
+            &key::scoped(&event.tenant_id, &ancestor.id),
+        )?
         else {
             break;
         };
-        let key = key::scoped(&event.tenant_id, &bound.agent_id);
+        let key = key::scoped(&event.tenant_id, &session.agent_id);
         facts.owned = writes
             .read::<AgentRow>(Table::Agents, &key)?
             .as_ref()
             .is_some_and(AgentRow::is_owned);
     }
+
     Ok(state)
+}
+
+/// Returns whether an earlier approval covers an intent. `scope` is the key of the agent within its
+/// tenant.
+pub(super) fn approval_covers<S: Store>(
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+    agent: &str,
+    scope: &[u8],
+    now: UnixNanos,
+) -> Result<bool, StoreFault> {
+    match &event.body {
+        Some(Body::ActionIntent(intent)) if !agent.is_empty() => {
+            approval_scope::covers(writes, scope, intent, now)
+        }
+        _ => Ok(false),
+    }
 }

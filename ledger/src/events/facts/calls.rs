@@ -9,7 +9,8 @@ use proofline_proto::{feature::Feature, v1};
 use prost::Message;
 use v1::event::Body;
 
-use super::{SECOND_NS, intent_in};
+use super::SECOND_NS;
+use super::intents::{self, IntentRecord};
 use crate::ids::EntryIndex;
 use crate::model::act;
 use crate::state::Ledger;
@@ -76,55 +77,78 @@ pub(crate) struct FirstReport {
     pub(crate) can_be_stopped: bool,
 }
 
-/// The intent of an outcome, read from its entry.
-#[derive(Clone, Debug)]
-pub(crate) struct IntentRecord {
-    pub(crate) index: EntryIndex,
-    pub(crate) verdict: v1::Verdict,
-    /// The entry of the call's first report; 0 if this was the first.
-    pub(crate) same_call_as: u64,
-    pub(crate) action: v1::ActionIntent,
-}
-
-impl IntentRecord {
-    /// Returns the intent that an outcome resolves: the call's first report.
-    pub(crate) fn resolves(&self) -> EntryIndex {
-        if self.same_call_as == 0 {
-            self.index
-        } else {
-            EntryIndex(self.same_call_as)
-        }
-    }
-
-    /// Returns the first report if the call already has an outcome.
-    pub(crate) fn first<S: Store>(
-        &self,
-        writes: &WriteSet<'_, S>,
-        tenant: &str,
-    ) -> Result<Option<FirstReport>, StoreFault> {
-        let first = self.resolves();
-        let is_open = || writes.has(Table::Unresolved, &sets::unresolved(tenant, first));
-        Ok(if self.same_call_as == 0 || is_open()? {
-            None
-        } else {
-            Some(FirstReport {
-                index: first,
-                decision: None,
-                can_be_stopped: false,
-            })
-        })
-    }
-}
-
 /// Whether a report is added to the calls of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Recording {
+enum Recording {
     Yes,
     No,
 }
 
-/// Finds the first report of an intent's call.
-pub(super) fn report<S: Store>(
+/// Returns the first report of an event's call, if the event repeats what was already reported. For
+/// an outcome, `intent` is the intent that it names.
+pub(super) fn first_report<S: Store>(
+    ledger: &Ledger,
+    writes: &mut WriteSet<'_, S>,
+    event: &v1::Event,
+    tenant: &str,
+    intent: Option<&IntentRecord>,
+) -> Result<Option<FirstReport>, StoreFault> {
+    if let Some(intent) = intent {
+        return first_of_outcome(writes, tenant, intent);
+    }
+    if !Feature::CallDeduplication.is_in(ledger.log.version) {
+        return Ok(None);
+    }
+    let Some(session) = &event.session else {
+        return Ok(None);
+    };
+
+    // Old telemetry may repeat a call that was recorded live. History must not change the rows of
+    // live events, so they are only searched.
+    if event.history
+        && let Some(live) = first_of_intent(
+            ledger,
+            writes,
+            event,
+            (&event.tenant_id, &session.session_id),
+            Recording::No,
+        )?
+    {
+        return Ok(Some(live));
+    }
+
+    first_of_intent(
+        ledger,
+        writes,
+        event,
+        (tenant, &session.session_id),
+        Recording::Yes,
+    )
+}
+
+/// An outcome is a duplicate if its intent was one, and the call's first report no longer awaits an
+/// outcome.
+fn first_of_outcome<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    intent: &IntentRecord,
+) -> Result<Option<FirstReport>, StoreFault> {
+    let first = intent.resolves();
+    if intent.same_call_as == 0
+        || writes.has(Table::Unresolved, &sets::unresolved(tenant, first))?
+    {
+        return Ok(None);
+    }
+
+    Ok(Some(FirstReport {
+        index: first,
+        decision: None,
+        can_be_stopped: false,
+    }))
+}
+
+/// Finds the first report of an intent's call: by the call's id, or else by its content.
+fn first_of_intent<S: Store>(
     ledger: &Ledger,
     writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
@@ -139,62 +163,82 @@ pub(super) fn report<S: Store>(
     if id.is_empty() && intent.action_digest.len() != DIGEST_BYTES {
         return Ok(None);
     }
+
     let reporter = Reporter {
         vantage: event.vantage,
-        protocol: sets::short(event.correlation.as_ref().map_or("", |it| &it.protocol)),
+        protocol: sets::short(
+            event
+                .correlation
+                .as_ref()
+                .map_or("", |correlation| &correlation.protocol),
+        ),
     };
+
     let open = |key: RowKey| -> Result<_, StoreFault> {
-        let mut calls = Vec::new();
-        for call in writes
+        let stored = writes
             .read::<CallsRow>(Table::Members, &key)?
-            .unwrap_or_default()
-            .calls
-        {
-            calls.extend(super::is_remembered(ledger, writes, tenant, call.first)?.then_some(call));
+            .unwrap_or_default();
+        let mut calls = Vec::new();
+        for call in stored.calls {
+            if intents::is_remembered(ledger, writes, tenant, call.first)? {
+                calls.push(call);
+            }
         }
         Ok((key, CallsRow { calls }))
     };
-    let [of_id, of_content] =
+    let [id_row, content_row] =
         keys(writes, &key::scoped(tenant, session), intent).map(|key| key.map(open).transpose());
-    let (of_id, of_content) = (of_id?, of_content?);
-    // A reporter that cannot be stored could otherwise match without limit.
-    let is_new_to =
-        |it: &CallRecord| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
-    let is_alike = |it: &CallRecord| {
-        let is_together = it.observed_unix_ns.abs_diff(event.observed_unix_ns) <= DEDUP_WINDOW_NS;
-        // Different ids are different calls, and so are two reports from one vantage.
-        (id.is_empty() || !it.has_id)
-            && is_new_to(it)
-            && is_together
-            && it.reporters.iter().all(|by| by.vantage != event.vantage)
+    let id_row = id_row?;
+    let content_row = content_row?;
+
+    // A reporter matches each call once. One that cannot be stored could match without limit, so a
+    // full call matches no more.
+    let is_new_to = |call: &CallRecord| {
+        call.reporters.len() < REPORTERS_MAX && !call.reporters.contains(&reporter)
     };
+    let is_alike = |call: &CallRecord| {
+        let is_in_window =
+            call.observed_unix_ns.abs_diff(event.observed_unix_ns) <= DEDUP_WINDOW_NS;
+        // Different ids are different calls, and so are two reports from one vantage.
+        (id.is_empty() || !call.has_id)
+            && is_new_to(call)
+            && is_in_window
+            && call
+                .reporters
+                .iter()
+                .all(|earlier| earlier.vantage != event.vantage)
+    };
+
     // Take the latest: of a retried call, the last attempt is the one that ran.
-    let by_id = of_id
+    let by_id = id_row
         .as_ref()
-        .and_then(|(_, row)| row.calls.iter().rfind(|it| is_new_to(it)));
+        .and_then(|(_, row)| row.calls.iter().rfind(|call| is_new_to(call)));
     let by_content = || {
-        of_content
+        content_row
             .as_ref()
-            .and_then(|(_, row)| row.calls.iter().rfind(|it| is_alike(it)))
+            .and_then(|(_, row)| row.calls.iter().rfind(|call| is_alike(call)))
     };
     let first = match by_id.or_else(by_content) {
-        Some(it) => FirstReport::read(ledger, writes, EntryIndex(it.first), event, intent)?,
+        Some(call) => FirstReport::read(ledger, writes, EntryIndex(call.first), event, intent)?,
         None => None,
     };
-    let seen = CallRecord {
-        first: first.as_ref().map_or(ledger.log.next(), |it| it.index).0,
+
+    let report = CallRecord {
+        first: first
+            .as_ref()
+            .map_or(ledger.log.next(), |first| first.index)
+            .0,
         observed_unix_ns: event.observed_unix_ns,
         reporters: vec![reporter],
         has_id: !id.is_empty(),
     };
-    for (key, mut row) in [of_id, of_content]
-        .into_iter()
-        .flatten()
-        .filter(|_| recording == Recording::Yes)
-    {
-        row.note(&seen);
-        writes.put(Table::Members, key, &row);
+    if recording == Recording::Yes {
+        for (key, mut row) in [id_row, content_row].into_iter().flatten() {
+            row.note(&report);
+            writes.put(Table::Members, key, &row);
+        }
     }
+
     Ok(first)
 }
 
@@ -208,31 +252,37 @@ fn keys<S: Store>(
         .tool
         .as_ref()
         .map_or(("", ""), |tool| (&tool.call_id, &tool.name));
+
     let key = |kind: &str, name: &str| sets::calls(writes, scope, &sets::joined(kind, name));
-    let is_known = intent.action_digest.len() == DIGEST_BYTES;
+    let has_digest = intent.action_digest.len() == DIGEST_BYTES;
     [
         (!id.is_empty()).then(|| key("id", id)),
-        is_known.then(|| key(&blake3::hash(&intent.action_digest).to_hex(), name)),
+        has_digest.then(|| key(&blake3::hash(&intent.action_digest).to_hex(), name)),
     ]
 }
 
 impl CallsRow {
     /// Returns the entries of the first reports.
     pub(crate) fn firsts(&self) -> impl Iterator<Item = u64> {
-        self.calls.iter().map(|it| it.first)
+        self.calls.iter().map(|call| call.first)
     }
 
-    fn note(&mut self, seen: &CallRecord) {
-        match self.calls.iter_mut().find(|it| it.first == seen.first) {
+    /// Adds a report to its call, or adds a new call in place of the oldest.
+    fn note(&mut self, report: &CallRecord) {
+        match self
+            .calls
+            .iter_mut()
+            .find(|call| call.first == report.first)
+        {
             Some(known) => {
-                known.has_id |= seen.has_id;
-                known.reporters.extend(seen.reporters.iter().cloned());
+                known.has_id |= report.has_id;
+                known.reporters.extend(report.reporters.iter().cloned());
             }
             None => {
                 if self.calls.len() >= CALLS_MAX {
                     self.calls.remove(0);
                 }
-                self.calls.push(seen.clone());
+                self.calls.push(report.clone());
             }
         }
     }
@@ -248,12 +298,14 @@ impl FirstReport {
         again: &v1::ActionIntent,
     ) -> Result<Option<Self>, StoreFault> {
         let version = ledger.log.version;
-        let Some((decision, first)) = intent_in(ledger, writes, index)?
-            .filter(|(_, first)| says_no_more(again, first, version))
-        else {
+        let Some((decision, first)) = intents::read(ledger, writes, index)? else {
             return Ok(None);
         };
-        let holds = match decision.verdict() {
+        if !claims_no_more(again, &first, version) {
+            return Ok(None);
+        }
+
+        let still_applies = match decision.verdict() {
             v1::Verdict::Deny => true,
             v1::Verdict::Unspecified if event.history => true,
             v1::Verdict::Allow if is_inexact(event, again) => true,
@@ -268,9 +320,10 @@ impl FirstReport {
         let can_be_stopped = Feature::RepeatedCallChecks.is_in(version)
             && decision.verdict() == v1::Verdict::Allow
             && !is_telemetry(event);
+
         Ok(Some(Self {
             index,
-            decision: Some(decision).filter(|_| holds),
+            decision: still_applies.then_some(decision),
             can_be_stopped,
         }))
     }
@@ -287,43 +340,50 @@ fn is_telemetry(event: &v1::Event) -> bool {
     event
         .correlation
         .as_ref()
-        .is_some_and(|it| it.protocol == TELEMETRY)
+        .is_some_and(|correlation| correlation.protocol == TELEMETRY)
 }
 
 /// Returns whether a report claims nothing that the first did not: telemetry often knows less than
 /// a hook or a proxy.
-fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u32) -> bool {
-    let tool = |of: &v1::ActionIntent| of.tool.clone().unwrap_or_default();
-    let (tool, known) = (tool(again), tool(first));
-    let is_same_tool =
-        tool.name == known.name && (tool.server_id.is_empty() || tool.server_id == known.server_id);
-    let is_plain = matches!(
+fn claims_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u32) -> bool {
+    let tool = again.tool.clone().unwrap_or_default();
+    let first_tool = first.tool.clone().unwrap_or_default();
+    let is_same_tool = tool.name == first_tool.name
+        && (tool.server_id.is_empty() || tool.server_id == first_tool.server_id);
+    let is_generic_verb = matches!(
         again.verb(),
         v1::ActionVerb::Unspecified | v1::ActionVerb::ToolCall
     );
-    is_same_tool
-        && tool.tier <= known.tier
-        && (is_plain || again.verb == first.verb)
+
+    let is_within_first = is_same_tool
+        && tool.tier <= first_tool.tier
+        && (is_generic_verb || again.verb == first.verb)
         && (again.egress() == v1::Egress::Unspecified || again.egress == first.egress)
         && again.amount_minor <= first.amount_minor
-        && again.requested_records <= first.requested_records
-        && if Feature::RepeatedCallChecks.is_in(version) {
-            let definitions = [&tool.definition_sha256, &known.definition_sha256];
-            (definitions.iter().any(|it| it.is_empty())
-                || tool.definition_sha256 == known.definition_sha256)
-                && (!act::sends_out(again) || act::sends_out(first))
-                && again.resources.iter().all(|it| {
-                    first
-                        .resources
-                        .iter()
-                        .any(|known| is_no_stricter(it, known))
-                })
-        } else {
-            again
-                .resources
-                .iter()
-                .all(|it| first.resources.contains(it))
-        }
+        && again.requested_records <= first.requested_records;
+    if !is_within_first {
+        return false;
+    }
+
+    if !Feature::RepeatedCallChecks.is_in(version) {
+        return again
+            .resources
+            .iter()
+            .all(|resource| first.resources.contains(resource));
+    }
+
+    let definitions_agree = tool.definition_sha256.is_empty()
+        || first_tool.definition_sha256.is_empty()
+        || tool.definition_sha256 == first_tool.definition_sha256;
+    let was_reported = |resource: &v1::Resource| {
+        first
+            .resources
+            .iter()
+            .any(|known| is_no_stricter(resource, known))
+    };
+    definitions_agree
+        && (!act::sends_out(again) || act::sends_out(first))
+        && again.resources.iter().all(was_reported)
 }
 
 /// Returns whether a resource is the one that the first report named, with no attribute added or

@@ -7,7 +7,7 @@
 use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
-use super::SessionState;
+use super::session::SessionState;
 use crate::commands::containment::with_ancestors;
 use crate::state::Ledger;
 use crate::state::session::SessionClaim;
@@ -51,15 +51,20 @@ impl<'a> SessionContext<'a> {
             named_purpose: attributed_purpose(event),
             ..Self::default()
         };
+
+        // The attribution's purpose comes first. If it is not declared, a declared one in the
+        // event's body takes its place.
         let mut is_declared = context.limit_by(writes, event, context.named_purpose)?;
         if let Some(Body::IntentDeclared(intent)) = &event.body
             && Feature::SessionContext.is_in(ledger.log.version)
             && !is_declared
             && context.limit_by(writes, event, &intent.declared_purpose)?
         {
-            (context.named_purpose, is_declared) = (&intent.declared_purpose, true);
+            context.named_purpose = &intent.declared_purpose;
+            is_declared = true;
         }
         context.named_purpose.clone_into(&mut context.purpose);
+
         let Some(session) = session else {
             return Ok(context);
         };
@@ -67,17 +72,24 @@ impl<'a> SessionContext<'a> {
         if traits.purpose.is_empty() {
             traits.purpose = sets::short(context.named_purpose);
         }
+
         if !Feature::SessionContext.is_in(ledger.log.version) {
             return Ok(context);
         }
-        let is_other = is_declared && traits.bound_purpose() != context.named_purpose;
-        let begins_task = is_other && event.vantage() == v1::Vantage::GatewayObserved;
-        if begins_task || (!context.limit_by(writes, event, traits.bound_purpose())? && is_other) {
+
+        // A gateway's declared purpose begins a new task, so the bound one no longer limits the
+        // event. For any other reporter it still does, and is replaced only if it is not declared.
+        let names_another = is_declared && traits.bound_purpose() != context.named_purpose;
+        let begins_task = names_another && event.vantage() == v1::Vantage::GatewayObserved;
+        let keeps_bound_purpose =
+            !begins_task && context.limit_by(writes, event, traits.bound_purpose())?;
+        if names_another && !keeps_bound_purpose {
             context.named_purpose.clone_into(&mut traits.later_purpose);
         }
         traits.bound_purpose().clone_into(&mut context.purpose);
 
-        let mut holder = (!traits.credential_id.is_empty()).then(|| session.key.clone());
+        // The purposes of all ancestors apply, but only the nearest credential does.
+        let mut credential_holder = (!traits.credential_id.is_empty()).then(|| session.key.clone());
         for key in ancestors(ledger, writes, event, session)? {
             let traits: SessionTraits =
                 writes.read(Table::SessionTraits, &key)?.unwrap_or_default();
@@ -85,25 +97,23 @@ impl<'a> SessionContext<'a> {
             if context.purpose.is_empty() {
                 traits.bound_purpose().clone_into(&mut context.purpose);
             }
-            holder = holder.or((!traits.credential_id.is_empty()).then_some(key));
+            if credential_holder.is_none() && !traits.credential_id.is_empty() {
+                credential_holder = Some(key);
+            }
         }
-        match (
-            event
-                .attribution
-                .as_ref()
-                .and_then(|by| by.credential.as_ref()),
-            holder,
-        ) {
-            (Some(named), _) => {
-                bind_credential(writes, &session.key, &mut session.known.traits, named)
-            }
-            (None, Some(holder)) => {
-                context.inherited_credential =
-                    writes.read(Table::Members, &sets::bound_credential(&holder))?
-            }
-            (None, None) => {}
+
+        let named_credential = event
+            .attribution
+            .as_ref()
+            .and_then(|attribution| attribution.credential.as_ref());
+        if let Some(named) = named_credential {
+            bind_credential(writes, &session.key, &mut session.known.traits, named);
+        } else if let Some(holder) = credential_holder {
+            context.inherited_credential =
+                writes.read(Table::Members, &sets::bound_credential(&holder))?;
         }
         bind_child(writes, event, tenant)?;
+
         Ok(context)
     }
 
@@ -128,18 +138,27 @@ impl<'a> SessionContext<'a> {
         event: &v1::Event,
         purpose: &str,
     ) -> Result<bool, StoreFault> {
-        if purpose.is_empty() || self.limits.iter().any(|known| known.purpose_id == purpose) {
-            return Ok(!purpose.is_empty());
+        if purpose.is_empty() {
+            return Ok(false);
         }
-        let declared = writes.read(Table::Purposes, &key::scoped(&event.tenant_id, purpose))?;
-        Ok(declared
-            .map(|declared| self.limits.push(declared))
-            .is_some())
+        if self.limits.iter().any(|known| known.purpose_id == purpose) {
+            return Ok(true);
+        }
+
+        let key = key::scoped(&event.tenant_id, purpose);
+        let Some(declared) = writes.read::<v1::DeclarePurpose>(Table::Purposes, &key)? else {
+            return Ok(false);
+        };
+        self.limits.push(declared);
+        Ok(true)
     }
 }
 
 fn attributed_purpose(event: &v1::Event) -> &str {
-    event.attribution.as_ref().map_or("", |by| &by.purpose_id)
+    event
+        .attribution
+        .as_ref()
+        .map_or("", |attribution| &attribution.purpose_id)
 }
 
 /// Returns the keys of a session's ancestors, nearest first. As for containment, every session that
@@ -150,19 +169,23 @@ fn ancestors<S: Store>(
     event: &v1::Event,
     session: &SessionState,
 ) -> Result<Vec<RowKey>, StoreFault> {
-    let Some(claim) =
-        SessionClaim::of(event).filter(|_| !session.ancestors.is_empty() && !event.history)
-    else {
-        return Ok(session
-            .ancestors
+    if let Some(claim) = SessionClaim::of(event)
+        && !session.ancestors.is_empty()
+        && !event.history
+    {
+        // The list begins with the session itself.
+        let lineage = with_ancestors(&mut ledger.sessions, writes, claim)?;
+        return Ok(lineage
             .iter()
-            .map(|ancestor| ancestor.key.clone())
+            .skip(1)
+            .map(|id| key::scoped(claim.tenant, id))
             .collect());
-    };
-    Ok(with_ancestors(&mut ledger.sessions, writes, claim)?
+    }
+
+    Ok(session
+        .ancestors
         .iter()
-        .skip(1)
-        .map(|id| key::scoped(claim.tenant, id))
+        .map(|ancestor| ancestor.key.clone())
         .collect())
 }
 
@@ -193,6 +216,8 @@ fn bind_child<S: Store>(
     else {
         return Ok(());
     };
+
+    // A spawn cannot change the credential of a session that has already started.
     if child_session_id.is_empty()
         || writes.has(
             Table::Sessions,
@@ -201,6 +226,7 @@ fn bind_child<S: Store>(
     {
         return Ok(());
     }
+
     let key = key::scoped(tenant, child_session_id);
     let mut traits = TrackedRow::<SessionTraits>::read(writes, Table::SessionTraits, &key)?;
     bind_credential(writes, &key, &mut traits.now, credential);

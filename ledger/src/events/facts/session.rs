@@ -45,25 +45,29 @@ impl SessionState {
         let Some((claim, slot)) = SessionClaim::of(event).zip(slot) else {
             return Ok(None);
         };
+
         let key = key::scoped(tenant, claim.id);
         let mut known = ledger.sessions.take_traits(slot);
         known.read(writes, writes.find(Table::SessionTraits, &key)?)?;
         let traits = &mut known.traits;
         let counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &key)?;
-        let was_alone = traits.above.is_empty();
-        if was_alone {
+
+        let had_no_parent = traits.above.is_empty();
+        if had_no_parent {
             // A spawn may be recorded long after the child session started.
-            traits.above = above_of(writes, claim, &key, agent)?;
+            traits.above = parent_of(writes, claim, &key, agent)?;
         }
-        let above = load_ancestors(writes, claim, (tenant, agent), &traits.above)?;
-        if was_alone && !above.is_empty() {
-            reach_from_below(writes, &key, &above)?;
+
+        let ancestors = load_ancestors(writes, claim, (tenant, agent), &traits.above)?;
+        if had_no_parent && !ancestors.is_empty() {
+            reach_from_below(writes, &key, &ancestors)?;
         }
+
         Ok(Some(Self {
             key,
             counts,
             known,
-            ancestors: above,
+            ancestors,
             now,
             slot,
         }))
@@ -76,6 +80,7 @@ impl SessionState {
         ledger.sessions.keep_traits(self.slot, self.known);
     }
 
+    /// Adds the event to the session, and fills in the session's facts.
     pub(super) fn count<S: Store>(
         &mut self,
         writes: &mut WriteSet<'_, S>,
@@ -84,25 +89,53 @@ impl SessionState {
         named_purpose: &str,
         facts: &mut v1::Facts,
     ) -> Result<(), StoreFault> {
+        // These facts compare the event with what came before it, so they are taken first.
         facts.purpose_changed = !named_purpose.is_empty()
             && *sets::shortened(named_purpose) != self.known.traits.purpose;
-        self.turn(writes, act, facts)?;
-        self.refusals(facts);
+        self.fill_turn(writes, act, facts)?;
+        self.fill_refusals(facts);
         facts
             .session_tool_names
             .clone_from(&self.known.traits.tools);
         facts.session_tags.clone_from(&self.known.traits.tags);
-        self.note(writes, event, act, facts)?;
-        if act.is_duplicate {
-            self.tell(facts);
-            if act.is_intent {
-                facts.session_amount = self.counts.now.amount.max(self.counts.now.asked);
+
+        // A call counts once, however many reporters it has.
+        self.update_traits(writes, event, act, facts)?;
+        if !act.is_duplicate {
+            self.update_counts(event, act);
+            if act.has_read() {
+                self.raise_classification(writes, facts.classification)?;
             }
-            return Ok(());
         }
+
+        self.fill_totals(facts);
+
+        // An intent is also judged by what was requested: outcomes of earlier intents may still be
+        // missing.
+        if act.is_intent {
+            let counts = &self.counts.now;
+            let requested = if act.is_duplicate {
+                counts.asked
+            } else {
+                add(counts.asked, act.amount)
+            };
+            facts.session_amount = counts.amount.max(requested);
+        }
+
+        Ok(())
+    }
+
+    /// Returns whether the session or one of its ancestors is tainted by untrusted content.
+    pub(super) fn is_tainted(&self) -> bool {
+        self.known.traits.tainted || self.ancestors.iter().any(|ancestor| ancestor.tainted)
+    }
+
+    fn update_counts(&mut self, event: &v1::Event, act: &EventSummary<'_>) {
         let counts = &mut self.counts.now;
         counts.calls = add(counts.calls, u64::from(act.is_intent));
         counts.turn_calls = add(counts.turn_calls, u64::from(act.is_intent));
+
+        // An intent only requests these quantities. They count when they are reported as done.
         if !act.is_intent {
             counts.records = add(counts.records, act.records);
             counts.bytes_read = add(counts.bytes_read, act.bytes_read);
@@ -110,40 +143,48 @@ impl SessionState {
             counts.amount = add(counts.amount, act.amount);
         }
         counts.tokens = add(counts.tokens, act.tokens);
+
+        let has_failed_to_write = act.has_failed() && act.writes();
+        let has_deleted = act.has_written() && act.verb == v1::ActionVerb::ResourceDelete;
         counts.failed = add(counts.failed, u64::from(act.has_failed()));
         counts.writes = add(counts.writes, u64::from(act.has_written()));
-        counts.writes_failed = add(
-            counts.writes_failed,
-            u64::from(act.has_failed() && act.writes()),
-        );
+        counts.writes_failed = add(counts.writes_failed, u64::from(has_failed_to_write));
         counts.turn_writes = add(counts.turn_writes, u64::from(act.has_written()));
-        let has_deleted = act.has_written() && act.verb == v1::ActionVerb::ResourceDelete;
         counts.deletes = add(counts.deletes, u64::from(has_deleted));
+
+        let is_spawn = matches!(event.body, Some(Body::SubAgentSpawned(_)));
         counts.egress = add(counts.egress, u64::from(act.egress && act.is_intent));
-        counts.spawned = add(
-            counts.spawned,
-            u64::from(matches!(event.body, Some(Body::SubAgentSpawned(_)))),
-        );
-        if act.has_read() && facts.classification > counts.classification {
-            counts.classification = facts.classification;
-            for above in self.ancestors.iter().take_while(|it| it.is_vouched) {
-                let mut row =
-                    TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &above.key)?;
-                row.now.classification = row.now.classification.max(facts.classification);
-                row.write(writes);
-            }
+        counts.spawned = add(counts.spawned, u64::from(is_spawn));
+    }
+
+    /// Raises the highest classification read, in the session and its confirmed ancestors.
+    fn raise_classification<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        classification: u64,
+    ) -> Result<(), StoreFault> {
+        if classification <= self.counts.now.classification {
+            return Ok(());
         }
-        self.tell(facts);
-        if act.is_intent {
-            let asked = add(self.counts.now.asked, act.amount);
-            facts.session_amount = self.counts.now.amount.max(asked);
+
+        self.counts.now.classification = classification;
+        for ancestor in self
+            .ancestors
+            .iter()
+            .take_while(|ancestor| ancestor.is_vouched)
+        {
+            let mut row =
+                TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &ancestor.key)?;
+            row.now.classification = row.now.classification.max(classification);
+            row.write(writes);
         }
+
         Ok(())
     }
 
     /// Computes the turn facts of a write: whether its target was ever read, and whether it was
     /// first read in this same turn.
-    fn turn<S: Store>(
+    fn fill_turn<S: Store>(
         &self,
         writes: &WriteSet<'_, S>,
         act: &EventSummary<'_>,
@@ -160,25 +201,35 @@ impl SessionState {
         Ok(())
     }
 
-    fn refusals(&self, facts: &mut v1::Facts) {
+    /// Fills in the session's earlier failures and denials on the event's resources.
+    fn fill_refusals(&self, facts: &mut v1::Facts) {
         if self.known.traits.refusals.is_empty() {
             return;
         }
+
         let resources: Vec<String> = facts.resources.iter().map(|uri| sets::short(uri)).collect();
         let tool = sets::short(&facts.tool);
-        let is_here = |it: &RefusedTool| {
-            it.resource.is_empty() && resources.is_empty() || resources.contains(&it.resource)
+        let is_here = |refusal: &RefusedTool| {
+            refusal.resource.is_empty() && resources.is_empty()
+                || resources.contains(&refusal.resource)
         };
-        let here = || self.known.traits.refusals.iter().filter(|it| is_here(it));
-        let by_this_tool = || here().filter(|it| it.tool == tool);
-        facts.refusals_here = by_this_tool().fold(0, |sum, it| add(sum, it.times));
-        facts.failures_here = by_this_tool().fold(0, |sum, it| add(sum, it.failures));
-        facts.denied_by_other_tool =
-            here().any(|it| it.denied && it.tool != tool && !it.resource.is_empty());
+        let here = || {
+            self.known
+                .traits
+                .refusals
+                .iter()
+                .filter(|refusal| is_here(refusal))
+        };
+        let by_this_tool = || here().filter(|refusal| refusal.tool == tool);
+
+        facts.refusals_here = by_this_tool().fold(0, |sum, refusal| add(sum, refusal.times));
+        facts.failures_here = by_this_tool().fold(0, |sum, refusal| add(sum, refusal.failures));
+        facts.denied_by_other_tool = here()
+            .any(|refusal| refusal.denied && refusal.tool != tool && !refusal.resource.is_empty());
     }
 
     /// Updates the session's traits from this event.
-    fn note<S: Store>(
+    fn update_traits<S: Store>(
         &mut self,
         writes: &mut WriteSet<'_, S>,
         event: &v1::Event,
@@ -188,52 +239,71 @@ impl SessionState {
         let traits = &mut self.known.traits;
         let mut is_full = remember(&mut traits.tools, &facts.tool);
         is_full |= remember(&mut traits.servers, &facts.server);
+
         if act.has_read() {
             // Ownership is a separate fact.
             for tag in facts.tags.iter().filter(|tag| !tag.starts_with("owner:")) {
                 is_full |= remember(&mut traits.tags, tag);
             }
-            for resource in act.resources.iter().filter(|it| !it.uri.is_empty()) {
+            for resource in act
+                .resources
+                .iter()
+                .filter(|resource| !resource.uri.is_empty())
+            {
                 if sets::note_read(writes, &self.key, &resource.uri, self.counts.now.turn)? {
                     is_full |= !traits.count_read(&resource.system);
                 }
             }
         }
-        if let Some(Body::ActionOutcome(it)) = &event.body
+
+        // What the session's own write returned does not count as unread when it writes there
+        // again.
+        if let Some(Body::ActionOutcome(outcome)) = &event.body
             && act.has_written()
         {
-            for shown in it
+            for shown in outcome
                 .accesses
                 .iter()
                 .filter_map(|access| access.resource.as_ref())
-                .filter(|it| !it.uri.is_empty())
+                .filter(|resource| !resource.uri.is_empty())
             {
                 sets::note_shown(writes, &self.key, &shown.uri)?;
             }
         }
+
         if !traits.tainted && (act.has_read_untrusted() || facts.memory_tainted) {
             traits.tainted = true;
-            for above in self.ancestors.iter().take_while(|it| it.is_vouched) {
+            for ancestor in self
+                .ancestors
+                .iter()
+                .take_while(|ancestor| ancestor.is_vouched)
+            {
                 let mut row =
-                    TrackedRow::<SessionTraits>::read(writes, Table::SessionTraits, &above.key)?;
+                    TrackedRow::<SessionTraits>::read(writes, Table::SessionTraits, &ancestor.key)?;
                 row.now.tainted = true;
                 row.write(writes);
             }
         }
+
         // Only the identity provider can attest authentication, not the agent.
-        if let Some(Body::StepUpCleared(it)) = &event.body
+        if let Some(Body::StepUpCleared(step_up)) = &event.body
             && event.vantage() == v1::Vantage::IdpObserved
-            && it.authenticated_unix_ns > traits.stepped_up_unix_ns
+            && step_up.authenticated_unix_ns > traits.stepped_up_unix_ns
         {
-            traits.stepped_up_unix_ns = it.authenticated_unix_ns.min(self.now.0);
-            traits.step_up_acr = it.acr.chars().take(64).collect();
+            traits.stepped_up_unix_ns = step_up.authenticated_unix_ns.min(self.now.0);
+            traits.step_up_acr = step_up.acr.chars().take(64).collect();
         }
+
         self.counts.now.overflow |= is_full;
         Ok(())
     }
 
-    fn tell(&self, facts: &mut v1::Facts) {
-        let (counts, traits) = (&self.counts.now, &self.known.traits);
+    /// Copies the session's counters and traits into the facts. They include this event, except for
+    /// what its verdict changes.
+    fn fill_totals(&self, facts: &mut v1::Facts) {
+        let counts = &self.counts.now;
+        let traits = &self.known.traits;
+
         facts.session_calls = counts.calls;
         facts.session_tools = traits.tools.len() as u64;
         facts.session_servers = traits.servers.len() as u64;
@@ -252,28 +322,31 @@ impl SessionState {
         facts.session_credentials = counts.credentials;
         facts.session_scopes = counts.scopes;
         facts.session_spawned = counts.spawned;
-        facts.session_classification = self
-            .ancestors
-            .iter()
-            .map(|it| it.classification)
-            .max()
-            .unwrap_or(0)
-            .max(counts.classification);
         facts.session_egress = counts.egress;
         facts.turn_calls = counts.turn_calls;
         facts.turn_writes = counts.turn_writes;
         facts.reach_resources = counts.reach_resources;
         facts.reach_systems = counts.reach_systems;
         facts.overflow = counts.overflow;
+
+        let highest_above = self
+            .ancestors
+            .iter()
+            .map(|ancestor| ancestor.classification)
+            .max()
+            .unwrap_or(0);
+        facts.session_classification = highest_above.max(counts.classification);
+        facts.tainted = self.is_tainted();
         facts.depth = self.ancestors.len() as u64;
+
         let reads_here = traits
             .reads
             .iter()
-            .filter(|it| facts.systems.contains(&it.system))
-            .map(|it| it.resources)
+            .filter(|reads| facts.systems.contains(&reads.system))
+            .map(|reads| reads.resources)
             .max();
         facts.reads_here = reads_here.unwrap_or_default();
-        facts.tainted = traits.tainted || self.ancestors.iter().any(|it| it.tainted);
+
         facts.session_purpose.clone_from(&traits.purpose);
         facts.step_up_acr.clone_from(&traits.step_up_acr);
         if traits.stepped_up_unix_ns != 0 {
@@ -281,38 +354,28 @@ impl SessionState {
         }
     }
 
-    /// Counts the event if it is a spawn. Returns the recent denials, the recent spawns, and the
-    /// reach outside development.
-    pub(super) fn count_recent(&mut self, event: &v1::Event) -> (u64, u64, u64) {
-        let (traits, now) = (&mut self.known.traits, self.now);
-        if matches!(event.body, Some(Body::SubAgentSpawned(_))) {
-            push_time(&mut traits.spawned_unix_ns, now);
-        }
-        let recent =
-            |times: &[u64]| times.iter().filter(|time| is_recent(**time, now)).count() as u64;
-        (
-            recent(&traits.denied_unix_ns),
-            recent(&traits.spawned_unix_ns),
-            self.counts.now.reach_outside_development,
-        )
-    }
-
     pub(super) fn note_denial(&mut self) {
         push_time(&mut self.known.traits.denied_unix_ns, self.now);
     }
 
-    pub(super) fn refuse(&mut self, refused: &RefusedTool, tool: &str, resources: &[String]) {
-        let none = [String::new()];
-        for resource in if resources.is_empty() {
-            &none
+    /// Records that a tool failed or was denied on each of these resources.
+    pub(super) fn note_refusal(&mut self, refused: &RefusedTool, tool: &str, resources: &[String]) {
+        // A call without resources is recorded under the empty name.
+        let unnamed = [String::new()];
+        let resources: &[String] = if resources.is_empty() {
+            &unnamed
         } else {
             resources
-        } {
+        };
+
+        for resource in resources {
             let refusals = &mut self.known.traits.refusals;
-            let (tool, resource) = (sets::short(tool), sets::short(resource));
+            let tool = sets::short(tool);
+            let resource = sets::short(resource);
+
             if let Some(known) = refusals
                 .iter_mut()
-                .find(|it| it.tool == tool && it.resource == resource)
+                .find(|refusal| refusal.tool == tool && refusal.resource == resource)
             {
                 known.times = add(known.times, refused.times);
                 known.failures = add(known.failures, refused.failures);
@@ -330,6 +393,39 @@ impl SessionState {
     }
 }
 
+/// Empties the session's lists for an event without a session. Recycled facts still hold those of
+/// the previous event.
+pub(super) fn clear_lists(facts: &mut v1::Facts) {
+    facts.session_tool_names.clear();
+    facts.session_tags.clear();
+}
+
+/// Counts the event if it is a spawn, and fills in the recent denials, the recent spawns, and the
+/// reach outside development. Without a session they are set too, to 0.
+pub(super) fn count_recent(
+    session: Option<&mut SessionState>,
+    event: &v1::Event,
+    facts: &mut v1::Facts,
+) {
+    let Some(session) = session else {
+        facts.session_denied_recent = Some(0);
+        facts.session_spawned_recent = Some(0);
+        facts.reach_outside_development = Some(0);
+        return;
+    };
+
+    let now = session.now;
+    let traits = &mut session.known.traits;
+    if matches!(event.body, Some(Body::SubAgentSpawned(_))) {
+        push_time(&mut traits.spawned_unix_ns, now);
+    }
+
+    let recent = |times: &[u64]| times.iter().filter(|time| is_recent(**time, now)).count() as u64;
+    facts.session_denied_recent = Some(recent(&traits.denied_unix_ns));
+    facts.session_spawned_recent = Some(recent(&traits.spawned_unix_ns));
+    facts.reach_outside_development = Some(session.counts.now.reach_outside_development);
+}
+
 fn is_recent(unix_ns: u64, now: UnixNanos) -> bool {
     now.0.saturating_sub(unix_ns) < RECENT_NS
 }
@@ -344,7 +440,7 @@ fn push_time(times: &mut Vec<u64>, now: UnixNanos) {
 }
 
 /// Returns a new session's parent: the declared one, or the session that reported spawning it.
-fn above_of<S: Store>(
+fn parent_of<S: Store>(
     writes: &WriteSet<'_, S>,
     claim: SessionClaim<'_>,
     key: &[u8],
@@ -353,81 +449,94 @@ fn above_of<S: Store>(
     if !claim.parent.is_empty() {
         return Ok(claim.parent.to_owned());
     }
+
     let spawns = writes
         .read::<SpawnsRow>(Table::Spawns, key)?
         .unwrap_or_default();
     Ok(spawns
         .spawners
         .into_iter()
-        .find(|it| it.child_agent == agent)
-        .map(|it| it.session_id)
+        .find(|spawner| spawner.child_agent == agent)
+        .map(|spawner| spawner.session_id)
         .unwrap_or_default())
 }
 
+/// Loads a session's ancestors, nearest first, beginning with `parent`.
 fn load_ancestors<S: Store>(
     writes: &WriteSet<'_, S>,
     claim: SessionClaim<'_>,
     (tenant, agent): (&str, &str),
-    first: &str,
+    parent: &str,
 ) -> Result<Vec<Ancestor>, StoreFault> {
-    let mut found: Vec<Ancestor> = Vec::new();
-    if first.is_empty() {
-        return Ok(found);
+    let mut ancestors: Vec<Ancestor> = Vec::new();
+    if parent.is_empty() {
+        return Ok(ancestors);
     }
-    let (mut next, mut below, mut agent) =
-        (first.to_owned(), claim.id.to_owned(), agent.to_owned());
+
+    let mut id = parent.to_owned();
+    let mut child = claim.id.to_owned();
+    let mut child_agent = agent.to_owned();
+
     // Spawn records may contradict declared parents, so stop at a cycle.
-    while is_identifier(&next)
-        && found.len() < SESSION_DEPTH_MAX as usize
-        && found.iter().all(|it| it.id != next)
+    while is_identifier(&id)
+        && ancestors.len() < SESSION_DEPTH_MAX as usize
+        && ancestors.iter().all(|ancestor| ancestor.id != id)
     {
-        let key = key::scoped(tenant, &next);
+        let key = key::scoped(tenant, &id);
         let traits: SessionTraits = writes.read(Table::SessionTraits, &key)?.unwrap_or_default();
         let counts: SessionCounts = writes.read(Table::SessionCounts, &key)?.unwrap_or_default();
-        let bound = writes
-            .read::<SessionRow>(Table::Sessions, &key::scoped(claim.tenant, &next))?
+        // This is `None` if the session has not started.
+        let bound_agent = writes
+            .read::<SessionRow>(Table::Sessions, &key::scoped(claim.tenant, &id))?
             .map(|row| row.agent_id);
-        let is_vouched = found.last().is_none_or(|it| it.is_vouched)
-            && (bound
-                .as_ref()
-                .is_none_or(|bound| *bound == agent && !agent.is_empty())
-                || is_spawned(writes, tenant, &next, &below, &agent)?);
+
+        // One unconfirmed link leaves all above it unconfirmed.
+        let is_child_vouched = ancestors.last().is_none_or(|ancestor| ancestor.is_vouched);
+        let needs_no_spawn = bound_agent
+            .as_ref()
+            .is_none_or(|bound| *bound == child_agent && !child_agent.is_empty());
+        let is_vouched = is_child_vouched
+            && (needs_no_spawn || is_spawned(writes, tenant, &id, &child, &child_agent)?);
+
         // A spawned session that has not started does not hide its ancestors.
-        let above = match &bound {
+        let next = match &bound_agent {
             Some(_) => traits.above,
             None => writes
                 .read::<SpawnsRow>(Table::Spawns, &key)?
                 .and_then(|row| row.above(None).next())
                 .unwrap_or_default(),
         };
-        (below, agent) = (next.clone(), bound.unwrap_or_default());
-        found.push(Ancestor {
-            id: next,
+
+        child = id.clone();
+        child_agent = bound_agent.unwrap_or_default();
+        ancestors.push(Ancestor {
+            id,
             key,
             tainted: traits.tainted,
             classification: counts.classification,
             is_vouched,
         });
-        next = above;
+        id = next;
     }
-    Ok(found)
+
+    Ok(ancestors)
 }
 
 /// Returns whether a session recorded that it spawned another for its agent.
 fn is_spawned<S: Store>(
     writes: &WriteSet<'_, S>,
     tenant: &str,
-    above: &str,
-    below: &str,
+    parent: &str,
+    child: &str,
     agent: &str,
 ) -> Result<bool, StoreFault> {
     let spawns = writes
-        .read::<SpawnsRow>(Table::Spawns, &key::scoped(tenant, below))?
+        .read::<SpawnsRow>(Table::Spawns, &key::scoped(tenant, child))?
         .unwrap_or_default();
     Ok(spawns
         .spawners
         .iter()
-        .any(|it| it.session_id == above && it.child_agent == agent))
+        .any(|spawner| spawner.session_id == parent && spawner.child_agent == agent))
 }
 
 /// Inserts into a bounded sorted list, and returns whether it was full.
@@ -435,6 +544,7 @@ fn remember(list: &mut Vec<String>, name: &str) -> bool {
     if name.is_empty() {
         return false;
     }
+
     match list.binary_search_by(|known| known.as_str().cmp(name)) {
         Ok(_) => false,
         Err(_) if list.len() >= SESSION_LIST_MAX || name.len() > 256 => true,

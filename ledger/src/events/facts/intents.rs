@@ -1,0 +1,127 @@
+//! Finds earlier intents in the log, such as the one that an outcome completes.
+
+use proofline_proto::v1;
+use prost::Message as _;
+use v1::event::Body;
+
+use crate::entry::damaged;
+use crate::ids::EntryIndex;
+use crate::state::Ledger;
+use crate::storage::sets::{self, IntentAllowed};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
+
+/// The intent of an outcome, read from its entry.
+#[derive(Clone, Debug)]
+pub(super) struct IntentRecord {
+    index: EntryIndex,
+    pub(super) verdict: v1::Verdict,
+    /// The entry of the call's first report; 0 if this was the first.
+    pub(super) same_call_as: u64,
+    pub(super) action: v1::ActionIntent,
+}
+
+impl IntentRecord {
+    /// Returns the intent that an outcome resolves: the call's first report.
+    pub(super) fn resolves(&self) -> EntryIndex {
+        if self.same_call_as == 0 {
+            self.index
+        } else {
+            EntryIndex(self.same_call_as)
+        }
+    }
+}
+
+/// Reads the intent that an outcome names. `None` if the event is not an outcome, or its session
+/// has no such intent.
+pub(super) fn of_outcome<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+    tenant: &str,
+) -> Result<Option<IntentRecord>, StoreFault> {
+    let Some(Body::ActionOutcome(outcome)) = &event.body else {
+        return Ok(None);
+    };
+    let session = event
+        .session
+        .as_ref()
+        .map_or("", |session| session.session_id.as_str());
+
+    let Some(index) = find(ledger, writes, tenant, session, &outcome.intent_event_id)? else {
+        return Ok(None);
+    };
+    let Some((decision, action)) = read(ledger, writes, index)? else {
+        return Ok(None);
+    };
+
+    Ok(Some(IntentRecord {
+        index,
+        verdict: decision.verdict(),
+        same_call_as: decision.same_call_as,
+        action,
+    }))
+}
+
+/// Reads the intent in an entry, and its decision.
+pub(super) fn read<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    index: EntryIndex,
+) -> Result<Option<(v1::Decision, v1::ActionIntent)>, StoreFault> {
+    let Some(core) = ledger.log.core(writes, index)? else {
+        return Ok(None);
+    };
+    let Some(v1::entry_core::Body::Event(recorded)) = &core.body else {
+        return Err(damaged(index));
+    };
+
+    let event = v1::Event::decode(&*recorded.event).map_err(|_| damaged(index))?;
+    match event.body {
+        Some(Body::ActionIntent(action)) => Ok(Some((core.decision.unwrap_or_default(), action))),
+        _ => Err(damaged(index)),
+    }
+}
+
+/// Returns whether decisions may use an intent. Nodes sweep the resolved intents of earlier logs at
+/// different times, so those must count as absent on all nodes.
+pub(super) fn is_remembered<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    index: u64,
+) -> Result<bool, StoreFault> {
+    Ok(index >= ledger.log.kept_from
+        || writes.has(
+            Table::Unresolved,
+            &sets::unresolved(tenant, EntryIndex(index)),
+        )?)
+}
+
+/// Finds the entry of an intent. If a session reuses an event id, the strictest verdict wins: a
+/// later intent cannot legitimize a denied one.
+fn find<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    session: &str,
+    event_id: &[u8],
+) -> Result<Option<EntryIndex>, StoreFault> {
+    for granted in [IntentAllowed::No, IntentAllowed::Yes] {
+        let key = sets::intent(tenant, session, event_id, granted);
+        let Some(stored) = writes.bytes(Table::Intents, &key)? else {
+            continue;
+        };
+
+        let index = stored.try_into().map(u64::from_be_bytes);
+        let index = index.map_err(|_| StoreFault::Damaged {
+            table: Table::Intents,
+            key: key.to_vec(),
+        })?;
+        if is_remembered(ledger, writes, tenant, index)? {
+            return Ok(Some(EntryIndex(index)));
+        }
+    }
+
+    Ok(None)
+}

@@ -1,0 +1,190 @@
+//! The state changes of an event that have to wait for its verdict.
+
+use proofline_proto::{feature::Feature, v1};
+
+use super::{Observation, add};
+use crate::ids::EntryIndex;
+use crate::state::Ledger;
+use crate::storage::fact_rows::RefusedTool;
+use crate::storage::sets::{self, IntentAllowed, Set};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
+
+/// Whether an existing containment denied the event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeniedByContainment {
+    Yes,
+    No,
+}
+
+/// What a decision means for the counters. The two are not opposites: an intent that waits for an
+/// approval is neither allowed nor denied.
+#[derive(Clone, Copy)]
+struct Ruling {
+    is_allowed: bool,
+    is_denied: bool,
+}
+
+impl Observation<'_> {
+    /// Writes the event's state changes for its verdict, as part of its entry, and returns the
+    /// facts.
+    ///
+    /// Pending approvals do not count as denials, and neither do denials by a containment, which
+    /// say nothing new about the agent.
+    pub(crate) fn settle<S: Store>(
+        mut self,
+        ledger: &mut Ledger,
+        writes: &mut WriteSet<'_, S>,
+        decision: &v1::Decision,
+        contained: DeniedByContainment,
+    ) -> Result<Box<v1::Facts>, StoreFault> {
+        let index = ledger.log.next();
+        let ruling = Ruling {
+            // History has happened, whatever the rules say of it.
+            is_allowed: decision.verdict() == v1::Verdict::Allow || self.event.history,
+            is_denied: self.is_intent
+                && self.first.is_none()
+                && decision.verdict() == v1::Verdict::Deny
+                && contained == DeniedByContainment::No,
+        };
+
+        // An approved access counts as known, even if it is self-reported.
+        let is_approved = Feature::ApprovedAccessIsKnown.is_in(ledger.log.version)
+            && decision
+                .findings
+                .iter()
+                .any(|finding| finding.kind() == v1::FindingKind::Approved);
+        if ruling.is_allowed && (is_approved || self.event.vantage() != v1::Vantage::SelfReported) {
+            self.learn(writes)?;
+        }
+
+        self.count_in_session(ruling, ledger.log.version);
+        if let Some(row) = &mut self.agent {
+            row.now.denied = add(row.now.denied, u64::from(ruling.is_denied));
+        }
+
+        if self.is_intent {
+            self.record_intent(writes, index, ruling);
+        }
+        if let Some(intent) = self.resolves
+            && !self.event.history
+        {
+            writes.remove(
+                Table::Unresolved,
+                sets::unresolved(&self.event.tenant_id, intent),
+            );
+        }
+
+        if let Some(session) = self.session {
+            session.write(ledger, writes);
+        }
+        if let Some(row) = &self.agent {
+            row.write(writes);
+        }
+
+        Ok(self.facts)
+    }
+
+    /// Updates the session's denials, requested amount, refused tools and turn.
+    fn count_in_session(&mut self, ruling: Ruling, version: u32) {
+        let Ruling {
+            is_allowed,
+            is_denied,
+        } = ruling;
+        let Some(session) = &mut self.session else {
+            return;
+        };
+
+        session.counts.now.denied = add(session.counts.now.denied, u64::from(is_denied));
+        if is_denied && Feature::DenialMemory.is_in(version) {
+            session.note_denial();
+        }
+
+        if self.is_intent && is_allowed && self.first.is_none() {
+            session.counts.now.asked = add(session.counts.now.asked, self.amount);
+        }
+
+        if self.has_failed || is_denied {
+            let refused = RefusedTool {
+                times: 1,
+                failures: u64::from(self.has_failed),
+                denied: is_denied,
+                ..Default::default()
+            };
+            session.note_refusal(&refused, &self.facts.tool, &self.facts.resources);
+        }
+
+        if self.ends_turn {
+            let counts = &mut session.counts.now;
+            counts.turn = add(counts.turn, 1);
+            counts.turn_calls = 0;
+            counts.turn_writes = 0;
+        }
+    }
+
+    /// Stores where the intent's entry is, so that its outcome can find it. An allowed call is also
+    /// listed as unresolved until that outcome arrives.
+    fn record_intent<S: Store>(
+        &self,
+        writes: &mut WriteSet<'_, S>,
+        index: EntryIndex,
+        ruling: Ruling,
+    ) {
+        let granted = if ruling.is_allowed {
+            IntentAllowed::Yes
+        } else {
+            IntentAllowed::No
+        };
+        let key = sets::intent(
+            &self.tenant,
+            &self.facts.session,
+            &self.event.event_id,
+            granted,
+        );
+        writes.put_bytes(Table::Intents, key, index.0.to_be_bytes());
+
+        if ruling.is_allowed && self.first.is_none() && !self.event.history {
+            writes.put_bytes(
+                Table::Unresolved,
+                sets::unresolved(&self.event.tenant_id, index),
+                self.now.0.to_be_bytes(),
+            );
+        }
+    }
+
+    /// Records what the agent was allowed to access. Denied and unapproved self-reported accesses
+    /// stay first-seen.
+    fn learn<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) -> Result<(), StoreFault> {
+        let Some(row) = &mut self.agent else {
+            return Ok(());
+        };
+
+        for (set, member) in &self.first_uses {
+            let entered = sets::enter(writes, *set, &self.scope, *member, row.now.seen)?;
+            let is_new = u64::from(entered == sets::InsertOutcome::New);
+            row.now.seen = add(row.now.seen, is_new);
+
+            match set {
+                Set::AgentTools => row.now.new_tools = add(row.now.new_tools, is_new),
+                Set::AgentResources => row.now.new_resources = add(row.now.new_resources, is_new),
+                Set::AgentCredentials => {
+                    row.now.new_credentials = add(row.now.new_credentials, is_new)
+                }
+                Set::AgentServers
+                | Set::SessionResources
+                | Set::SessionSystems
+                | Set::SessionCredentials
+                | Set::SessionScopes
+                | Set::SessionReads
+                | Set::IdentitySessions
+                | Set::SessionCalls
+                | Set::SessionNotices
+                | Set::AgentApprovals
+                | Set::SessionOutsideDevelopment
+                | Set::SessionCredential => (),
+            }
+        }
+
+        Ok(())
+    }
+}
