@@ -141,13 +141,14 @@ impl RuleSet {
     pub fn reads(&self, attribute: &str) -> bool {
         self.candidates
             .iter()
-            .flat_map(|it| &it.attributes)
-            .any(|it| it.name == attribute)
+            .flat_map(|candidate| &candidate.attributes)
+            .any(|read| read.name == attribute)
     }
 
     fn build(text: &str, version: u32) -> Result<Self, Vec<RuleProblem>> {
         let checked = check::check(text, version)?;
         let digest = rule_set_digest(ENGINE, &BASE_SCHEMA, text);
+
         let mut by_action = HashMap::default();
         for (action, _) in ACTIONS {
             let uid = checked.action(action)?;
@@ -159,12 +160,13 @@ impl RuleSet {
                 .iter()
                 .enumerate()
                 .filter(applies)
-                .map(|(at, _)| at)
+                .map(|(position, _)| position)
                 .collect();
             if !candidates.is_empty() {
                 by_action.insert(action, ActionRules { uid, candidates });
             }
         }
+
         let candidate = |(policy, rule): &(Policy, Rule)| {
             let read = check::attributes_read(policy);
             Ok(Candidate {
@@ -173,7 +175,7 @@ impl RuleSet {
                 policies: checked.with_permit(policy)?,
                 attributes: ATTRIBUTES
                     .iter()
-                    .filter(|it| read.contains(it.name))
+                    .filter(|attribute| read.contains(attribute.name))
                     .collect(),
             })
         };
@@ -182,11 +184,13 @@ impl RuleSet {
             .iter()
             .map(candidate)
             .collect::<Result<_, Vec<RuleProblem>>>()?;
+
         let rules = checked
             .policies
             .into_iter()
             .map(|(_, rule)| (rule.id.clone(), rule))
             .collect();
+
         Ok(Self {
             text: text.to_owned(),
             digest,
@@ -209,8 +213,13 @@ impl RuleSet {
     #[must_use]
     pub fn source(&self, id: &str) -> Option<&str> {
         // Candidates are in the order of the text, as statements are.
-        let place = self.candidates.iter().position(|it| it.id == id)?;
-        let statement = statement::statements(&self.text).into_iter().nth(place)?;
+        let position = self
+            .candidates
+            .iter()
+            .position(|candidate| candidate.id == id)?;
+        let statement = statement::statements(&self.text)
+            .into_iter()
+            .nth(position)?;
         self.text.get(statement.start..statement.end)
     }
 
@@ -231,7 +240,7 @@ impl RuleSet {
         self.by_action
             .get(action)
             .into_iter()
-            .flat_map(|of| self.of_action(of))
+            .flat_map(|action_rules| self.of_action(action_rules))
             .map(|candidate| candidate.id.as_str())
             .collect()
     }
@@ -243,7 +252,7 @@ impl RuleSet {
         action_rules
             .candidates
             .iter()
-            .filter_map(|at| self.candidates.get(*at))
+            .filter_map(|position| self.candidates.get(*position))
     }
 
     /// Returns the schema that rules are checked against, in Cedar's notation.
@@ -270,7 +279,7 @@ impl RuleSet {
         on_deep_stack(|| {
             self.fired(facts)
                 .iter()
-                .map(|it| it.rule.id.clone())
+                .map(|fired| fired.rule.id.clone())
                 .collect()
         })
     }
@@ -283,18 +292,20 @@ impl RuleSet {
 
     /// Evaluates the rules for the facts' action, and returns those that fire, sorted by id.
     pub(crate) fn fired(&self, facts: &v1::Facts) -> Vec<FiredRule<'_>> {
-        let Some(of) = self.by_action.get(facts.action.as_str()) else {
+        let Some(action_rules) = self.by_action.get(facts.action.as_str()) else {
             return Vec::new();
         };
+
         let mut fired: BTreeMap<&str, FiredRule<'_>> = BTreeMap::new();
-        for candidate in self.of_action(of).filter(|it| it.guard.may_match(facts)) {
-            if let (Some(because), Some(rule)) = (
-                self.evaluate_rule(&of.uid, candidate, facts),
-                self.rules.get(&candidate.id),
-            ) {
+        for candidate in self.of_action(action_rules) {
+            if candidate.guard.may_match(facts)
+                && let Some(because) = self.evaluate_rule(&action_rules.uid, candidate, facts)
+                && let Some(rule) = self.rules.get(&candidate.id)
+            {
                 fired.insert(&rule.id, FiredRule { rule, because });
             }
         }
+
         fired.into_values().collect()
     }
 
@@ -309,6 +320,9 @@ impl RuleSet {
         let Some(request) = self.request(action, candidate, facts) else {
             return Some(FireReason::Erred);
         };
+
+        // Cedar skips a policy that fails to evaluate. The permit then allows the request, so the
+        // error shows only in the diagnostics.
         let response = Authorizer::new().is_authorized(&request, &candidate.policies, &self.groups);
         let has_erred = response.diagnostics().errors().next().is_some();
         match response.decision() {
@@ -326,16 +340,18 @@ impl RuleSet {
         let present = candidate
             .attributes
             .iter()
-            .filter(|it| it.is_present(facts));
-        let context =
-            Context::from_pairs(present.map(|it| (it.name.to_owned(), it.value(facts)))).ok()?;
+            .filter(|attribute| attribute.is_present(facts));
+        let context = Context::from_pairs(
+            present.map(|attribute| (attribute.name.to_owned(), attribute.value(facts))),
+        )
+        .ok()?;
+
         let named = |kind: &EntityTypeName, id: &str| {
             EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id))
         };
-        let (agent, session) = (
-            named(&self.agent, &facts.agent),
-            named(&self.session, &facts.session),
-        );
+        let agent = named(&self.agent, &facts.agent);
+        let session = named(&self.session, &facts.session);
+
         // No schema is needed: the attributes are the schema's, minus those that the rule does not
         // read.
         Request::new(agent, action.clone(), session, context, None).ok()

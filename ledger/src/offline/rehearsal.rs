@@ -53,6 +53,7 @@ impl Rehearsal {
             nonces: 0,
         };
         rehearsal.apply(PreparedItem::Genesis(Box::new(genesis())))?;
+
         let activation = v1::ActivateRules {
             bundle: None,
             rules: rules.to_owned(),
@@ -62,6 +63,7 @@ impl Rehearsal {
             reason: "rehearsal".to_owned(),
         };
         rehearsal.govern(Action::ActivateRules(activation))?;
+
         Ok(rehearsal)
     }
 
@@ -84,6 +86,7 @@ impl Rehearsal {
     pub fn govern(&mut self, action: Action) -> Result<EntryIndex, Refusal> {
         let role = needed_role(&action);
         self.nonces += 1;
+
         let signature = |operator: v1::OperatorKey| v1::CommandSignature {
             operator_id: operator.operator_id,
             public_key: operator.public_key,
@@ -93,7 +96,8 @@ impl Rehearsal {
         let with_role = genesis()
             .operators
             .into_iter()
-            .filter(|it| it.roles.contains(&role.into()));
+            .filter(|operator| operator.roles.contains(&role.into()));
+
         let signed = v1::SignedCommand {
             origin: ORIGIN.to_owned(),
             nonce: self.nonces.to_be_bytes().to_vec(),
@@ -104,6 +108,7 @@ impl Rehearsal {
             .encode_to_vec(),
             signatures: with_role.map(signature).collect(),
         };
+
         match self.apply(PreparedItem::Command(PreparedCommand { signed, action }))? {
             Outcome::Commanded(index) => Ok(index),
             Outcome::Refused(refusal) => Err(refusal),
@@ -123,6 +128,7 @@ impl Rehearsal {
     /// The ledger's [`Refusal`].
     pub fn append(&mut self, event: &v1::Event) -> Result<(EntryIndex, v1::EventReceipt), Refusal> {
         self.admit(&event.tenant_id)?;
+
         let head =
             listing::collector_head(&self.store, &event.tenant_id, Lane(0)).map_err(no_fault)?;
         let events = vec![PreparedEvent::new(event.encode_to_vec().into())];
@@ -142,6 +148,7 @@ impl Rehearsal {
             events_root: events_root(&events).0.to_vec(),
             signature: Vec::new(),
         };
+
         let batch = PreparedBatch::committed(statement, events, ORIGIN)?;
         match self.apply(PreparedItem::Batch(batch))? {
             Outcome::Appended(receipt) => {
@@ -178,6 +185,7 @@ impl Rehearsal {
         if tenant.is_empty() || !self.tenants.insert(tenant.to_owned()) {
             return Ok(());
         }
+
         let vantages = [
             v1::Vantage::SelfReported,
             v1::Vantage::GatewayObserved,
@@ -196,6 +204,7 @@ impl Rehearsal {
             payload_bytes_per_hour: 0,
             no_history: false,
         }))?;
+
         let request = v1::SignedOpenLane {
             public_key: key(GATEWAY),
             collector_id: tenant.to_owned(),
@@ -212,17 +221,13 @@ impl Rehearsal {
     }
 
     fn apply(&mut self, item: PreparedItem) -> Result<Outcome, Refusal> {
-        let applied = self
-            .ledger
-            .apply(
-                &self.store,
-                &PreparedGroup {
-                    proposed: self.now,
-                    items: vec![item],
-                },
-            )
-            .map_err(no_fault)?;
+        let group = PreparedGroup {
+            proposed: self.now,
+            items: vec![item],
+        };
+        let applied = self.ledger.apply(&self.store, &group).map_err(no_fault)?;
         self.store.commit(applied.changes);
+
         applied
             .outcomes
             .into_iter()

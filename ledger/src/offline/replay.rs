@@ -206,8 +206,14 @@ impl<S: WritableStore> Replay<S> {
     ) -> Result<(), Divergence> {
         let notes = former
             .into_iter()
-            .map(|it| (it.command_index.to_be_bytes().to_vec(), it.checkpoint))
+            .map(|former| {
+                (
+                    former.command_index.to_be_bytes().to_vec(),
+                    former.checkpoint,
+                )
+            })
             .chain([(key::SINGLE.to_vec(), newest)]);
+
         Ok(self.store.write(Changes {
             rows: notes
                 .map(|(key, note)| Change {
@@ -242,26 +248,28 @@ impl<S: WritableStore> Replay<S> {
     ) -> Result<(), Divergence> {
         let index = EntryIndex(self.pushed);
         self.pushed += 1;
+
+        // Turn the entry back into the submission that caused it. The entries of a batch are
+        // collected until it is complete.
         let item = match body.ok_or(Divergence::Unreadable(index))? {
-            Body::Event(it) => {
-                return self.push_event(
-                    index,
-                    time,
-                    it.at,
-                    event.ok_or(Divergence::Unreadable(index))?,
-                    exact,
-                );
+            Body::Event(recorded) => {
+                let event = event.ok_or(Divergence::Unreadable(index))?;
+                return self.push_event(index, time, recorded.at, event, exact);
             }
-            Body::Rejection(it) => {
-                let leaf = Hash::from_slice(&it.event_leaf).ok_or(Divergence::Unreadable(index))?;
-                let rejected = Err(EventRejection::recorded(it.reason(), &it.field));
+            Body::Rejection(rejection) => {
+                let leaf =
+                    Hash::from_slice(&rejection.event_leaf).ok_or(Divergence::Unreadable(index))?;
+                let rejected = Err(EventRejection::recorded(
+                    rejection.reason(),
+                    &rejection.field,
+                ));
                 let event = PreparedEvent {
                     leaf,
-                    bytes: it.event_bytes,
+                    bytes: rejection.event_bytes,
                     exact: rejected,
-                    sealed_session: it.session_id,
+                    sealed_session: rejection.session_id,
                 };
-                return self.push_event(index, time, it.at, event, exact);
+                return self.push_event(index, time, rejection.at, event, exact);
             }
             Body::Genesis(v1::Genesis {
                 predecessor: Some(before),
@@ -276,50 +284,55 @@ impl<S: WritableStore> Replay<S> {
                 PreparedItem::Command,
                 index,
             )?,
-            Body::LaneOpened(it) => {
-                let request = it.request.ok_or(Divergence::Unreadable(index))?;
+            Body::LaneOpened(opened) => {
+                let request = opened.request.ok_or(Divergence::Unreadable(index))?;
                 item(
                     PreparedOpenLane::new(request, &self.origin),
                     PreparedItem::OpenLane,
                     index,
                 )?
             }
-            Body::LaneClosed(it) => {
-                let at = it.at.ok_or(Divergence::Unreadable(index))?;
+            Body::LaneClosed(closed) => {
+                let at = closed.at.ok_or(Divergence::Unreadable(index))?;
                 let batch = self.committed_batch(&at, Vec::new())?;
                 item(batch, PreparedItem::Batch, index)?
             }
-            Body::Equivocation(it) => {
-                let second = it.second.ok_or(Divergence::Unreadable(index))?;
+            Body::Equivocation(equivocation) => {
+                let second = equivocation.second.ok_or(Divergence::Unreadable(index))?;
                 item(
                     PreparedBatch::with_statement(second, Vec::new(), &self.origin),
                     PreparedItem::Batch,
                     index,
                 )?
             }
-            Body::OutletDelivery(it) => item(
-                PreparedDelivery::new(it, &self.origin),
+            Body::OutletDelivery(delivery) => item(
+                PreparedDelivery::new(delivery, &self.origin),
                 PreparedItem::Delivery,
                 index,
             )?,
-            Body::AccessRecorded(it) => item(
-                PreparedAccess::new(it, &self.origin),
+            Body::AccessRecorded(access) => item(
+                PreparedAccess::new(access, &self.origin),
                 PreparedItem::Access,
                 index,
             )?,
-            Body::ErasureDeferred(it) => {
-                let command = it.command.ok_or(Divergence::Unreadable(index))?;
+            Body::ErasureDeferred(deferred) => {
+                let command = deferred.command.ok_or(Divergence::Unreadable(index))?;
                 item(
                     PreparedCommand::new(command, &self.origin),
                     PreparedItem::Command,
                     index,
                 )?
             }
-            Body::StateCommitment(it) => {
-                let claimed = it.clone();
-                let prepared = item(PreparedCommitment::new(it), PreparedItem::Commitment, index)?;
+            Body::StateCommitment(commitment) => {
+                let claimed = commitment.clone();
+                let prepared = item(
+                    PreparedCommitment::new(commitment),
+                    PreparedItem::Commitment,
+                    index,
+                )?;
                 self.check_next(index)?;
                 self.apply(index, time, prepared, &[exact])?;
+
                 let map = self.states.check(index, &claimed)?;
                 return match &mut self.deferred {
                     Some((_, checks)) => {
@@ -337,6 +350,7 @@ impl<S: WritableStore> Replay<S> {
                 return self.check_made(index, &exact);
             }
         };
+
         self.check_next(index)?;
         self.apply(index, time, item, &[exact])
     }
@@ -346,14 +360,15 @@ impl<S: WritableStore> Replay<S> {
     fn succeed(
         &mut self,
         end: EntryIndex,
-        before: v1::Predecessor,
+        predecessor: v1::Predecessor,
         exact: &Bytes,
     ) -> Result<(), Divergence> {
         self.check_next(end)?;
+
         let index = EntryIndex(logs::first(logs::log_of(end.0) + 1));
-        if let Some(loss) = before.loss() {
+        if let Some(loss) = predecessor.loss() {
             let recorded = Hash::from_slice(&loss.map_root).ok_or(Divergence::Unreadable(index))?;
-            let computed = close_log(&mut self.store, before.checkpoint.clone(), true)?;
+            let computed = close_log(&mut self.store, predecessor.checkpoint.clone(), true)?;
             if computed != recorded {
                 return Err(Divergence::OtherMap {
                     index,
@@ -363,9 +378,10 @@ impl<S: WritableStore> Replay<S> {
                 });
             }
         }
+
         let ending = LogEnd {
-            order: before.order.ok_or(Divergence::Unreadable(index))?,
-            checkpoint: before.checkpoint,
+            order: predecessor.order.ok_or(Divergence::Unreadable(index))?,
+            checkpoint: predecessor.checkpoint,
         };
         let changes = self
             .ledger
@@ -374,11 +390,14 @@ impl<S: WritableStore> Replay<S> {
                 SuccessionError::Refused(refusal) => Divergence::Refused { index, refusal },
                 SuccessionError::Store(fault) => fault.into(),
             })?;
+
         self.store.leave_log()?;
         self.store.write(changes)?;
         self.states
             .reached(self.ledger.tree_size(), self.ledger.state_digest());
-        (self.origin, self.pushed) = (self.ledger.origin().to_owned(), index.0 + 1);
+
+        self.origin = self.ledger.origin().to_owned();
+        self.pushed = index.0 + 1;
         self.check_made(index, exact)
     }
 
@@ -405,6 +424,7 @@ impl<S: WritableStore> Replay<S> {
         }
     }
 
+    /// Checks an entry that the ledger has already derived.
     fn check_made(&self, index: EntryIndex, exact: &Bytes) -> Result<(), Divergence> {
         let made = listing::entry(&self.store, index)?;
         if self.batch.is_none() && made.as_deref() == Some(exact) {
@@ -414,6 +434,7 @@ impl<S: WritableStore> Replay<S> {
         }
     }
 
+    /// Adds an event to the pending batch, and applies the batch once it is complete.
     fn push_event(
         &mut self,
         index: EntryIndex,
@@ -427,6 +448,7 @@ impl<S: WritableStore> Replay<S> {
         if self.batch.is_none() && index.0 != self.ledger.tree_size().0 {
             return Err(Divergence::Different(index));
         }
+
         let new = || PendingBatch {
             first: index,
             at,
@@ -437,12 +459,14 @@ impl<S: WritableStore> Replay<S> {
         let pending = self.batch.get_or_insert_with(new);
         pending.events.push(event);
         pending.entries.push(exact);
+
         if pending.events.len() < count {
             return Ok(());
         }
         let Some(pending) = self.batch.take() else {
             return Ok(());
         };
+
         let batch = self.committed_batch(&pending.at, pending.events)?;
         let item = item(batch, PreparedItem::Batch, pending.first)?;
         self.apply(pending.first, pending.time, item, &pending.entries)
@@ -457,11 +481,14 @@ impl<S: WritableStore> Replay<S> {
     ) -> Result<Result<PreparedBatch, Refusal>, Divergence> {
         let head =
             listing::collector_head(&self.store, &at.collector_id, crate::ids::Lane(at.lane))?;
-        let registered =
-            listing::collector(&self.store, &at.collector_id)?.and_then(|it| it.registration);
+        let registered = listing::collector(&self.store, &at.collector_id)?
+            .and_then(|collector| collector.registration);
         let given = self.signatures.as_mut().and_then(VecDeque::pop_front);
+
         let statement = v1::BatchStatement {
-            public_key: registered.map(|it| it.public_key).unwrap_or_default(),
+            public_key: registered
+                .map(|registration| registration.public_key)
+                .unwrap_or_default(),
             collector_id: at.collector_id.clone(),
             lane: at.lane,
             epoch: at.epoch,
@@ -476,6 +503,8 @@ impl<S: WritableStore> Replay<S> {
                 .map(|given| given.statement.signature.clone())
                 .unwrap_or_default(),
         };
+
+        // A check by another thread counts only if it was of exactly this statement, in this log.
         let is_verified = given.is_some_and(|given| {
             given.statement == statement && given.verified_for.as_deref() == Some(&self.origin)
         });
@@ -487,6 +516,7 @@ impl<S: WritableStore> Replay<S> {
         Ok(prepare(statement, events, &self.origin))
     }
 
+    /// Applies a submission, and compares the entries that it produces with `expected`.
     fn apply(
         &mut self,
         index: EntryIndex,
@@ -500,6 +530,7 @@ impl<S: WritableStore> Replay<S> {
         };
         let before = self.ledger.tree_size();
         let applied = self.ledger.apply(&self.store, &group)?;
+
         let is_as_expected = {
             let mut written = applied
                 .changes
@@ -513,12 +544,15 @@ impl<S: WritableStore> Replay<S> {
                 })
             })
         };
+
         self.store.write(applied.changes)?;
         if let Some(((keys, _), found)) = self.deferred.as_ref().zip(self.ledger.take_keys()) {
             keys.push(found);
         }
         self.states
             .reached(self.ledger.tree_size(), self.ledger.state_digest());
+
+        // The log has an entry here, so a submission that appends none is a divergence.
         if self.ledger.tree_size() == before {
             let refusal = applied
                 .outcomes
@@ -531,16 +565,16 @@ impl<S: WritableStore> Replay<S> {
                 Divergence::Refused { index, refusal }
             }));
         }
-        // Finds the entry that differs.
-        for (index, expected) in (index.0..)
-            .map(EntryIndex)
-            .zip(expected)
-            .filter(|_| !is_as_expected)
-        {
-            if listing::entry(&self.store, index)?.as_deref() != Some(expected) {
-                return Err(Divergence::Different(index));
+
+        // Read the entries back to find the one that differs.
+        if !is_as_expected {
+            for (index, expected) in (index.0..).map(EntryIndex).zip(expected) {
+                if listing::entry(&self.store, index)?.as_deref() != Some(expected) {
+                    return Err(Divergence::Different(index));
+                }
             }
         }
+
         Ok(())
     }
 }

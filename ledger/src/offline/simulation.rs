@@ -69,12 +69,14 @@ impl<'a> Simulation<'a> {
             self.found
                 .insert(EntryIndex(core.index), of_rules(decision));
         }
+
         self.replay.push(exact)?;
         for (index, facts) in self.replay.observed() {
             if let Some(found) = self.found.remove(&index) {
                 self.comparison.compare(index, &found, &facts);
             }
         }
+
         Ok(())
     }
 
@@ -117,25 +119,29 @@ impl<'a> RuleComparison<'a> {
         decision: &v1::Decision,
         exact_facts: &[u8],
     ) -> bool {
-        let facts = v1::Facts::decode(exact_facts)
-            .ok()
-            .filter(|_| facts_digest(exact_facts).0[..] == decision.facts_digest);
-        facts
-            .map(|facts| self.compare(index, &of_rules(decision), &facts))
-            .is_some()
+        let Ok(facts) = v1::Facts::decode(exact_facts) else {
+            return false;
+        };
+        if facts_digest(exact_facts).0[..] != decision.facts_digest {
+            return false;
+        }
+
+        self.compare(index, &of_rules(decision), &facts);
+        true
     }
 
-    fn compare(&mut self, index: EntryIndex, found: &BTreeSet<String>, facts: &v1::Facts) {
+    fn compare(&mut self, index: EntryIndex, recorded: &BTreeSet<String>, facts: &v1::Facts) {
         self.judged += 1;
-        let would = self.candidate.evaluate(facts);
-        for rule in found.union(&would) {
+        let simulated = self.candidate.evaluate(facts);
+        for rule in recorded.union(&simulated) {
             let difference = self.differences.entry(rule.clone()).or_default();
-            match (found.contains(rule), would.contains(rule)) {
+            match (recorded.contains(rule), simulated.contains(rule)) {
                 (true, true) => difference.kept += 1,
                 (false, _) => difference.added += 1,
                 (true, false) => difference.removed += 1,
             }
-            if found.contains(rule) != would.contains(rule)
+
+            if recorded.contains(rule) != simulated.contains(rule)
                 && difference.examples.len() < EXAMPLES_MAX
             {
                 difference.examples.push(index);

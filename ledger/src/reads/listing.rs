@@ -86,10 +86,12 @@ pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
     let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
     let tree =
         Frontier::<LogHash>::restore(TreeSize(head.size).leaves(), peaks).ok_or_else(damaged)?;
+
     // Only an empty log has no state digest.
     let state_digest = Hash::from_slice(&head.state_digest)
         .or((head.size == 0).then_some(Hash::ZERO))
         .ok_or_else(damaged)?;
+
     Ok(Head {
         size: TreeSize(head.size),
         root: tree.root(),
@@ -133,12 +135,16 @@ pub fn entries_within(
     limit: usize,
     bytes: usize,
 ) -> Result<Vec<Vec<u8>>, StoreFault> {
-    let (mut found, mut found_bytes, mut next) = (Vec::new(), 0, from);
+    let mut found = Vec::new();
+    let mut found_bytes = 0;
+    let mut next = from;
+
     while found.len() < limit && found_bytes < bytes && next < to {
         let step = entries(store, next, to, ENTRIES_AT_ONCE.min(limit - found.len()))?;
         if step.is_empty() {
             break;
         }
+
         next = EntryIndex(next.0 + step.len() as u64);
         for entry in step {
             if found_bytes < bytes {
@@ -147,6 +153,7 @@ pub fn entries_within(
             }
         }
     }
+
     Ok(found)
 }
 
@@ -183,6 +190,7 @@ pub fn former_checkpoints(
             checkpoint: value,
         })
     };
+
     store
         .scan(
             Table::Checkpoint,
@@ -321,6 +329,9 @@ pub fn operators(
             limit,
         )
     };
+
+    // Signing keys and passkeys are in separate rows. A page of each is read, and they are merged
+    // by operator.
     let mut found = std::collections::BTreeMap::new();
     for row in scan(&from, key::SIGNING_KEYS)? {
         let OperatorRow {
@@ -336,6 +347,7 @@ pub fn operators(
             },
         );
     }
+
     for row in scan(&key::join(&[key::PASSKEYS, &from]), key::PASSKEYS)? {
         let PasskeysRow {
             operator_id,
@@ -353,6 +365,7 @@ pub fn operators(
         }
         summary.passkeys = passkeys;
     }
+
     Ok(found.into_values().take(limit).collect())
 }
 
@@ -380,11 +393,13 @@ pub fn grants(
         Direction::Ascending,
         limit,
     )?;
+
     let next = if rows.len() == limit {
         rows.last().map(|row| row.key.clone()).unwrap_or_default()
     } else {
         Vec::new()
     };
+
     let grant = |row: &Row| {
         let damaged = || StoreFault::Damaged {
             table: Table::Grants,
@@ -421,6 +436,7 @@ pub fn agents(
     let in_any = state == v1::AgentState::Unspecified;
     let looked_at = if in_any { limit } else { LOOKED_AT_MAX };
     let rows = store.scan(Table::Agents, range, Direction::Ascending, looked_at)?;
+
     for row in &rows {
         let agent = agent_summary(tenant, row)?;
         if in_any || agent.state() == state {
@@ -430,6 +446,7 @@ pub fn agents(
             return Ok((found, scoped_id(tenant, row)));
         }
     }
+
     let next = rows
         .last()
         .filter(|_| rows.len() >= looked_at)
@@ -464,13 +481,14 @@ pub fn sessions(
     limit: usize,
     size: TreeSize,
 ) -> Result<Vec<SessionAt>, StoreFault> {
-    let behind = key::prefix_end(&key::text(tenant));
+    let end = key::prefix_end(&key::text(tenant));
     let mut from = page_start(tenant, after);
     let mut found = Vec::new();
+
     while found.len() < limit {
         let range = KeyRange {
             from: &from,
-            to: &behind,
+            to: &end,
         };
         let rows = store.scan(
             Table::Sessions,
@@ -480,6 +498,7 @@ pub fn sessions(
         )?;
         let Some(last) = rows.last() else { break };
         from = next_key(RowKey::from_slice(&last.key));
+
         for row in &rows {
             let binding: SessionRow = decode(Table::Sessions, &row.key, &row.value)?;
             // Sessions that the size does not cover yet do not shorten the page.
@@ -492,6 +511,7 @@ pub fn sessions(
             )?);
         }
     }
+
     Ok(found)
 }
 
@@ -505,19 +525,26 @@ pub fn collectors_of(
     after: &str,
     limit: usize,
 ) -> Result<Vec<v1::CollectorSummary>, StoreFault> {
-    let (mut found, mut after) = (Vec::new(), after.to_owned());
+    let mut found = Vec::new();
+    let mut after = after.to_owned();
+
     while found.len() < limit {
         let page = collectors(store, &after, LOOKED_AT_MAX)?;
-        let Some(last) = page.last().and_then(|it| it.registration.as_ref()) else {
+        let Some(last) = page
+            .last()
+            .and_then(|collector| collector.registration.as_ref())
+        else {
             break;
         };
         after.clone_from(&last.collector_id);
-        found.extend(page.into_iter().filter(|it| {
-            it.registration
+        found.extend(page.into_iter().filter(|collector| {
+            collector
+                .registration
                 .as_ref()
-                .is_some_and(|of| of.tenant_id == tenant)
+                .is_some_and(|registration| registration.tenant_id == tenant)
         }));
     }
+
     found.truncate(limit);
     Ok(found)
 }
@@ -601,6 +628,7 @@ pub fn registrations_with_passkeys(
     let passkeys = operators
         .iter()
         .map(|operator| format!("passkeys/{operator}"));
+
     for subject in [
         "operator".to_owned(),
         "node".to_owned(),
@@ -623,6 +651,7 @@ pub fn registrations_with_passkeys(
             );
         }
     }
+
     Ok(found.into_iter().collect())
 }
 

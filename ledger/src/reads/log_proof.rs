@@ -71,7 +71,7 @@ impl<'a, S: Store> LogTree<'a, S> {
         index
             .0
             .checked_sub(self.first)
-            .filter(|place| *place < self.size)
+            .filter(|position| *position < self.size)
     }
 
     /// Returns the root: RFC 6962 section 2.1.
@@ -95,7 +95,7 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// As [`Self::root`].
     pub fn leaf(&mut self, index: EntryIndex) -> Result<Option<Hash>, StoreFault> {
         self.leaf_position(index)
-            .map(|place| self.full_subtree(0, place))
+            .map(|position| self.full_subtree(0, position))
             .transpose()
     }
 
@@ -105,9 +105,10 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn inclusion_path(&mut self, index: EntryIndex) -> Result<Option<Vec<Hash>>, StoreFault> {
-        let Some(place) = self.leaf_position(index) else {
+        let Some(position) = self.leaf_position(index) else {
             return Ok(None);
         };
+
         let mut path = Vec::new();
         let mut leaves = LeafRange {
             begin: 0,
@@ -115,14 +116,15 @@ impl<'a, S: Store> LogTree<'a, S> {
         };
         while leaves.count() > 1 {
             let (left, right) = leaves.split();
-            let (here, there) = if place < left.end {
+            let (next, sibling) = if position < left.end {
                 (left, right)
             } else {
                 (right, left)
             };
-            path.push(self.subtree(there)?);
-            leaves = here;
+            path.push(self.subtree(sibling)?);
+            leaves = next;
         }
+
         path.reverse();
         Ok(Some(path))
     }
@@ -137,10 +139,10 @@ impl<'a, S: Store> LogTree<'a, S> {
             .iter()
             .filter_map(|index| self.leaf_position(*index))
             .collect();
-        set_proof(self.size, &listed, &mut |of: Subtree| {
+        set_proof(self.size, &listed, &mut |span: Subtree| {
             self.subtree(LeafRange {
-                begin: of.first,
-                end: of.first + of.count,
+                begin: span.first,
+                end: span.first + span.count,
             })
         })
     }
@@ -155,6 +157,7 @@ impl<'a, S: Store> LogTree<'a, S> {
         if first == 0 || first > self.size {
             return Ok(None);
         }
+
         let mut path = Vec::new();
         let mut leaves = LeafRange {
             begin: 0,
@@ -162,18 +165,20 @@ impl<'a, S: Store> LogTree<'a, S> {
         };
         while leaves.end != first {
             let (left, right) = leaves.split();
-            let (here, there) = if first <= left.end {
+            let (next, sibling) = if first <= left.end {
                 (left, right)
             } else {
                 (right, left)
             };
-            path.push(self.subtree(there)?);
-            leaves = here;
+            path.push(self.subtree(sibling)?);
+            leaves = next;
         }
+
         // The old tree's own root is known to the verifier only when it is the whole left side.
         if leaves.begin != 0 {
             path.push(self.subtree(leaves)?);
         }
+
         path.reverse();
         Ok(Some(path))
     }
@@ -199,11 +204,13 @@ impl<'a, S: Store> LogTree<'a, S> {
         else {
             return Ok(Vec::new());
         };
+
         let to = complete.min(from + TILE_HASHES);
         let tile = match level {
             0 => self.load_leaves(number, from, to)?,
             _ => self.load_nodes(level, from, to)?,
         };
+
         let damaged = || StoreFault::Damaged {
             table: Table::LogTiles,
             key: key::log_hash(level, number).to_vec(),
@@ -223,6 +230,7 @@ impl<'a, S: Store> LogTree<'a, S> {
                 .unwrap_or_default();
             return Ok(row::split(&tile).unwrap_or_default());
         }
+
         leaf_hashes(
             self.store,
             EntryIndex(self.first + from),
@@ -249,6 +257,7 @@ impl<'a, S: Store> LogTree<'a, S> {
         if leaves.count().is_power_of_two() {
             return self.full_subtree(leaves.count().ilog2(), leaves.begin / leaves.count());
         }
+
         let (left, right) = leaves.split();
         let left = self.full_subtree(left.count().ilog2(), left.begin / left.count())?;
         Ok(LogHash::node(&left, &self.subtree(right)?))
@@ -259,6 +268,7 @@ impl<'a, S: Store> LogTree<'a, S> {
         let level = u8::try_from(height / 8).unwrap_or(u8::MAX);
         let within = height % 8;
         let first = number << within;
+
         let tile = self.tile(level, first / TILE_HASHES)?;
         let from = usize::try_from(first % TILE_HASHES).unwrap_or(usize::MAX);
         let hashes = tile.get(from..from + (1 << within)).unwrap_or_default();

@@ -43,8 +43,10 @@ pub fn find_sessions(
     let keys: Vec<_> = keys
         .iter()
         .filter(|(_, value)| !value.is_empty())
-        .map(|(of, value)| map_key(*of, &request.tenant_id, value))
+        .map(|(dimension, value)| map_key(*dimension, &request.tenant_id, value))
         .collect();
+
+    // The key lists reach only as far as the index, so a search that needs them stops there.
     let size = if keys.is_empty() {
         size
     } else {
@@ -54,6 +56,7 @@ pub fn find_sessions(
         .into_iter()
         .map(|key| KeyList::open(store, key))
         .collect::<Result<Vec<_>, _>>()?;
+
     let mut page = v1::FindSessionsResponse {
         size: size.0,
         ..Default::default()
@@ -61,6 +64,7 @@ pub fn find_sessions(
     if lists.iter().any(|list| list.count() == 0) {
         return Ok(page);
     }
+
     let mut search = Search {
         store,
         tenant: &request.tenant_id,
@@ -74,6 +78,8 @@ pub fn find_sessions(
     } else {
         request.before
     };
+
+    // Use the key lists for as long as they can tell which session is next.
     if let Some(mut candidates) =
         Candidates::open(store, &request.tenant_id, &filter, before, size)?
     {
@@ -83,6 +89,7 @@ pub fn find_sessions(
                 Candidate::End => return Ok(page),
                 Candidate::Unknown => break,
             };
+
             before = session.binding.ordinal;
             page.sessions.extend(search.check(&session)?);
             if page.sessions.len() >= limit || search.read >= READ_MAX {
@@ -93,26 +100,27 @@ pub fn find_sessions(
             }
         }
     }
+
+    // Otherwise look at every session, from where the candidates ended.
     let range = KeyRange {
         from: &0_u64.to_be_bytes(),
         to: &before.to_be_bytes(),
     };
-    for (looked_at, row) in (1..).zip(store.scan(
+    let rows = store.scan(
         Table::SessionHeads,
         range,
         Direction::Descending,
         LOOKED_AT_MAX,
-    )?) {
-        page.sessions.extend(search.look_at(&decode(
-            Table::SessionHeads,
-            &row.key,
-            &row.value,
-        )?)?);
+    )?;
+    for (looked_at, row) in (1..).zip(rows) {
+        let head: SessionHeadRow = decode(Table::SessionHeads, &row.key, &row.value)?;
+        page.sessions.extend(search.look_at(&head)?);
         if page.sessions.len() >= limit || search.read >= READ_MAX || looked_at == LOOKED_AT_MAX {
             page.next_before = row.key.last_chunk().copied().map_or(0, u64::from_be_bytes);
             break;
         }
     }
+
     Ok(page)
 }
 
@@ -133,27 +141,32 @@ impl<S: Store> Search<'_, S> {
         if head.last_index < self.size.start().0 {
             return Ok(None);
         }
-        let place = self
+
+        let position = self
             .entry(EntryIndex(head.last_index))?
             .core
             .session
-            .filter(|it| it.tenant_id == self.tenant);
-        let Some(place) = place else { return Ok(None) };
-        session_at(self.store, self.tenant, &place.session_id, self.size)?
+            .filter(|position| position.tenant_id == self.tenant);
+        let Some(position) = position else {
+            return Ok(None);
+        };
+        session_at(self.store, self.tenant, &position.session_id, self.size)?
             .map_or(Ok(None), |session| self.check(&session))
     }
 
     /// Tests the cheap conditions first.
     fn check(&mut self, session: &SessionAt) -> Result<Option<v1::SessionOverview>, StoreFault> {
-        let (filter, summary) = (self.filter, session.summary());
+        let filter = self.filter;
+        let summary = session.summary();
         let is_of_person = filter.subjects.is_empty()
             || summary
                 .initiator
                 .as_ref()
-                .is_some_and(|it| filter.subjects.contains(&it.subject));
+                .is_some_and(|initiator| filter.subjects.contains(&initiator.subject));
         if !is_of_person || !(filter.agent_id.is_empty() || filter.agent_id == summary.agent_id) {
             return Ok(None);
         }
+
         for list in &mut self.lists {
             let is_listed = |index: EntryIndex| {
                 let position = list.position_of(index.0)?;
@@ -163,29 +176,30 @@ impl<S: Store> Search<'_, S> {
                 return Ok(None);
             }
         }
+
         let first = indexes(self.store, session, 0, 1)?
             .next()
             .unwrap_or(session.last);
-        let (first_unix_ns, last_unix_ns) = (
-            happened(&self.entry(first)?),
-            happened(&self.entry(session.last)?),
-        );
+        let first_unix_ns = happened(&self.entry(first)?);
+        let last_unix_ns = happened(&self.entry(session.last)?);
         if last_unix_ns < filter.from_unix_ns
             || (filter.to_unix_ns != 0 && first_unix_ns >= filter.to_unix_ns)
         {
             return Ok(None);
         }
+
         let store = self.store;
         let has_verdict = |index| {
             Ok(self
                 .entry(index)?
                 .core
                 .decision
-                .is_some_and(|it| it.verdict == filter.verdict))
+                .is_some_and(|decision| decision.verdict == filter.verdict))
         };
         if filter.verdict != 0 && !any(store, session, has_verdict)? {
             return Ok(None);
         }
+
         Ok(Some(v1::SessionOverview {
             session: Some(summary),
             first_unix_ns,
@@ -194,13 +208,16 @@ impl<S: Store> Search<'_, S> {
         }))
     }
 
+    /// Summarizes a session. Of a long one it reads only the beginning and the end.
     fn overview(&mut self, session: &SessionAt) -> Result<v1::SessionOverview, StoreFault> {
         let resumes = session.size.saturating_sub(LAST_ENTRIES).max(FIRST_ENTRIES);
         let mut found = v1::SessionOverview {
             partial: resumes > FIRST_ENTRIES,
             ..Default::default()
         };
-        let (mut open, mut vantages) = (BTreeSet::new(), BTreeSet::new());
+        let mut open = BTreeSet::new();
+        let mut vantages = BTreeSet::new();
+
         for (from, count) in [(0, FIRST_ENTRIES), (resumes, LAST_ENTRIES)]
             .into_iter()
             .filter(|(from, _)| *from < session.size)
@@ -209,6 +226,7 @@ impl<S: Store> Search<'_, S> {
                 // Their outcomes may be among the entries that are skipped.
                 open.clear();
             }
+
             for index in indexes(self.store, session, from, count)? {
                 let ParsedEntry {
                     core,
@@ -217,11 +235,13 @@ impl<S: Store> Search<'_, S> {
                 else {
                     continue;
                 };
+
                 let decision = core.decision.unwrap_or_default();
                 vantages.insert(event.vantage);
                 if found.purpose.is_empty() {
                     purpose(&event).clone_into(&mut found.purpose);
                 }
+
                 match event.body {
                     Some(Body::ActionIntent(_)) if decision.same_call_as != 0 => {}
                     Some(Body::ActionIntent(_)) if event.history => {}
@@ -229,13 +249,16 @@ impl<S: Store> Search<'_, S> {
                         found.refused += 1
                     }
                     Some(Body::ActionIntent(_)) => drop(open.insert(event.event_id)),
-                    Some(Body::ActionOutcome(it)) => drop(open.remove(&it.intent_event_id)),
+                    Some(Body::ActionOutcome(outcome)) => {
+                        drop(open.remove(&outcome.intent_event_id))
+                    }
                     Some(Body::RunStarted(_)) => found.outcome = 0,
-                    Some(Body::RunEnded(it)) => found.outcome = it.status,
+                    Some(Body::RunEnded(run)) => found.outcome = run.status,
                     _ => {}
                 }
             }
         }
+
         Ok(v1::SessionOverview {
             unresolved: open.len() as u64,
             vantages: vantages.into_iter().collect(),
@@ -273,11 +296,11 @@ fn indexes(
 fn any(
     store: &impl Store,
     session: &SessionAt,
-    mut is_it: impl FnMut(EntryIndex) -> Result<bool, StoreFault>,
+    mut predicate: impl FnMut(EntryIndex) -> Result<bool, StoreFault>,
 ) -> Result<bool, StoreFault> {
     for from in (0..session.size).step_by(LOOKED_AT_MAX) {
         for index in indexes(store, session, from, LOOKED_AT_MAX as u64)? {
-            if is_it(index)? {
+            if predicate(index)? {
                 return Ok(true);
             }
         }
@@ -285,21 +308,19 @@ fn any(
     Ok(false)
 }
 
-fn happened(carrier: &ParsedEntry) -> u64 {
-    carrier
+fn happened(entry: &ParsedEntry) -> u64 {
+    entry
         .event
         .as_ref()
-        .map_or(carrier.core.committed_unix_ns, |event| {
-            event.observed_unix_ns
-        })
+        .map_or(entry.core.committed_unix_ns, |event| event.observed_unix_ns)
 }
 
 fn purpose(event: &v1::Event) -> &str {
     match (&event.attribution, &event.body) {
-        (Some(it), _) if !it.purpose_id.is_empty() => &it.purpose_id,
-        (_, Some(Body::IntentDeclared(it))) => &it.declared_purpose,
-        (_, Some(Body::ActionIntent(it))) => &it.declared_purpose,
-        (_, Some(Body::RunStarted(it))) => &it.workflow,
+        (Some(attribution), _) if !attribution.purpose_id.is_empty() => &attribution.purpose_id,
+        (_, Some(Body::IntentDeclared(intent))) => &intent.declared_purpose,
+        (_, Some(Body::ActionIntent(intent))) => &intent.declared_purpose,
+        (_, Some(Body::RunStarted(run))) => &run.workflow,
         _ => "",
     }
 }

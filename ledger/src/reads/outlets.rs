@@ -80,7 +80,7 @@ fn standing(row: OutletRow) -> OutletAt {
         update_waits: row.update_waits,
         dropped: row.dropped,
         not_addressable: row.not_addressable,
-        last: Some(EntryIndex(row.last_index)).filter(|index| index.0 > 0),
+        last: (row.last_index > 0).then_some(EntryIndex(row.last_index)),
         outlet: row.outlet.unwrap_or_default(),
     }
 }
@@ -102,6 +102,7 @@ pub fn waiting(
         to: &key::prefix_end(&prefix),
     };
     let rows = store.scan(Table::Outbox, range, direction, limit)?;
+
     rows.iter()
         .map(|row| {
             let waiting: OutboxRow = decode(Table::Outbox, &row.key, &row.value)?;
@@ -110,6 +111,7 @@ pub fn waiting(
                 key: row.key.clone(),
             };
             let (entry, ordinal) = key::parse_outbox(&row.key).ok_or_else(damaged)?;
+
             Ok(QueuedMessage {
                 jti: message_id(origin, entry, &outlet.outlet_id, ordinal),
                 entry,

@@ -103,6 +103,7 @@ impl CommittedPayload {
         let Ok(event) = v1::Event::decode(recorded.event) else {
             return Vec::new();
         };
+
         let payload = |commitment: &v1::Commitment| Self {
             index: EntryIndex(core.index),
             committed: UnixNanos(core.committed_unix_ns),
@@ -120,6 +121,7 @@ impl CommittedPayload {
                 .map_or(v1::Verdict::Unspecified, v1::Decision::verdict),
             entry: entry.to_vec(),
         };
+
         event
             .payloads
             .iter()
@@ -162,6 +164,7 @@ impl CommittedPayload {
         let Some(v1::event::Body::ActionOutcome(outcome)) = &self.event.body else {
             return Ok(tool_of(self.event.body.clone()));
         };
+
         let session = self
             .event
             .session
@@ -181,6 +184,7 @@ impl CommittedPayload {
                 return Ok(intent.and_then(|event| tool_of(event.body)));
             }
         }
+
         Ok(None)
     }
 
@@ -212,6 +216,7 @@ impl CommittedPayload {
             tenant: tenant(),
             index: self.index,
         });
+
         if let Some(v1::SessionRef { session_id, .. }) = &self.event.session {
             scopes.push(ErasureScope::Session {
                 tenant: tenant(),
@@ -228,6 +233,7 @@ impl CommittedPayload {
                 .into_iter()
                 .map(ErasureScope::Owner),
         );
+
         scopes
     }
 
@@ -236,19 +242,18 @@ impl CommittedPayload {
     /// # Errors
     /// [`WrongPayload`].
     pub fn check(&self, salt: &[u8], content: &[u8]) -> Result<(), WrongPayload> {
-        let (actual, committed) = (
-            content.len() as u64,
-            content::content_bytes(&self.commitment),
-        );
+        let actual = content.len() as u64;
+        let committed = content::content_bytes(&self.commitment);
         if actual != committed {
             return Err(WrongPayload::Size { actual, committed });
         }
+
         let salt: &[u8; 32] = salt
             .try_into()
             .map_err(|_| WrongPayload::Salt(salt.len()))?;
-        let is_promised =
+        let matches_digest =
             blake3::keyed_hash(salt, content).as_bytes()[..] == self.commitment.digest[..];
-        if is_promised {
+        if matches_digest {
             Ok(())
         } else {
             Err(WrongPayload::Digest)
@@ -286,10 +291,10 @@ impl CommittedPayload {
     /// [`StoreFault`] when the store fails.
     pub fn erased(&self, store: &impl Store) -> Result<Option<Erasure>, StoreFault> {
         let found = self.erased_by(store)?.zip(self.subject.clone());
-        Ok(found.map(|(by, subject)| Erasure {
+        Ok(found.map(|(erasure, subject)| Erasure {
             ordinal: 0,
-            index: by.index,
-            committed: by.committed,
+            index: erasure.index,
+            committed: erasure.committed,
             subject,
         }))
     }
@@ -427,6 +432,7 @@ pub fn erasures_of_tenant(
 ) -> Result<v1::ListErasuresResponse, StoreFault> {
     let page = erasure_log(store, after, 1_000)?;
     let next_after = page.last().map_or(after, |(ordinal, _)| *ordinal);
+
     let summary = |(_, row): (u64, ErasureRow)| {
         let (tenant_id, session_ids) = match row.payloads {
             Some(command) => (command.tenant_id, command.session_ids),
@@ -438,6 +444,7 @@ pub fn erasures_of_tenant(
             session_ids,
         })
     };
+
     Ok(v1::ListErasuresResponse {
         erasures: page.into_iter().filter_map(summary).collect(),
         next_after,
@@ -509,6 +516,7 @@ pub fn scope_erasures(
             .map(|scope| ScopeErasure::of(scope, &row))
             .collect()
     };
+
     Ok(erasure_log(store, after, limit)?
         .into_iter()
         .map(|(ordinal, row)| (ordinal, erased(row)))
@@ -637,6 +645,7 @@ pub fn holds(
             found.push(row.summary(u64::from_be_bytes(*id)));
         }
     }
+
     Ok(found)
 }
 

@@ -122,6 +122,7 @@ pub(crate) fn covered(
     let ordinal = SessionOrdinal(binding.ordinal);
     let head: SessionHeadRow =
         row::read(store, Table::SessionHeads, &key::session_head(ordinal))?.unwrap_or_default();
+
     // Without a first leaf, all of its entries are in earlier logs.
     if size.log() > 0
         && store
@@ -133,6 +134,7 @@ pub(crate) fn covered(
     {
         return Ok(None);
     }
+
     let entries = if head.last_index < size.0 {
         head.size
     } else {
@@ -142,10 +144,10 @@ pub(crate) fn covered(
         return Ok(None);
     };
     let (last, _) = leaf(store, ordinal, Position(last))?;
-    let (tenant_id, session_id) = (tenant.to_owned(), session.to_owned());
+
     Ok(Some(SessionAt {
-        tenant_id,
-        session_id,
+        tenant_id: tenant.to_owned(),
+        session_id: session.to_owned(),
         size: entries,
         last,
         sealed: head.sealed_at.is_some_and(|at| at < size.0),
@@ -160,7 +162,8 @@ fn entries_below(
     entries: u64,
     size: TreeSize,
 ) -> Result<u64, StoreFault> {
-    let (mut low, mut high) = (0, entries);
+    let mut low = 0;
+    let mut high = entries;
     while low < high {
         let middle = low + (high - low) / 2;
         if leaf(store, ordinal, Position(middle))?.0.0 < size.0 {
@@ -213,19 +216,18 @@ fn leaves(
     to: u64,
     limit: usize,
 ) -> Result<Vec<(EntryIndex, Hash)>, StoreFault> {
-    let (first, behind) = (
-        key::session_leaf(ordinal, Position(from)),
-        key::session_leaf(ordinal, Position(to)),
-    );
+    let start = key::session_leaf(ordinal, Position(from));
+    let end = key::session_leaf(ordinal, Position(to));
     let rows = store.scan(
         Table::SessionLeaves,
         KeyRange {
-            from: &first,
-            to: &behind,
+            from: &start,
+            to: &end,
         },
         Direction::Ascending,
         limit,
     )?;
+
     let damaged = |key: &[u8]| StoreFault::Damaged {
         table: Table::SessionLeaves,
         key: key.to_vec(),
@@ -250,6 +252,7 @@ pub fn session_path(
     if position.0 >= session.size {
         return Ok(None);
     }
+
     let chunk = position.0 / SESSION_CHUNK_LEAVES;
     let mut joined = chunk_path(store, session, chunk, position.0 % SESSION_CHUNK_LEAVES)?;
     if session.size > SESSION_CHUNK_LEAVES {
@@ -259,6 +262,7 @@ pub fn session_path(
             .and_then(|chunk| path(&roots, chunk));
         joined.extend(upper.unwrap_or_default());
     }
+
     Ok(Some(joined))
 }
 
@@ -295,10 +299,8 @@ fn chunk_leaves(
 
 fn chunk_roots(store: &impl Store, session: &SessionAt) -> Result<Vec<Hash>, StoreFault> {
     let full = session.size / SESSION_CHUNK_LEAVES;
-    let (from, to) = (
-        key::session_chunk(session.ordinal(), 0),
-        key::session_chunk(session.ordinal(), full),
-    );
+    let from = key::session_chunk(session.ordinal(), 0);
+    let to = key::session_chunk(session.ordinal(), full);
     let rows = store.scan(
         Table::SessionChunks,
         KeyRange {
@@ -308,6 +310,7 @@ fn chunk_roots(store: &impl Store, session: &SessionAt) -> Result<Vec<Hash>, Sto
         Direction::Ascending,
         usize::MAX,
     )?;
+
     let mut roots: Vec<Hash> = rows
         .iter()
         .filter_map(|row| Hash::from_slice(&row.value))
@@ -318,6 +321,7 @@ fn chunk_roots(store: &impl Store, session: &SessionAt) -> Result<Vec<Hash>, Sto
             key: from.to_vec(),
         });
     }
+
     if !session.size.is_multiple_of(SESSION_CHUNK_LEAVES) {
         roots.push(root(&chunk_leaves(store, session, full)?));
     }
@@ -350,15 +354,15 @@ impl SignedBatch {
         };
         let row: StatementRow = row::read(store, Table::Statements, &key)?.ok_or_else(damaged)?;
         let statement = row.statement.ok_or_else(damaged)?;
-        let (from, to) = (
-            row.first_index,
-            row.first_index + u64::from(statement.event_count),
-        );
+
+        let from = row.first_index;
+        let to = row.first_index + u64::from(statement.event_count);
         let range = KeyRange {
             from: &key::entry(EntryIndex(from)),
             to: &key::entry(EntryIndex(to)),
         };
         let entries = store.scan(Table::Entries, range, Direction::Ascending, usize::MAX)?;
+
         let leaves = entries
             .into_iter()
             .map(|row| event_leaf(row.value.into()))
@@ -384,11 +388,10 @@ impl SignedBatch {
             table: Table::Statements,
             key: self.statement.collector_id.as_bytes().to_vec(),
         };
-        set_proof(self.leaves.len() as u64, offsets, &mut |of: Subtree| {
-            let (first, count) = (
-                usize::try_from(of.first).ok(),
-                usize::try_from(of.count).ok(),
-            );
+
+        set_proof(self.leaves.len() as u64, offsets, &mut |span: Subtree| {
+            let first = usize::try_from(span.first).ok();
+            let count = usize::try_from(span.count).ok();
             let leaves = first
                 .zip(count)
                 .and_then(|(first, count)| self.leaves.get(first..first.checked_add(count)?));

@@ -71,6 +71,7 @@ where
     if span.count <= 1 {
         return Ok(());
     }
+
     let (left, right) = span.split();
     let (in_left, in_right) =
         listed.split_at(listed.partition_point(|position| *position < right.first));

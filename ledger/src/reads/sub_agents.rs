@@ -29,11 +29,10 @@ pub fn with_sub_agents(
     tenant: &str,
     session: &str,
 ) -> Result<Option<BTreeSet<String>>, StoreFault> {
-    let (mut found, mut queue, mut entries) = (
-        BTreeSet::from([session.to_owned()]),
-        vec![session.to_owned()],
-        0,
-    );
+    let mut found = BTreeSet::from([session.to_owned()]);
+    let mut queue = vec![session.to_owned()];
+    let mut entries = 0;
+
     while let Some(parent) = queue.pop() {
         let mut candidates = BTreeSet::new();
         for dimension in [Dimension::ParentSession, Dimension::Session] {
@@ -42,6 +41,7 @@ pub fn with_sub_agents(
             if entries > ENTRIES_MAX {
                 return Ok(None);
             }
+
             for position in 0..list.count() {
                 let index = EntryIndex(list.index(position)?);
                 let parsed = entry::entry(store, index)?
@@ -54,6 +54,8 @@ pub fn with_sub_agents(
                 }
             }
         }
+
+        // The lists only suggest candidates. The stored rows say which of them are children.
         for child in candidates {
             if is_child(store, tenant, &child, &parent)? && found.insert(child.clone()) {
                 queue.push(child);
@@ -63,6 +65,7 @@ pub fn with_sub_agents(
             return Ok(None);
         }
     }
+
     Ok(Some(found))
 }
 
@@ -76,6 +79,7 @@ fn is_child(
     let Some(session) = row::read::<SessionRow>(store, Table::Sessions, &key)? else {
         return Ok(false);
     };
+
     let spawns = row::read::<SpawnsRow>(store, Table::Spawns, &key)?.unwrap_or_default();
     Ok(session.parent == parent
         || spawns

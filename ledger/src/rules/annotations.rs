@@ -5,6 +5,18 @@ use proofline_proto::v1;
 
 use super::fault::RuleFault;
 
+/// The annotations that a rule may have.
+const ANNOTATIONS: [&str; 8] = [
+    "id",
+    "containment",
+    "severity",
+    "on_error",
+    "asi",
+    "mode",
+    "description",
+    "with_identities",
+];
+
 /// The consequence of a match, mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Consequence {
@@ -45,7 +57,7 @@ impl Consequence {
         Self::ALL
             .iter()
             .find(|(name, _)| *name == text)
-            .map(|(_, it)| *it)
+            .map(|(_, consequence)| *consequence)
     }
 
     /// Returns the name that the annotation has.
@@ -53,7 +65,7 @@ impl Consequence {
     pub fn name(self) -> &'static str {
         Self::ALL
             .iter()
-            .find(|(_, it)| *it == self)
+            .find(|(_, consequence)| *consequence == self)
             .map_or("", |(name, _)| name)
     }
 
@@ -107,30 +119,22 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Reads the annotations of a policy.
+    /// Reads the annotations of a policy. An invalid value is replaced by a placeholder until the
+    /// end, so that all faults are reported at once.
     pub(super) fn read(policy: &Policy) -> Result<Self, Vec<RuleFault>> {
         let mut faults = Vec::new();
         for (name, _) in policy.annotations() {
-            if ![
-                "id",
-                "containment",
-                "severity",
-                "on_error",
-                "asi",
-                "mode",
-                "description",
-                "with_identities",
-            ]
-            .contains(&name)
-            {
+            if !ANNOTATIONS.contains(&name) {
                 faults.push(RuleFault::UnknownAnnotation(name.to_owned()));
             }
         }
         faults.sort_by_key(ToString::to_string);
+
         let id = policy.annotation("id").unwrap_or_default().to_owned();
         if !is_rule_id(&id) {
             faults.push(RuleFault::BadId(id.clone()));
         }
+
         let mut read = |name: &'static str| {
             let text = policy.annotation(name)?;
             let parsed = Consequence::parse(text);
@@ -143,10 +147,12 @@ impl Rule {
             }
             Some(parsed.unwrap_or(Consequence::Alert))
         };
-        let (consequence, on_error) = (read("containment"), read("on_error"));
+        let consequence = read("containment");
+        let on_error = read("on_error");
         if consequence.is_none() {
             faults.push(RuleFault::MissingAnnotation("containment"));
         }
+
         let severity = severity(policy, &mut faults);
         let mode = match policy.annotation("mode") {
             None | Some("enforce") => Mode::Enforce,
@@ -172,9 +178,11 @@ impl Rule {
                 false
             }
         };
+
         if !faults.is_empty() {
             return Err(faults);
         }
+
         let consequence = consequence.unwrap_or(Consequence::Alert);
         let by_default = if severity == v1::Severity::Critical {
             consequence
@@ -183,6 +191,7 @@ impl Rule {
         };
         let text = |name| policy.annotation(name).unwrap_or_default().to_owned();
         let on_error = on_error.unwrap_or(by_default);
+
         Ok(Self {
             id,
             consequence,
@@ -225,6 +234,6 @@ fn severity(policy: &Policy, faults: &mut Vec<RuleFault>) -> v1::Severity {
 
 /// Ids sort as they read, and cannot be confused with built-in findings, whose ids have a slash.
 fn is_rule_id(id: &str) -> bool {
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_' | b'.');
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     !id.is_empty() && id.len() <= 64 && id.bytes().all(is_allowed)
 }

@@ -79,12 +79,13 @@ impl Attribute {
     /// Reads the attribute as a value of the rule language.
     pub(super) fn value(&self, facts: &Facts) -> RestrictedExpression {
         match self.read(facts) {
-            AttributeValue::Bool(it) => RestrictedExpression::new_bool(it),
-            AttributeValue::Long(it) => RestrictedExpression::new_long(it),
-            AttributeValue::Text(it) => RestrictedExpression::new_string(it.to_owned()),
-            AttributeValue::Set(it) => RestrictedExpression::new_set(
-                it.iter()
-                    .map(|one| RestrictedExpression::new_string(one.clone())),
+            AttributeValue::Bool(flag) => RestrictedExpression::new_bool(flag),
+            AttributeValue::Long(number) => RestrictedExpression::new_long(number),
+            AttributeValue::Text(text) => RestrictedExpression::new_string(text.to_owned()),
+            AttributeValue::Set(texts) => RestrictedExpression::new_set(
+                texts
+                    .iter()
+                    .map(|text| RestrictedExpression::new_string(text.clone())),
             ),
         }
     }
@@ -143,11 +144,19 @@ pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.
 
 /// The schema without the optional attributes, as earlier versions have it. It is part of the
 /// digest of every rule set, so a set keeps its digest across an upgrade.
-pub(crate) static BASE_SCHEMA: LazyLock<String> =
-    LazyLock::new(|| schema(ATTRIBUTES.iter().filter(|it| !it.is_optional())));
+pub(crate) static BASE_SCHEMA: LazyLock<String> = LazyLock::new(|| {
+    schema(
+        ATTRIBUTES
+            .iter()
+            .filter(|attribute| !attribute.is_optional()),
+    )
+});
 
 fn schema<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> String {
-    let sorted: BTreeMap<&str, &Attribute> = attributes.map(|it| (it.name, it)).collect();
+    let sorted: BTreeMap<&str, &Attribute> = attributes
+        .map(|attribute| (attribute.name, attribute))
+        .collect();
+
     let mut schema = String::from("entity Agent;\nentity Session;\ntype Facts = {\n");
     for (name, attribute) in sorted {
         // Writing to a string does not fail.
@@ -159,6 +168,7 @@ fn schema<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> String {
         );
     }
     schema.push_str("};\naction intent;\naction report;\n");
+
     for (action, intent) in ACTIONS {
         let group = if intent == Intent::Yes {
             "intent"
@@ -171,5 +181,6 @@ fn schema<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> String {
              context: Facts }};"
         );
     }
+
     schema
 }

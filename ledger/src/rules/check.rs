@@ -40,8 +40,10 @@ struct CedarEnvironment {
     permit: Policy,
 }
 
-static FRAME: LazyLock<Result<CedarEnvironment, String>> =
-    LazyLock::new(|| CedarEnvironment::new().map_err(|error| error.to_string()));
+static CEDAR: LazyLock<CedarEnvironment> = LazyLock::new(|| {
+    CedarEnvironment::new()
+        .expect("the schemas, the permit and the type names are our own constants, and valid Cedar")
+});
 
 impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
@@ -52,6 +54,7 @@ impl CedarEnvironment {
             Some(policy_id("built-in/permit")),
             "permit(principal, action, resource);",
         )?;
+
         Ok(Self {
             schema,
             base_schema,
@@ -63,6 +66,7 @@ impl CedarEnvironment {
     }
 }
 
+/// Reports a fault of the set as a whole, which has no location.
 fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
     vec![RuleProblem {
         line: 0,
@@ -72,27 +76,27 @@ fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
     }]
 }
 
-fn frame() -> Result<&'static CedarEnvironment, Vec<RuleProblem>> {
-    FRAME
-        .as_ref()
-        .map_err(|error| of_set(RuleFault::Schema(error.clone())))
-}
-
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
-    let frame = frame()?;
-    let (bytes_max, rules_max) = if Feature::RuleBundles.is_in(version) {
-        (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX)
+    let cedar = &*CEDAR;
+    let (bytes_max, rules_max, schema) = if Feature::RuleBundles.is_in(version) {
+        (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema)
     } else {
-        (RULES_BYTES_MAX, RULES_MAX)
+        (RULES_BYTES_MAX, RULES_MAX, &cedar.base_schema)
     };
+
+    // Sizes are checked before parsing, because the parser's stack grows with its input.
     if text.len() > bytes_max {
         return Err(of_set(RuleFault::TooLong(text.len())));
     }
     let statements = statements(text);
-    if let Some(problem) = statements.iter().find_map(|it| it.too_large(text)) {
+    if let Some(problem) = statements
+        .iter()
+        .find_map(|statement| statement.too_large(text))
+    {
         return Err(vec![problem]);
     }
+
     let set = PolicySet::from_str(text).map_err(|errors| {
         errors
             .iter()
@@ -102,17 +106,18 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
     if set.templates().next().is_some() {
         return Err(of_set(RuleFault::Template));
     }
+
     let mut policies: Vec<Policy> = set.policies().cloned().collect();
     if policies.len() > rules_max {
         return Err(of_set(RuleFault::TooMany(policies.len())));
     }
     // Cedar numbers policies in the order of the text: policy0, policy1, ...
     policies.sort_by_key(|policy| number(policy.id().as_ref()));
+
     let mut problems = Vec::new();
-    let mut found = Vec::new();
+    let mut rules = Vec::new();
     let mut ids = BTreeSet::new();
     for (number, policy) in policies.into_iter().enumerate() {
-        let start = statements.get(number).map_or(0, |it| it.start);
         let id = policy.annotation("id").unwrap_or_default().to_owned();
         let mut faults = of_policy(&policy);
         match Rule::read(&policy) {
@@ -120,10 +125,14 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
                 if !ids.insert(id.clone()) {
                     faults.push(RuleFault::DuplicateId);
                 }
-                found.push((policy.new_id(policy_id(&id)), rule));
+                rules.push((policy.new_id(policy_id(&id)), rule));
             }
-            Err(of_annotations) => faults.extend(of_annotations),
+            Err(annotation_faults) => faults.extend(annotation_faults),
         }
+
+        let start = statements
+            .get(number)
+            .map_or(0, |statement| statement.start);
         let (line, column) = line_and_column(text, start);
         problems.extend(faults.into_iter().map(|fault| RuleProblem {
             line,
@@ -132,26 +141,21 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
             fault,
         }));
     }
+
+    // Validation needs policies with unique ids and a bounded depth.
     if problems.is_empty() {
-        problems = against_schema(
-            if Feature::RuleBundles.is_in(version) {
-                &frame.schema
-            } else {
-                &frame.base_schema
-            },
-            text,
-            &found,
-        );
+        problems = against_schema(schema, text, &rules);
     }
-    problems.sort_by_key(|it| (it.line, it.column, it.fault.to_string()));
+    problems.sort_by_key(|problem| (problem.line, problem.column, problem.fault.to_string()));
     if !problems.is_empty() {
         return Err(problems);
     }
+
     Ok(CheckedRules {
-        policies: found,
-        groups: frame.groups.clone(),
-        agent: frame.agent.clone(),
-        session: frame.session.clone(),
+        policies: rules,
+        groups: cedar.groups.clone(),
+        agent: cedar.agent.clone(),
+        session: cedar.session.clone(),
     })
 }
 
@@ -166,6 +170,7 @@ fn of_policy(policy: &Policy) -> Vec<RuleFault> {
     if policy.effect() != Effect::Forbid {
         faults.push(RuleFault::Permit);
     }
+
     match policy.to_json() {
         Ok(json) => {
             let depth = depth(&json);
@@ -175,6 +180,7 @@ fn of_policy(policy: &Policy) -> Vec<RuleFault> {
         }
         Err(error) => faults.push(RuleFault::Syntax(error.to_string())),
     }
+
     faults
 }
 
@@ -188,13 +194,14 @@ fn depth(json: &serde_json::Value) -> usize {
             _ => 0,
         }
     }
+
     let conditions = json
         .get("conditions")
-        .and_then(|it| it.as_array())
+        .and_then(|conditions| conditions.as_array())
         .map_or(&[][..], Vec::as_slice);
     conditions
         .iter()
-        .filter_map(|it| it.get("body"))
+        .filter_map(|condition| condition.get("body"))
         .map(levels)
         .max()
         .unwrap_or(0)
@@ -206,6 +213,7 @@ fn against_schema(schema: &Schema, text: &str, found: &[(Policy, Rule)]) -> Vec<
         Ok(set) => set,
         Err(error) => return of_set(RuleFault::Syntax(error.to_string())),
     };
+
     let result = Validator::new(schema.clone()).validate(&set, ValidationMode::Strict);
     let errors = result.validation_errors().map(|error| {
         let rule: &str = error.policy_id().as_ref();
@@ -223,20 +231,22 @@ fn problem(
 ) -> RuleProblem {
     let label = error.labels().and_then(|mut labels| labels.next());
     let (line, column) = label.map_or((0, 0), |label| line_and_column(text, label.offset()));
-    let said = error.to_string();
+
+    let message = error.to_string();
     // The rule is named already.
-    let said = said
+    let message = message
         .strip_prefix(&format!("for policy `{rule}`, "))
-        .unwrap_or(&said);
+        .unwrap_or(&message);
     let help = error
         .help()
         .map(|help| format!(" ({help})"))
         .unwrap_or_default();
+
     RuleProblem {
         line,
         column,
         rule: rule.to_owned(),
-        fault: fault(format!("{said}{help}")),
+        fault: fault(format!("{message}{help}")),
     }
 }
 
@@ -248,7 +258,7 @@ impl CheckedRules {
 
     /// Puts a policy beside the permit that lets everything else through.
     pub(super) fn with_permit(&self, policy: &Policy) -> Result<PolicySet, Vec<RuleProblem>> {
-        PolicySet::from_policies([policy.clone(), frame()?.permit.clone()])
+        PolicySet::from_policies([policy.clone(), CEDAR.permit.clone()])
             .map_err(|error| of_set(RuleFault::Syntax(error.to_string())))
     }
 }
@@ -269,10 +279,13 @@ pub(super) fn attributes_read(policy: &Policy) -> BTreeSet<&'static str> {
     let mut read = BTreeSet::new();
     match policy.to_json() {
         Ok(json) => collect(&json, &mut read),
-        Err(_) => return ATTRIBUTES.iter().map(|it| it.name).collect(),
+        Err(_) => return ATTRIBUTES.iter().map(|attribute| attribute.name).collect(),
     }
-    let by_name: BTreeMap<&str, &'static str> =
-        ATTRIBUTES.iter().map(|it| (it.name, it.name)).collect();
+
+    let by_name: BTreeMap<&str, &'static str> = ATTRIBUTES
+        .iter()
+        .map(|attribute| (attribute.name, attribute.name))
+        .collect();
     if read.contains("") {
         return by_name.into_values().collect();
     }
@@ -288,7 +301,7 @@ fn collect(json: &serde_json::Value, read: &mut BTreeSet<String>) {
         serde_json::Value::Object(fields) => {
             if let (Some(left), Some(attribute)) = (
                 fields.get("left"),
-                fields.get("attr").and_then(|it| it.as_str()),
+                fields.get("attr").and_then(|name| name.as_str()),
             ) && is_context(left)
             {
                 read.insert(attribute.to_owned());
@@ -304,5 +317,5 @@ fn collect(json: &serde_json::Value, read: &mut BTreeSet<String>) {
 }
 
 fn is_context(json: &serde_json::Value) -> bool {
-    json.get("Var").and_then(|it| it.as_str()) == Some("context")
+    json.get("Var").and_then(|name| name.as_str()) == Some("context")
 }

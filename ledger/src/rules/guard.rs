@@ -62,6 +62,7 @@ impl Guard {
             first: Next::Engine,
         };
         let json = policy.to_json().unwrap_or_default();
+
         // Built in reverse, because a step refers to its successors.
         for condition in json
             .get("conditions")
@@ -76,6 +77,7 @@ impl Guard {
                 Some(_) | None => Next::Engine,
             };
         }
+
         guard
     }
 
@@ -84,17 +86,20 @@ impl Guard {
         let Some(json) = json else {
             return Next::Engine;
         };
-        let Some((operator, of)) = json
+        let Some((operator, operands)) = json
             .as_object()
-            .filter(|it| it.len() == 1)
-            .and_then(|it| it.iter().next())
+            .filter(|object| object.len() == 1)
+            .and_then(|object| object.iter().next())
         else {
             return Next::Engine;
         };
-        let (left, right) = (of.get("left"), of.get("right"));
+
+        let left = operands.get("left");
+        let right = operands.get("right");
         let compare = |test: fn(Operand, Operand) -> Test| {
             Some(test(Operand::read(left?)?, Operand::read(right?)?))
         };
+
         let test = match operator.as_str() {
             "&&" | "||" => {
                 let right = self.add(right, if_true, if_false);
@@ -104,24 +109,28 @@ impl Guard {
                     self.add(left, if_true, right)
                 };
             }
-            "!" => return self.add(of.get("arg"), if_false, if_true),
+            "!" => return self.add(operands.get("arg"), if_false, if_true),
             "==" | "!=" => compare(Test::Equal),
             "<" => compare(Test::Less),
             "<=" => compare(Test::LessOrEqual),
             ">" => compare(|left, right| Test::Less(right, left)),
             ">=" => compare(|left, right| Test::LessOrEqual(right, left)),
             "contains" => compare(Test::Contains),
-            "has" => attribute(of).map(Test::Has),
+            "has" => attribute(operands).map(Test::Has),
             _ => Operand::read(json).map(Test::Flag),
         };
+
         let Some(test) = test else {
             return Next::Engine;
         };
+
+        // Inequality is tested as equality, with the branches swapped.
         let (if_true, if_false) = if operator == "!=" {
             (if_false, if_true)
         } else {
             (if_true, if_false)
         };
+
         self.steps.push(Step {
             test,
             if_true,
@@ -150,7 +159,7 @@ impl Test {
     #[inline]
     fn holds(&self, facts: &Facts) -> Option<bool> {
         match self {
-            Self::Flag(of) => match of.value(facts) {
+            Self::Flag(operand) => match operand.value(facts) {
                 AttributeValue::Bool(flag) => Some(flag),
                 AttributeValue::Long(_) | AttributeValue::Text(_) | AttributeValue::Set(_) => None,
             },
@@ -171,7 +180,7 @@ impl Test {
             },
             Self::Contains(set, member) => match (set.value(facts), member.value(facts)) {
                 (AttributeValue::Set(set), AttributeValue::Text(member)) => {
-                    Some(set.iter().any(|it| it == member))
+                    Some(set.iter().any(|element| element == member))
                 }
                 _ => None,
             },
@@ -181,20 +190,24 @@ impl Test {
 
 impl Operand {
     fn read(json: &Json) -> Option<Self> {
-        let (kind, of) = json.as_object().filter(|it| it.len() == 1)?.iter().next()?;
+        let (kind, content) = json
+            .as_object()
+            .filter(|object| object.len() == 1)?
+            .iter()
+            .next()?;
         match kind.as_str() {
-            "." => attribute(of).map(Self::Fact),
-            "Value" => match of {
-                Json::Bool(it) => Some(Self::Bool(*it)),
-                Json::Number(it) => it.as_i64().map(Self::Long),
-                Json::String(it) => Some(Self::Text(it.clone())),
+            "." => attribute(content).map(Self::Fact),
+            "Value" => match content {
+                Json::Bool(flag) => Some(Self::Bool(*flag)),
+                Json::Number(number) => number.as_i64().map(Self::Long),
+                Json::String(text) => Some(Self::Text(text.clone())),
                 Json::Null | Json::Array(_) | Json::Object(_) => None,
             },
             "Set" => {
-                let texts = of
+                let texts = content
                     .as_array()?
                     .iter()
-                    .map(|it| Some(it.get("Value")?.as_str()?.to_owned()));
+                    .map(|element| Some(element.get("Value")?.as_str()?.to_owned()));
                 texts.collect::<Option<_>>().map(Self::Texts)
             }
             _ => None,
@@ -205,19 +218,22 @@ impl Operand {
     fn value<'a>(&'a self, facts: &'a Facts) -> AttributeValue<'a> {
         match self {
             Self::Fact(attribute) => attribute.read(facts),
-            Self::Bool(it) => AttributeValue::Bool(*it),
-            Self::Long(it) => AttributeValue::Long(*it),
-            Self::Text(it) => AttributeValue::Text(it),
-            Self::Texts(it) => AttributeValue::Set(it),
+            Self::Bool(flag) => AttributeValue::Bool(*flag),
+            Self::Long(number) => AttributeValue::Long(*number),
+            Self::Text(text) => AttributeValue::Text(text),
+            Self::Texts(texts) => AttributeValue::Set(texts),
         }
     }
 }
 
 /// Reads the operands of `context.NAME` or `context has NAME`.
-fn attribute(of: &Json) -> Option<&'static Attribute> {
-    let is_context = of.get("left")?.get("Var")?.as_str()? == "context";
-    let name = of.get("attr")?.as_str().filter(|_| is_context)?;
-    ATTRIBUTES.iter().find(|it| it.name == name)
+fn attribute(operands: &Json) -> Option<&'static Attribute> {
+    if operands.get("left")?.get("Var")?.as_str()? != "context" {
+        return None;
+    }
+
+    let name = operands.get("attr")?.as_str()?;
+    ATTRIBUTES.iter().find(|attribute| attribute.name == name)
 }
 
 #[cfg(test)]

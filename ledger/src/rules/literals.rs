@@ -37,46 +37,51 @@ impl RuleSet {
                     .filter_map(|policy| policy.to_json().ok())
                     .collect()
             });
+
             let mut pending: Vec<&Json> = policies.iter().collect();
             while let Some(json) = pending.pop() {
                 pending.extend(json.as_array().into_iter().flatten().rev());
                 for (operator, operands) in json.as_object().into_iter().flatten() {
                     pending.push(operands);
-                    found.extend(comparisons(operator, operands).into_iter().filter_map(
-                        |(fact, literal)| {
-                            let hint = hint(fact, literal)?;
-                            Some(ImpossibleLiteral {
+
+                    for (fact, literal) in comparisons(operator, operands) {
+                        if let Some(hint) = hint(fact, literal) {
+                            found.push(ImpossibleLiteral {
                                 rule: candidate.id.clone(),
                                 fact: fact.to_owned(),
                                 literal: literal.to_owned(),
                                 hint,
-                            })
-                        },
-                    ));
+                            });
+                        }
+                    }
                 }
             }
         }
+
         found
     }
 }
 
 /// Returns each fact that an operator compares with a text, on either side.
 fn comparisons<'a>(operator: &str, operands: &'a Json) -> Vec<(&'a str, &'a str)> {
-    let sides = operands.get("left").zip(operands.get("right"));
-    let Some((left, right)) = sides
-        .filter(|_| ["==", "!=", "contains", "containsAll", "containsAny"].contains(&operator))
-    else {
+    if !["==", "!=", "contains", "containsAll", "containsAny"].contains(&operator) {
+        return Vec::new();
+    }
+    let Some((left, right)) = operands.get("left").zip(operands.get("right")) else {
         return Vec::new();
     };
+
     let pairs = |(one, other): (&'a Json, &'a Json)| {
         let fact = one
             .get(".")
-            .filter(|of| {
-                of.pointer("/left/Var")
+            .filter(|access| {
+                access
+                    .pointer("/left/Var")
                     .is_some_and(|name| name == "context")
             })?
             .get("attr")?
             .as_str()?;
+
         let elements = other
             .get("Set")
             .and_then(Json::as_array)
@@ -87,6 +92,7 @@ fn comparisons<'a>(operator: &str, operands: &'a Json) -> Vec<(&'a str, &'a str)
                 .filter_map(move |element| Some((fact, element.get("Value")?.as_str()?))),
         )
     };
+
     [(left, right), (right, left)]
         .into_iter()
         .filter_map(pairs)
@@ -113,16 +119,16 @@ fn hint(fact: &str, literal: &str) -> Option<String> {
         }
         _ => return None,
     };
-    let listed = || {
-        values
-            .iter()
-            .filter(|value| !value.is_empty())
-            .copied()
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
-    (!literal.is_empty() && !values.contains(&literal))
-        .then(|| format!("its values are {}", listed()))
+
+    if literal.is_empty() || values.contains(&literal) {
+        return None;
+    }
+
+    let listed: Vec<&str> = values
+        .into_iter()
+        .filter(|value| !value.is_empty())
+        .collect();
+    Some(format!("its values are {}", listed.join(", ")))
 }
 
 fn names<T: TryFrom<i32>>(name: fn(T) -> &'static str) -> Vec<&'static str> {

@@ -30,6 +30,7 @@ impl Statement {
         } else {
             return None;
         };
+
         let (line, column) = line_and_column(text, self.start);
         Some(RuleProblem {
             line,
@@ -44,11 +45,16 @@ impl Statement {
 pub(super) fn statements(text: &str) -> Vec<Statement> {
     let mut found = Vec::new();
     let mut open: Option<(Statement, usize)> = None;
-    let mut at = 0;
-    while let Some(rest) = text.as_bytes().get(at..).filter(|rest| !rest.is_empty()) {
+    let mut offset = 0;
+
+    while let Some(rest) = text
+        .as_bytes()
+        .get(offset..)
+        .filter(|rest| !rest.is_empty())
+    {
         let step = match rest {
             [b'/', b'/', ..] => {
-                at += rest
+                offset += rest
                     .iter()
                     .position(|byte| *byte == b'\n')
                     .unwrap_or(rest.len());
@@ -57,29 +63,34 @@ pub(super) fn statements(text: &str) -> Vec<Statement> {
             [b'"', ..] => string(rest),
             _ => 1,
         };
+
         let first = rest.first().copied().unwrap_or_default();
         if open.is_some() || !first.is_ascii_whitespace() {
             let (statement, depth) = open.get_or_insert((
                 Statement {
-                    start: at,
+                    start: offset,
                     ..Statement::default()
                 },
                 0,
             ));
             statement.bytes += step;
-            statement.end = at + step;
+            statement.end = offset + step;
+
             match first {
                 b'(' | b'[' | b'{' => *depth += 1,
                 b')' | b']' | b'}' => *depth = depth.saturating_sub(1),
                 _ => (),
             }
             statement.nesting = statement.nesting.max(*depth);
+
             if first == b';' {
                 found.extend(open.take().map(|(statement, _)| statement));
             }
         }
-        at += step;
+
+        offset += step;
     }
+
     found.extend(open.map(|(statement, _)| statement));
     found
 }
@@ -87,10 +98,10 @@ pub(super) fn statements(text: &str) -> Vec<Statement> {
 /// Returns the length of the string that begins here, its quotes included.
 fn string(from: &[u8]) -> usize {
     let mut is_escaped = false;
-    for (at, byte) in from.iter().enumerate().skip(1) {
+    for (offset, byte) in from.iter().enumerate().skip(1) {
         match byte {
             b'\\' if !is_escaped => is_escaped = true,
-            b'"' if !is_escaped => return at + 1,
+            b'"' if !is_escaped => return offset + 1,
             _ => is_escaped = false,
         }
     }

@@ -30,11 +30,13 @@ impl ReplayEntry {
         } = entry::parse(&exact)
             .map(|(_, core)| core)
             .unwrap_or_default();
+
         let event = if let Some(Body::Event(recorded)) = &body {
             Some(PreparedEvent::new(recorded.event.clone()))
         } else {
             None
         };
+
         Self {
             exact,
             time: UnixNanos(committed_unix_ns),

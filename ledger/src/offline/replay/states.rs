@@ -34,10 +34,9 @@ impl StateDigests {
     ) -> Result<MapCheck, Divergence> {
         let size = TreeSize(commitment.size);
         let recorded = |bytes: &[u8]| Hash::from_slice(bytes).ok_or(Divergence::Unreadable(index));
-        let (map_root, state_digest) = (
-            recorded(&commitment.map_root)?,
-            recorded(&commitment.state_digest)?,
-        );
+        let map_root = recorded(&commitment.map_root)?;
+        let state_digest = recorded(&commitment.state_digest)?;
+
         let computed = *self
             .digests
             .get(&size.0)
@@ -50,6 +49,7 @@ impl StateDigests {
                 computed,
             });
         }
+
         self.digests = self.digests.split_off(&size.0);
         Ok(MapCheck {
             index,
@@ -78,18 +78,18 @@ impl MapCheck {
         store: &mut impl WritableStore,
         recent: &RecentKeys,
     ) -> Result<(), Divergence> {
-        let (
-            Self {
-                index,
-                size,
-                map_root,
-            },
-            mut keys,
-        ) = (self, KeyIndex::open(store)?);
+        let Self {
+            index,
+            size,
+            map_root,
+        } = self;
+
+        let mut keys = KeyIndex::open(store)?;
         while keys.size() < size {
             keys.advance_with(store, recent, size)?;
             store.write(keys.take_changes(None))?;
         }
+
         if keys.root() != map_root {
             return Err(Divergence::OtherMap {
                 index,
@@ -98,6 +98,7 @@ impl MapCheck {
                 computed: keys.root(),
             });
         }
+
         Ok(store.write(keys.take_changes(Some(index)))?)
     }
 }

@@ -35,20 +35,22 @@ impl CommitmentAt {
             table: Table::StateCommitments,
             key: found.key.clone(),
         };
+
         let index = found
             .key
             .as_slice()
             .try_into()
             .map(u64::from_be_bytes)
             .map_err(|_| damaged())?;
-        let said: v1::StateCommitment =
+        let commitment: v1::StateCommitment =
             row::decode(Table::StateCommitments, &found.key, &found.value)?;
+
         let hash = |bytes: &[u8]| Hash::from_slice(bytes).ok_or_else(damaged);
         Ok(Self {
             index: EntryIndex(index),
-            size: TreeSize(said.size),
-            map_root: hash(&said.map_root)?,
-            state_digest: hash(&said.state_digest)?,
+            size: TreeSize(commitment.size),
+            map_root: hash(&commitment.map_root)?,
+            state_digest: hash(&commitment.state_digest)?,
         })
     }
 }

@@ -47,10 +47,9 @@ impl KeyIndex {
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let row = stored(store)?;
         let pending = PendingRows::default();
-        let (size, root) = (
-            TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start()),
-            map::root(&pending, store)?,
-        );
+        let size = TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start());
+        let root = map::root(&pending, store)?;
+
         Ok(Self {
             size,
             stored: size,
@@ -113,24 +112,27 @@ impl KeyIndex {
         if to <= self.size {
             return Ok(());
         }
+
         let mut leaves = Vec::new();
         let (found, to) = collect_postings(store, recent, self.size, to)?;
         // An entry has one leaf, however many lists it is in.
         let hashes = Leaves::of(self.size, to);
-        for (of, indexes) in found {
-            let mut list = ListHead::read(&self.pending, store, &of)?;
+        for (key_hash, indexes) in found {
+            let mut list = ListHead::read(&self.pending, store, &key_hash)?;
             self.keys += u64::from(list.count() == 0);
-            list.append(&mut self.pending, &of, &indexes, &hashes);
+            list.append(&mut self.pending, &key_hash, &indexes, &hashes);
             leaves.push(Leaf {
-                key: of,
+                key: key_hash,
                 count: list.count(),
                 root: list.root(),
             });
         }
+
         leaves.sort_unstable_by_key(|leaf| leaf.key);
         if !leaves.is_empty() {
             self.root = map::update(&mut self.pending, store, &leaves)?;
         }
+
         self.size = to;
         Ok(())
     }
@@ -150,6 +152,7 @@ impl KeyIndex {
             key: key::SINGLE.to_vec(),
             value: Some(row.encode_to_vec()),
         });
+
         self.stored = self.size;
         Changes { rows }
     }

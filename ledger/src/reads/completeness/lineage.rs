@@ -117,6 +117,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         basis: LineageBasis,
     ) -> Result<Self, LineageFault> {
         check_question(&question)?;
+
         let by_key = !question.starts.is_empty();
         let basis = LineageBasis {
             commitment: basis.commitment.filter(|_| by_key),
@@ -128,6 +129,7 @@ impl<'a, S: Store> Lineage<'a, S> {
             None => basis.size,
         };
         let question = resolve(store, question, covered)??;
+
         let mut lineage = Self {
             store,
             under: basis,
@@ -187,6 +189,8 @@ impl<'a, S: Store> Lineage<'a, S> {
         if self.is_done {
             return Ok(None);
         }
+
+        // If this page fails, the query stays done.
         self.is_done = true;
         let mut page = PageBuilder::new(self.under.page_entries);
         self.open(&mut page)?;
@@ -195,6 +199,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         } else {
             self.fill(&mut page, should_continue)?
         };
+
         let frame = v1::LineagePage {
             number: self.number,
             last: is_last,
@@ -206,6 +211,7 @@ impl<'a, S: Store> Lineage<'a, S> {
                 .map_or(0, |commitment| commitment.index.0),
             ..v1::LineagePage::default()
         };
+
         let made = page.finish(self.store, self.under.size, frame)?;
         self.number += 1;
         self.is_done = is_last;
@@ -219,12 +225,14 @@ impl<'a, S: Store> Lineage<'a, S> {
         if let Some(commitment) = self
             .under
             .commitment
-            .filter(|it| self.under.size.contains(it.index))
+            .filter(|commitment| self.under.size.contains(commitment.index))
         {
             page.add(commitment.index.0, self.entry(commitment.index.0)?);
         }
+
         if self.number == 0 && (self.question.from_unix_ns != 0 || self.question.to_unix_ns != 0) {
-            let (from, to) = (self.question.from_index, self.question.to_index);
+            let from = self.question.from_index;
+            let to = self.question.to_index;
             for index in [from.checked_sub(1), Some(from), to.checked_sub(1), Some(to)]
                 .into_iter()
                 .flatten()
@@ -284,6 +292,7 @@ impl<'a, S: Store> Lineage<'a, S> {
             Some(state.key.dimension),
             with_parents.then_some(Dimension::ParentSession),
         ];
+
         for dimension in dimensions.into_iter().flatten() {
             let key = Key {
                 dimension,
@@ -291,12 +300,15 @@ impl<'a, S: Store> Lineage<'a, S> {
             };
             let hash = key.hash();
             let mut list = KeyList::open(self.store, hash)?;
+
+            // One position on either side of the window shows that none within it is missing.
             let next = list
                 .position_of(self.question.from_index)?
                 .saturating_sub(1);
             let end = list
                 .count()
                 .min(list.position_of(self.question.to_index)? + 1);
+
             self.lists.push_back(ListCursor {
                 listed: ListSummary {
                     key,
@@ -314,6 +326,7 @@ impl<'a, S: Store> Lineage<'a, S> {
                 end,
             });
         }
+
         Ok(())
     }
 
@@ -327,6 +340,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         if cursor.was_given && cursor.next_distance.is_none() {
             return Ok(ReadProgress::Whole);
         }
+
         // There is a range even if it lists no index.
         if !cursor.was_given {
             if page.is_full() {
@@ -334,6 +348,7 @@ impl<'a, S: Store> Lineage<'a, S> {
             }
             page.begin_range(self.store, &cursor.listed, cursor.next)?;
         }
+
         let mut has_listed = false;
         while cursor.next < cursor.end {
             // A range without an index would prove nothing, so its first index always goes on the
@@ -343,7 +358,8 @@ impl<'a, S: Store> Lineage<'a, S> {
                 page.end_range(&mut cursor.list)?;
                 return Ok(ReadProgress::PageFull);
             }
-            self.ask(should_continue)?;
+
+            self.poll_cancellation(should_continue)?;
             let index = cursor.list.index(cursor.next)?;
             if !cursor.was_given {
                 page.list(index);
@@ -354,13 +370,17 @@ impl<'a, S: Store> Lineage<'a, S> {
             cursor.next += 1;
             has_listed = true;
         }
+
         if !cursor.was_given {
             page.end_range(&mut cursor.list)?;
         }
         Ok(ReadProgress::Whole)
     }
 
-    fn ask(&mut self, should_continue: &mut dyn FnMut() -> bool) -> Result<(), LineageFault> {
+    fn poll_cancellation(
+        &mut self,
+        should_continue: &mut dyn FnMut() -> bool,
+    ) -> Result<(), LineageFault> {
         self.looked += 1;
         if self.looked.is_multiple_of(CANCEL_CHECK_INTERVAL) && !should_continue() {
             Err(LineageFault::Stopped)
@@ -380,16 +400,18 @@ impl<'a, S: Store> Lineage<'a, S> {
         if !is_new && cursor.next_distance.is_none() {
             return Ok(());
         }
+
         let entry = self.entry(index)?;
         if is_new {
             page.add(index, entry.clone());
             page.count_entry();
         }
+
         let Some(distance) = cursor.next_distance else {
             return Ok(());
         };
-        let carrier = ParsedEntry::parse(entry).ok_or_else(|| damaged(index))?;
-        let next = carrier.event.map(|event| {
+        let parsed = ParsedEntry::parse(entry).ok_or_else(|| damaged(index))?;
+        let next = parsed.event.map(|event| {
             cursor
                 .leads
                 .next(&cursor.node, cursor.listed.key.dimension, &event)
@@ -407,7 +429,8 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     fn reach(&mut self, state: TraversalState, distance: u32) -> Result<(), LineageFault> {
-        let (dimension, direction) = (state.key.dimension, state.direction);
+        let dimension = state.key.dimension;
+        let direction = state.direction;
         let is_wanted = distance == 0
             || self.question.kinds.is_empty()
             || self.question.kinds.contains(&dimension.into());
@@ -417,6 +440,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         if self.reached.len() > LINEAGE_STATES_MAX {
             return Err(LineageFault::TooWide);
         }
+
         let is_followed =
             dimension == Dimension::Session && direction == LineageDirection::Up && distance > 0;
         let also_down = is_followed && self.question.direction() == LineageDirection::Both;
@@ -424,6 +448,7 @@ impl<'a, S: Store> Lineage<'a, S> {
             direction: LineageDirection::Down,
             ..state.clone()
         });
+
         let is_read = distance == 0
             || (EdgeKind::of(dimension, direction) != EdgeKind::Nowhere
                 && distance < self.question.depth);
@@ -435,10 +460,8 @@ impl<'a, S: Store> Lineage<'a, S> {
 
     /// Marks an entry as emitted, and returns whether it is new.
     fn give(&mut self, index: u64) -> bool {
-        let (word, bit) = (
-            self.entries_given.entry(index / 64).or_default(),
-            1 << (index % 64),
-        );
+        let word = self.entries_given.entry(index / 64).or_default();
+        let bit = 1 << (index % 64);
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new

@@ -87,6 +87,7 @@ impl ListHead {
                     );
                 }
             });
+
         self.tail.extend(indexes);
         let (full, rest) = self.tail.as_chunks::<BLOCK_INDEXES>();
         for (number, block) in (first_block..).zip(full) {
@@ -97,6 +98,7 @@ impl ListHead {
             );
         }
         self.tail = rest.to_vec();
+
         pending.put(Table::KeyHeads, hashed_key.0.to_vec(), self.encode());
     }
 }
@@ -179,15 +181,17 @@ impl<'a, S: Store> KeyList<'a, S> {
 
     /// Returns the index at a position below the count.
     pub(crate) fn index(&mut self, position: u64) -> Result<u64, StoreFault> {
-        let (number, of) = (position / BLOCK, self.key_hash);
+        let number = position / BLOCK;
+        let key_hash = self.key_hash;
         let within = usize::try_from(position % BLOCK).unwrap_or(usize::MAX);
         let found = self.block(number)?.get(within).copied();
-        found.ok_or_else(|| damaged(Table::KeyBlocks, &key::key_block(&of, number)))
+        found.ok_or_else(|| damaged(Table::KeyBlocks, &key::key_block(&key_hash, number)))
     }
 
     /// Returns the first position whose index is not below `index`; the count when there is none.
     pub(crate) fn position_of(&mut self, index: u64) -> Result<u64, StoreFault> {
-        let (mut low, mut high) = (0, self.count());
+        let mut low = 0;
+        let mut high = self.count();
         while low < high {
             let middle = low + (high - low) / 2;
             if self.index(middle)? < index {
@@ -202,13 +206,14 @@ impl<'a, S: Store> KeyList<'a, S> {
     /// Returns the set proof of the positions `from..from + count`, at least one.
     pub(crate) fn range_path(&mut self, from: u64, count: u64) -> Result<Vec<Hash>, StoreFault> {
         let listed: Vec<u64> = (from..from + count).collect();
-        set_proof(self.count(), &listed, &mut |of| self.subtree(of))
+        set_proof(self.count(), &listed, &mut |span| self.subtree(span))
     }
 
     fn block(&mut self, number: u64) -> Result<&[u64], StoreFault> {
         if number == self.count() / BLOCK {
             return Ok(&self.head.tail);
         }
+
         if self.blocks.len() >= BLOCKS_CACHED {
             self.blocks.clear();
         }
@@ -221,17 +226,20 @@ impl<'a, S: Store> KeyList<'a, S> {
                 .ok_or_else(|| damaged(Table::KeyBlocks, &at))?;
             self.blocks.insert(number, block);
         }
+
         Ok(self.blocks.get(&number).map_or(&[], Vec::as_slice))
     }
 
     fn subtree(&mut self, span: Subtree) -> Result<Hash, StoreFault> {
         if !span.count.is_power_of_two() {
             let (left, right) = span.split();
-            let (left, right) = (self.subtree(left)?, self.subtree(right)?);
+            let left = self.subtree(left)?;
+            let right = self.subtree(right)?;
             return Ok(<ContentHash as crate::crypto::hash::TreeHash>::node(
                 &left, &right,
             ));
         }
+
         let height = span.count.ilog2();
         let level = u8::try_from(height / BLOCK_HEIGHT).unwrap_or(u8::MAX);
         let hashes = match level {
@@ -242,6 +250,7 @@ impl<'a, S: Store> KeyList<'a, S> {
                 1 << (height % BLOCK_HEIGHT),
             )?,
         };
+
         root_over(&hashes).ok_or_else(|| damaged(Table::KeyHashes, &self.key_hash.0))
     }
 
@@ -253,10 +262,8 @@ impl<'a, S: Store> KeyList<'a, S> {
     }
 
     fn roots(&self, level: u8, first: u64, count: u64) -> Result<Vec<Hash>, StoreFault> {
-        let (from, to) = (
-            key::key_hash(&self.key_hash, level, first),
-            key::key_hash(&self.key_hash, level, first + count),
-        );
+        let from = key::key_hash(&self.key_hash, level, first);
+        let to = key::key_hash(&self.key_hash, level, first + count);
         let range = KeyRange {
             from: &from,
             to: &to,
@@ -264,6 +271,7 @@ impl<'a, S: Store> KeyList<'a, S> {
         let rows = self
             .store
             .scan(Table::KeyHashes, range, Direction::Ascending, usize::MAX)?;
+
         let roots: Vec<Hash> = rows
             .iter()
             .filter_map(|row| Hash::from_slice(&row.value))

@@ -88,7 +88,7 @@ impl Page {
         let mut page = Self::default();
         while let Some(([number, kind], rest)) = row.split_first_chunk::<2>() {
             let (hash, rest) = rest.split_first_chunk::<32>()?;
-            let (place, rest) = match *kind {
+            let (slot, rest) = match *kind {
                 INNER => (PageSlot::Inner(Hash(*hash)), rest),
                 LEAF => {
                     let (count, rest) = rest.split_first_chunk::<8>()?;
@@ -104,7 +104,7 @@ impl Page {
                 }
                 _ => return None,
             };
-            *page.0.get_mut(usize::from(*number))? = place;
+            *page.0.get_mut(usize::from(*number))? = slot;
             row = rest;
         }
         row.is_empty().then_some(page)
@@ -112,8 +112,8 @@ impl Page {
 
     fn encode(&self) -> Vec<u8> {
         let mut row = Vec::new();
-        for (number, place) in (0_u8..).zip(&self.0) {
-            match place {
+        for (number, slot) in (0_u8..).zip(&self.0) {
+            match slot {
                 PageSlot::Empty => (),
                 PageSlot::Leaf(leaf) => {
                     row.extend([number, LEAF]);
@@ -131,7 +131,7 @@ impl Page {
     }
 
     fn subtrees(&self) -> [Subtree; SLOTS] {
-        self.0.map(|place| match place {
+        self.0.map(|slot| match slot {
             PageSlot::Empty => Subtree::Empty,
             PageSlot::Leaf(leaf) => Subtree::One(leaf.hash()),
             PageSlot::Inner(hash) => Subtree::Many(hash),
@@ -205,16 +205,18 @@ fn update_page(
     let Some(first) = leaves.first() else {
         return Ok(page.root());
     };
-    for of_place in
+
+    for in_slot in
         leaves.chunk_by(|one, other| half_byte(&one.key, depth) == half_byte(&other.key, depth))
     {
-        let Some(leaf) = of_place.first() else {
+        let Some(leaf) = in_slot.first() else {
             continue;
         };
-        let Some(place) = page.0.get_mut(half_byte(&leaf.key, depth)) else {
+        let Some(slot) = page.0.get_mut(half_byte(&leaf.key, depth)) else {
             continue;
         };
-        *place = match (*place, of_place) {
+
+        *slot = match (*slot, in_slot) {
             (PageSlot::Empty, [one]) => PageSlot::Leaf(*one),
             (PageSlot::Leaf(former), [one]) if former.key == one.key => PageSlot::Leaf(*one),
             (PageSlot::Leaf(former), _) => below(
@@ -222,15 +224,16 @@ fn update_page(
                 store,
                 Page::default(),
                 depth + 1,
-                &with(former, of_place),
+                &with(former, in_slot),
             )?,
-            (PageSlot::Empty, _) => below(pending, store, Page::default(), depth + 1, of_place)?,
+            (PageSlot::Empty, _) => below(pending, store, Page::default(), depth + 1, in_slot)?,
             (PageSlot::Inner(_), _) => {
                 let lower = Page::read(pending, store, &page_key(&leaf.key, depth + 1))?;
-                below(pending, store, lower, depth + 1, of_place)?
+                below(pending, store, lower, depth + 1, in_slot)?
             }
         };
     }
+
     pending.put(Table::KeyMap, page_key(&first.key, depth), page.encode());
     Ok(page.root())
 }
@@ -270,33 +273,41 @@ pub(crate) struct MapProof {
 
 /// Proves a key's presence or absence in the stored map.
 pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFault> {
-    let (pending, mut path) = (PendingRows::default(), Vec::new());
+    let pending = PendingRows::default();
+    let mut path = Vec::new();
+
     for depth in 0..DEPTH_MAX {
         let page = Page::read(&pending, store, &page_key(key, depth))?;
         let subtrees = page.subtrees();
-        let (mut subtrees, mut places) = (&subtrees[..], &page.0[..]);
+
+        // Descend the page's four levels, for as long as the key's side has two or more keys.
+        let mut subtrees = &subtrees[..];
+        let mut slots = &page.0[..];
         while let (Subtree::Many(_), 2..) = (fold(subtrees), subtrees.len()) {
             let half = subtrees.len() / 2;
-            let ((left, right), (left_places, right_places)) =
-                (subtrees.split_at(half), places.split_at(half));
+            let (left, right) = subtrees.split_at(half);
+            let (left_slots, right_slots) = slots.split_at(half);
             let is_right = half_byte(key, depth) & half != 0;
-            let there = if is_right { left } else { right };
-            path.push(fold(there).hash());
-            (subtrees, places) = if is_right {
-                (right, right_places)
+
+            let sibling = if is_right { left } else { right };
+            path.push(fold(sibling).hash());
+            (subtrees, slots) = if is_right {
+                (right, right_slots)
             } else {
-                (left, left_places)
+                (left, left_slots)
             };
         }
+
         if let Subtree::Empty | Subtree::One(_) = fold(subtrees) {
             path.reverse();
-            let leaf = places.iter().find_map(|place| match place {
+            let leaf = slots.iter().find_map(|slot| match slot {
                 PageSlot::Leaf(leaf) => Some(*leaf),
                 PageSlot::Empty | PageSlot::Inner(_) => None,
             });
             return Ok(MapProof { path, leaf });
         }
     }
+
     Err(StoreFault::Damaged {
         table: Table::KeyMap,
         key: key.0.to_vec(),

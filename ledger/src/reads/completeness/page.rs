@@ -79,6 +79,7 @@ impl PageBuilder {
     ) -> Result<(), StoreFault> {
         let proof = map::prove(store, &summary.hash)?;
         let other = proof.leaf.filter(|leaf| leaf.key != summary.hash);
+
         self.bytes += RANGE_FRAME;
         self.open = Some(v1::KeyRange {
             key: Some(summary.key.message()),
@@ -134,6 +135,7 @@ impl PageBuilder {
         let indexes: Vec<EntryIndex> = self.entries.keys().copied().map(EntryIndex).collect();
         let path = LogTree::new(store, size).set_path(&indexes)?;
         let statements = statements(store, &self.entries)?;
+
         let entries = self
             .entries
             .into_iter()
@@ -170,21 +172,22 @@ fn statements(
             continue;
         };
         let Some(at) = event.at else { continue };
-        let place = BatchId {
+        let batch_id = BatchId {
             collector: at.collector_id,
             lane: at.lane,
             epoch: at.epoch,
             sequence: at.sequence,
         };
-        batches.entry(place).or_default().push(at.offset.into());
+        batches.entry(batch_id).or_default().push(at.offset.into());
     }
-    let part = |(place, offsets): (BatchId, Vec<u64>)| {
+
+    let part = |(batch_id, offsets): (BatchId, Vec<u64>)| {
         let BatchId {
             collector: collector_id,
             lane,
             epoch,
             sequence,
-        } = place;
+        } = batch_id;
         let batch = SignedBatch::find(
             store,
             &v1::BatchPosition {
@@ -195,6 +198,7 @@ fn statements(
                 ..v1::BatchPosition::default()
             },
         )?;
+
         let batch_path = batch
             .set_path(&offsets)?
             .iter()
@@ -205,5 +209,6 @@ fn statements(
             batch_path,
         })
     };
+
     batches.into_iter().map(part).collect()
 }

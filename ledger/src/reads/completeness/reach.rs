@@ -34,10 +34,12 @@ pub fn reach(
     if query.to_index != 0 || has_edge_twice || check_question(query).is_err() {
         return Ok(QueryCoverage::Whole);
     }
+
     let Some(commitment) = indexed_commitment(store)? else {
         return Ok(QueryCoverage::Nothing);
     };
     let covered = commitment.size;
+
     // A window that ends at a time is covered if a covered entry is at least that late.
     let ends_before =
         query.to_unix_ns != 0 && first_at(store, query.to_unix_ns, covered)? < covered.0;
@@ -59,16 +61,20 @@ pub(super) fn resolve(
     {
         return Ok(Err(QuestionProblem::EdgeTwice));
     }
+
     if query.from_unix_ns != 0 {
         query.from_index = first_at(store, query.from_unix_ns, covered)?;
     }
     query.from_index = query.from_index.max(covered.start().0);
+
     if query.to_unix_ns != 0 {
         query.to_index = first_at(store, query.to_unix_ns, covered)?;
     } else if query.to_index == 0 {
         query.to_index = covered.0;
     }
-    let (to, covered) = (query.to_index, covered.0);
+
+    let to = query.to_index;
+    let covered = covered.0;
     Ok(if to > covered && query.starts.is_empty() {
         Err(QuestionProblem::BeyondCheckpoint { to, covered })
     } else if to > covered {
@@ -88,7 +94,8 @@ pub(super) fn resolve(
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
-    let (mut low, mut high) = (covered.start().0, covered.0);
+    let mut low = covered.start().0;
+    let mut high = covered.0;
     while low < high {
         let middle = low + (high - low) / 2;
         if committed(store, middle)? < unix_ns {

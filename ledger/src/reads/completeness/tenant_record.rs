@@ -72,6 +72,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             basis.size,
             should_continue,
         )?;
+
         let sample_end = if request.sample_before_index == 0 {
             plan.period.end
         } else {
@@ -86,6 +87,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             &mut actions,
             &plan.keyed_part(plan.period.start..sample_end),
         )?;
+
         let mut record = Self {
             store,
             basis,
@@ -118,6 +120,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
                 )?;
             }
         }
+
         for offset in &request.sample_offsets {
             let index = match offset
                 .checked_sub(unkeyed_actions.len() as u64)
@@ -142,6 +145,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             }
             check_cancelled(should_continue)?;
         }
+
         plan.entries.extend(unkeyed.entries);
         plan.add_anchors(&record.basis)?;
         record.unproven_activity = unkeyed.activity.into();
@@ -157,6 +161,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         let Some(number) = self.number.take() else {
             return Ok(None);
         };
+
         let mut page = PageBuilder::new(self.basis.page_entries);
         while !page.is_full() {
             if let Some(index) = self.entries.pop_front() {
@@ -170,7 +175,9 @@ impl<'a, S: Store> TenantRecord<'a, S> {
                 break;
             }
         }
-        let (mut unproven_activity, mut bytes) = (Vec::new(), 0);
+
+        let mut unproven_activity = Vec::new();
+        let mut bytes = 0;
         while let Some(count) = self
             .unproven_activity
             .pop_front_if(|_| bytes < ACTIVITY_BYTES_MAX)
@@ -178,6 +185,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             bytes += count.activity.len() + size_of::<v1::ActivityCount>();
             unproven_activity.push(count);
         }
+
         let last =
             self.entries.is_empty() && self.ranges.is_empty() && self.unproven_activity.is_empty();
         let frame = v1::LineagePage {
@@ -191,6 +199,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             ..v1::LineagePage::default()
         };
         let proof = page.finish(self.store, self.basis.size, frame)?;
+
         self.number = (!last).then_some(number + 1);
         Ok(Some(v1::TenantRecordPage {
             proof: Some(proof),
@@ -210,6 +219,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         if end < positions.end {
             self.ranges.push_front((key.clone(), end..positions.end));
         }
+
         let hash = key.hash();
         let mut list = KeyList::open(self.store, hash)?;
         page.begin_range(
@@ -222,6 +232,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             },
             positions.start,
         )?;
+
         for position in positions.start..end {
             page.list(list.index(position)?);
         }
@@ -266,11 +277,13 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
             by_time.min(query.to_index)
         }
         .max(from);
+
         let keyed = match (kinds_from(store)?.max(size.start().0), basis.commitment) {
             (first, _) if first >= size.0 => size.0..size.0,
             (first, Some(commitment)) => first..commitment.size.0.max(first),
             (_, None) => return Err(LineageFault::NothingCommitted),
         };
+
         Ok(Self {
             store,
             query,
@@ -307,14 +320,12 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
             let around = edge.saturating_sub(1)..list.count().min(edge + 1);
             for position in around.clone() {
                 let index = list.index(position)?;
-                self.before = self
-                    .before
-                    .max(Some(index).filter(|index| *index < self.period.start));
-                self.after = self
-                    .after
-                    .into_iter()
-                    .chain(Some(index).filter(|index| *index >= self.period.end))
-                    .min();
+                if index < self.period.start {
+                    self.before = self.before.max(Some(index));
+                }
+                if index >= self.period.end {
+                    self.after = Some(self.after.map_or(index, |after| after.min(index)));
+                }
             }
             self.want(key.clone(), around);
         }
@@ -340,6 +351,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
                         )?);
                     }
                 }
+
                 if !span.is_empty() {
                     self.want(key, span);
                 }
@@ -355,18 +367,23 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         should_continue: &mut dyn FnMut() -> bool,
     ) -> Result<(), LineageFault> {
         let key = kind_key(&self.query.tenant_id, EntryKind::Event);
-        let (mut events, span) = (self.list(&key)?, self.add_count(key, self.period.clone())?);
+        let mut events = self.list(&key)?;
+        let span = self.add_count(key, self.period.clone())?;
         for edge in [span.clone().next(), span.clone().next_back()]
             .into_iter()
             .flatten()
         {
             self.entries.push(events.index(edge)?);
         }
-        let (mut counted, mut activities) = (HashMap::<u64, u64>::new(), 0);
+
+        // A bitmap of the entries whose activity is already counted, 64 to a word.
+        let mut counted = HashMap::<u64, u64>::new();
+        let mut activities = 0;
         for position in span {
             if position.is_multiple_of(CANCEL_CHECK_INTERVAL) {
                 check_cancelled(should_continue)?;
             }
+
             let index = events.index(position)?;
             if counted
                 .get(&(index / 64))
@@ -378,6 +395,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
                 break;
             }
             activities += 1;
+
             let ParsedEntry { core, event } = ParsedEntry::read(self.store, index)?;
             let mut value = String::new();
             write_activity(
@@ -390,13 +408,16 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
                 tenant: self.query.tenant_id.clone(),
                 value,
             };
-            let (mut list, mut last) = (self.list(&key)?, index);
+
+            let mut list = self.list(&key)?;
+            let mut last = index;
             for position in self.add_count(key, self.period.clone())? {
                 last = list.index(position)?;
                 *counted.entry(last / 64).or_default() |= 1 << (last % 64);
             }
             self.entries.push(last);
         }
+
         Ok(())
     }
 
@@ -405,11 +426,12 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         let is_entry = |index: &u64| basis.size.contains(EntryIndex(*index));
         let commitment = basis.commitment.map(|commitment| commitment.index.0);
         let before = newest_commitment(self.store, TreeSize(self.period.start))?
-            .map(|it| it.index.0)
+            .map(|commitment| commitment.index.0)
             .filter(is_entry);
         let after = next_commitment(self.store, EntryIndex(self.period.end))?
-            .map(|it| it.index.0)
+            .map(|commitment| commitment.index.0)
             .filter(is_entry);
+
         // The first keyed entry is the genesis, or the command that raised the apply version.
         self.entries.extend(
             [
@@ -423,12 +445,15 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
             .flatten()
             .filter(is_entry),
         );
+
+        // A list's nearest entry is needed only where it is closer to the period than a commitment.
         self.entries
             .extend(self.before.filter(|nearest| Some(*nearest) > before));
         self.entries.extend(
             self.after
                 .filter(|nearest| after.is_none_or(|after| *nearest < after)),
         );
+
         // The entry that records this read shows how far the commitment reaches in time.
         let mut reads = self.list(&kind_key(&self.query.tenant_id, EntryKind::Read))?;
         if after.is_none_or(|after| after > self.keyed.end)
@@ -443,6 +468,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
     fn finish(mut self) -> (VecDeque<u64>, VecDeque<(Key, Range<u64>)>) {
         self.entries.sort_unstable();
         self.entries.dedup();
+
         let mut ranges = VecDeque::<(Key, Range<u64>)>::new();
         for (key, mut wanted) in self.positions {
             wanted.sort_unstable_by_key(|range| range.start);
@@ -456,6 +482,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
                 }
             }
         }
+
         (self.entries.into(), ranges)
     }
 }

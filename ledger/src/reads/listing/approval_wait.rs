@@ -35,28 +35,34 @@ pub fn over_by(
     if approval.verdict() != v1::Verdict::Unspecified || is_past {
         return Ok(None);
     }
+
     let (core, event) = recorded_at(store, EntryIndex(approval.intent_index))?;
-    let place = ListPosition {
+    let position = ListPosition {
         list: ListKind::Over,
         tenant: &approval.tenant_id,
         state: ListState::Closed,
         number: approval.intent_index,
     };
     if let Some(index) = store
-        .get(Table::Listed, &place.key())?
+        .get(Table::Listed, &position.key())?
         .and_then(|value| value.try_into().ok())
     {
         return Ok(Some(EntryIndex(u64::from_be_bytes(index))));
     }
+
     let size = super::head(store)?.size;
     let Some(session) = session_at(store, &approval.tenant_id, &approval.session_id, size)? else {
         return Ok(None);
     };
-    let next = Position(
-        core.session
-            .filter(|_| size.contains(EntryIndex(core.index)))
-            .map_or(0, |at| at.position + 1),
-    );
+
+    // If the request is in an earlier log, the session's entries in this one all come after it.
+    let next = match core.session {
+        Some(in_session) if size.contains(EntryIndex(core.index)) => {
+            Position(in_session.position + 1)
+        }
+        _ => Position(0),
+    };
+
     let mut callers = Callers::new(event.event_id, approval.intent_index);
     let mut over = None;
     for (index, _) in session_entries(store, &session, next, LOOKED_AT_MAX)? {
@@ -69,7 +75,7 @@ pub fn over_by(
                 let Ok(event) = v1::Event::decode(recorded.event) else {
                     continue;
                 };
-                callers.hear(
+                callers.observe(
                     index.0,
                     event,
                     &core.decision.unwrap_or_default(),
@@ -80,12 +86,15 @@ pub fn over_by(
             Some(entry_core::Body::Command(_)) => return Ok(Some(index)),
             _ => (),
         }
+
+        // A later retry of the action begins the wait again.
         over = if callers.waiting.is_empty() {
             over.or(Some(index))
         } else {
             None
         };
     }
+
     Ok(over)
 }
 
@@ -106,7 +115,7 @@ impl Callers {
         }
     }
 
-    fn hear(
+    fn observe(
         &mut self,
         index: u64,
         event: v1::Event,
@@ -126,8 +135,8 @@ impl Callers {
             {
                 self.intents.insert(event.event_id, decision.same_call_as);
             }
-            Some(event::Body::ActionOutcome(it)) => {
-                if let Some(intent) = self.intents.get(&it.intent_event_id) {
+            Some(event::Body::ActionOutcome(outcome)) => {
+                if let Some(intent) = self.intents.get(&outcome.intent_event_id) {
                     self.waiting.remove(intent);
                 }
             }

@@ -24,11 +24,10 @@ pub fn containment_statuses(
     subjects: &[v1::Target],
 ) -> Result<Vec<v1::ContainmentStatus>, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    let (mut memory, mut sessions) = (
-        RowCache::default(),
-        SessionCache::of_log(TreeSize(head.size).log()),
-    );
+    let mut memory = RowCache::default();
+    let mut sessions = SessionCache::of_log(TreeSize(head.size).log());
     let writes = WriteSet::new(store, &mut memory);
+
     let covering = |containment_id| {
         Ok(v1::CoveringContainment {
             containment_id,
@@ -47,6 +46,7 @@ pub fn containment_statuses(
             .map(|id| sessions.find(&writes, &key::scoped(tenant, id)))
             .transpose()?
             .flatten();
+
         Ok(v1::ContainmentStatus {
             containments: cover
                 .all
@@ -59,6 +59,7 @@ pub fn containment_statuses(
             agent_id: session.map_or_else(String::new, |session| session.agent().to_owned()),
         })
     };
+
     subjects.iter().map(status).collect()
 }
 

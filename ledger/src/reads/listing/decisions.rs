@@ -40,6 +40,7 @@ pub fn rule_sets(
         to: &key::prefix_end(&[]),
     };
     let rows = store.scan(Table::RuleSets, range, Direction::Descending, limit)?;
+
     rows.into_iter()
         .map(|row| {
             let set: RuleSetRow = decode(Table::RuleSets, &row.key, &row.value)?;
@@ -48,16 +49,18 @@ pub fn rule_sets(
                 table: Table::RuleSets,
                 key: row.key.clone(),
             })?;
+
             let activated_by = match entry::entry(store, EntryIndex(activated_index))?
                 .and_then(|exact| entry::parse(&exact)?.1.body)
             {
                 Some(v1::entry_core::Body::Command(signed)) => signed
                     .signatures
                     .into_iter()
-                    .map(|it| it.operator_id)
+                    .map(|signature| signature.operator_id)
                     .collect(),
                 _ => Vec::new(),
             };
+
             let summary = v1::RuleSetSummary {
                 activated_by,
                 activated_index,
@@ -97,14 +100,17 @@ pub fn active_rules(
         apply_version: super::apply_version(store)?,
         ..Default::default()
     };
+
     if let Some((summary, rules)) = rule_sets(store, 1)?.pop() {
         if summary.activated_index != known_index {
             let index = EntryIndex(summary.activated_index);
-            (response.rules, response.bundle) = (rules, rule_bundle(store, index)?);
+            response.bundle = rule_bundle(store, index)?;
+            response.rules = rules;
             response.entry = entry::entry(store, index)?.unwrap_or_default();
         }
         response.rule_set = Some(summary);
     }
+
     Ok(response)
 }
 
@@ -127,10 +133,11 @@ pub fn approvals(
         after.0,
         limit,
     )?;
+
     let approval = |(_, key): (u64, Vec<u8>)| match store.get(Table::Approvals, &key)? {
         Some(row) => {
-            let asked = decode::<ApprovalRow>(Table::Approvals, &key, &row)?.summary();
-            let (_, event) = recorded_at(store, EntryIndex(asked.intent_index))?;
+            let summary = decode::<ApprovalRow>(Table::Approvals, &key, &row)?.summary();
+            let (_, event) = recorded_at(store, EntryIndex(summary.intent_index))?;
             let intent = match event.body {
                 Some(v1::event::Body::ActionIntent(intent)) => Some(intent),
                 _ => None,
@@ -146,7 +153,7 @@ pub fn approvals(
                 payloads,
                 observed_unix_ns,
                 provenance,
-                ..asked
+                ..summary
             })
         }
         None => Err(StoreFault::Damaged {
@@ -154,6 +161,7 @@ pub fn approvals(
             key,
         }),
     };
+
     found.into_iter().map(approval).collect()
 }
 
@@ -166,17 +174,18 @@ pub fn operator_decision(
     store: &impl Store,
     index: EntryIndex,
 ) -> Result<Option<v1::OperatorDecision>, StoreFault> {
-    let Some(exact) = (index.0 != 0)
-        .then(|| entry::entry(store, index))
-        .transpose()?
-        .flatten()
-    else {
+    if index.0 == 0 {
+        return Ok(None);
+    }
+    let Some(exact) = entry::entry(store, index)? else {
         return Ok(None);
     };
+
     let (_, core) = entry::parse(&exact).ok_or_else(|| StoreFault::Damaged {
         table: Table::Entries,
         key: key::entry(index).to_vec(),
     })?;
+
     Ok(core
         .body
         .and_then(|body| v1::OperatorDecision::of(index.0, core.committed_unix_ns, &body)))
@@ -214,16 +223,17 @@ pub fn unresolved(
     store: &impl Store,
     query: &UnresolvedQuery<'_>,
 ) -> Result<UnresolvedPage, StoreFault> {
-    let everybody = (RowKey::new(), key::prefix_end(&[]));
-    let (first, end) = query.tenant.map_or(everybody, |tenant| {
+    let all_tenants = (RowKey::new(), key::prefix_end(&[]));
+    let (first, end) = query.tenant.map_or(all_tenants, |tenant| {
         (key::text(tenant), key::prefix_end(&key::text(tenant)))
     });
     let mut from = query.after.map_or(first, |(tenant, index)| {
         next_key(sets::unresolved(tenant, index))
     });
+
     let mut page = UnresolvedPage::default();
     for _ in 0..TENANTS_SKIPPED_MAX {
-        let room = query.limit - page.intents.len();
+        let remaining = query.limit - page.intents.len();
         let rows = store.scan(
             Table::Unresolved,
             KeyRange {
@@ -231,37 +241,42 @@ pub fn unresolved(
                 to: &end,
             },
             Direction::Ascending,
-            room,
+            remaining,
         )?;
-        let mut young = None;
+
+        let mut too_recent = None;
         for row in rows {
             let (tenant, index, committed) = unresolved_row(&row)?;
             if query.before.is_some_and(|before| committed >= before) {
                 // Commit times are monotonic, so this tenant's later intents are newer still.
-                young = Some(tenant.to_owned());
+                too_recent = Some(tenant.to_owned());
                 break;
             }
             page.next = Some((tenant.to_owned(), index));
             page.intents.push(unresolved_intent(store, index)?);
         }
-        match young.filter(|_| query.tenant.is_none()) {
-            Some(tenant) => {
+
+        // When all tenants are listed, continue after the one whose remaining intents are too
+        // recent.
+        match too_recent {
+            Some(tenant) if query.tenant.is_none() => {
                 from = key::prefix_end(&key::text(&tenant));
                 page.next = Some((tenant, EntryIndex(u64::MAX)));
             }
-            None if page.intents.len() < query.limit => {
+            _ if page.intents.len() < query.limit => {
                 return Ok(UnresolvedPage { next: None, ..page });
             }
-            None => return Ok(page),
+            _ => return Ok(page),
         }
     }
+
     Ok(page)
 }
 
 fn unresolved_row(row: &Row) -> Result<(&str, EntryIndex, UnixNanos), StoreFault> {
-    let place = sets::parse_unresolved(&row.key);
+    let parsed_key = sets::parse_unresolved(&row.key);
     let committed = row.value.as_slice().try_into().ok().map(u64::from_be_bytes);
-    let read = place
+    let read = parsed_key
         .zip(committed)
         .map(|((tenant, index), committed)| (tenant, index, UnixNanos(committed)));
     read.ok_or_else(|| StoreFault::Damaged {
@@ -280,6 +295,7 @@ pub(super) fn recorded_at(
         table: Table::Entries,
         key: key.to_vec(),
     };
+
     let (_, core) = store
         .get(Table::Entries, &key)?
         .and_then(|exact| entry::parse(&exact))
@@ -332,20 +348,21 @@ pub fn carried_out(
     let Ok(event) = v1::Event::decode(recorded.event.clone()) else {
         return Ok(None);
     };
-    let Some(v1::event::Body::ActionOutcome(said)) = &event.body else {
+    let Some(v1::event::Body::ActionOutcome(outcome)) = &event.body else {
         return Ok(None);
     };
-    if said.status() != v1::OutcomeStatus::Succeeded {
+    if outcome.status() != v1::OutcomeStatus::Succeeded {
         return Ok(None);
     }
+
     let session = event
         .session
         .as_ref()
-        .map_or("", |it| it.session_id.as_str());
+        .map_or("", |session| session.session_id.as_str());
     let key = sets::intent(
         &event.tenant_id,
         session,
-        &said.intent_event_id,
+        &outcome.intent_event_id,
         sets::IntentAllowed::No,
     );
     let Some(index) = store.get(Table::Intents, &key)? else {
@@ -356,6 +373,7 @@ pub fn carried_out(
         table: Table::Intents,
         key: key.to_vec(),
     })?;
+
     // A sweep may have dropped the entry but not yet its index row.
     if entry::entry(store, EntryIndex(index))?.is_none() {
         return Ok(None);
@@ -366,9 +384,13 @@ pub fn carried_out(
         decision.verdict(),
         v1::Verdict::Deny | v1::Verdict::RequireApproval | v1::Verdict::StepUp
     );
-    let Some(v1::event::Body::ActionIntent(intent)) = event.body.filter(|_| is_stopped) else {
+    if !is_stopped {
+        return Ok(None);
+    }
+    let Some(v1::event::Body::ActionIntent(intent)) = event.body else {
         return Ok(None);
     };
+
     let first = if decision.same_call_as == 0 {
         index
     } else {
@@ -392,13 +414,17 @@ fn unresolved_intent(
     };
     let agent = event
         .attribution
-        .and_then(|it| it.agent)
+        .and_then(|attribution| attribution.agent)
         .map(|agent| agent.agent_id);
+
     Ok(v1::UnresolvedIntent {
         index: core.index,
         committed_unix_ns: core.committed_unix_ns,
         tenant_id: event.tenant_id,
-        session_id: event.session.map(|it| it.session_id).unwrap_or_default(),
+        session_id: event
+            .session
+            .map(|session| session.session_id)
+            .unwrap_or_default(),
         agent_id: agent.unwrap_or_default(),
         tool,
         event_id: event.event_id,
@@ -430,6 +456,7 @@ pub fn asked_in(
     let Some(v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. })) = body else {
         return Ok(None);
     };
+
     let mut key = key::scoped(&session.tenant_id, &session.session_id);
     key.extend_from_slice(&decision.action_digest);
     // Only a decision that requires approval has an action digest, and the session prefix alone
@@ -536,11 +563,13 @@ pub fn tools(
         Direction::Ascending,
         limit,
     )?;
+
     let last = rows.last().filter(|_| rows.len() == limit);
     let next = last
         .and_then(|row| row.key.get(prefix.len()..))
         .unwrap_or_default()
         .to_vec();
+
     let found = rows
         .iter()
         .map(|row| Ok(decode::<ToolRow>(Table::ToolDefinitions, &row.key, &row.value)?.summary()));
@@ -564,6 +593,7 @@ pub fn holds(
     } else {
         &tenants[..]
     };
+
     let found = lists::page(store, ListKind::Holds, tenants, wanted, after, limit)?;
     let damaged = |id: u64| StoreFault::Damaged {
         table: Table::Holds,

@@ -19,7 +19,8 @@ pub fn lane_events(
     store: &impl Store,
     request: &v1::ListLaneEventsRequest,
 ) -> Result<v1::ListLaneEventsResponse, StoreFault> {
-    let (collector, lane) = (request.collector_id.as_str(), Lane(request.lane));
+    let collector = request.collector_id.as_str();
+    let lane = Lane(request.lane);
     let from = key::statement(
         collector,
         lane,
@@ -30,7 +31,9 @@ pub fn lane_events(
         from: &from,
         to: &key::prefix_end(&key::lane(collector, lane)),
     };
-    let (mut page, mut entries_read) = (v1::ListLaneEventsResponse::default(), 0);
+
+    let mut page = v1::ListLaneEventsResponse::default();
+    let mut entries_read = 0;
     for row in store.scan(
         Table::Statements,
         range,
@@ -46,10 +49,12 @@ pub fn lane_events(
             table: Table::Statements,
             key: row.key,
         })?;
+
         for index in (first_index..).take(statement.event_count as usize) {
             page.events.extend(lane_event(store, EntryIndex(index))?);
             entries_read += 1;
         }
+
         page.last = Some(v1::LaneHead {
             epoch: statement.epoch,
             sequence: statement.sequence,
@@ -59,6 +64,7 @@ pub fn lane_events(
             break;
         }
     }
+
     Ok(page)
 }
 
@@ -71,11 +77,13 @@ fn lane_event(store: &impl Store, index: EntryIndex) -> Result<Option<v1::LaneEv
     let Some(Body::Event(recorded)) = core.body else {
         return Ok(None);
     };
+
     let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
     let (intent_event_id, status) = match event.body {
         Some(v1::event::Body::ActionOutcome(outcome)) => (outcome.intent_event_id, outcome.status),
         _ => (Vec::new(), 0),
     };
+
     Ok(Some(v1::LaneEvent {
         index: index.0,
         event_id: event.event_id,

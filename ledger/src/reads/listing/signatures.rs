@@ -22,13 +22,12 @@ pub fn signatures(
     from: EntryIndex,
     to: EntryIndex,
 ) -> Result<v1::SignaturesPage, StoreFault> {
-    let (mut page, mut bytes) = (
-        v1::SignaturesPage {
-            next_index: from.0,
-            ..Default::default()
-        },
-        0,
-    );
+    let mut page = v1::SignaturesPage {
+        next_index: from.0,
+        ..Default::default()
+    };
+    let mut bytes = 0;
+
     while page.next_index < to.0.min(from.0.saturating_add(PAGE_ENTRIES)) && bytes < PAGE_BYTES {
         let index = EntryIndex(page.next_index);
         let (_, core) = entry::entry(store, index)?
@@ -36,15 +35,18 @@ pub fn signatures(
             .and_then(entry::parse)
             .ok_or_else(|| damaged(index))?;
         let at = match core.body {
-            Some(Body::Event(it)) => it.at,
-            Some(Body::Rejection(it)) => it.at,
-            Some(Body::LaneClosed(it)) => it.at,
+            Some(Body::Event(recorded)) => recorded.at,
+            Some(Body::Rejection(rejection)) => rejection.at,
+            Some(Body::LaneClosed(closed)) => closed.at,
             _ => None,
         };
+
+        // The rest of the batch has the same signature, so it is skipped.
         page.next_index += at
             .as_ref()
             .map_or(1, |at| u64::from(at.count.saturating_sub(at.offset)).max(1));
         let Some(at) = at else { continue };
+
         let key = key::statement(
             &at.collector_id,
             Lane(at.lane),
@@ -59,6 +61,7 @@ pub fn signatures(
         })?;
         bytes += statement.encoded_len();
         page.statements.push(statement);
+
         let batch = KeyRange {
             from: &key::entry(index),
             to: &key::entry(EntryIndex(page.next_index)),
@@ -77,5 +80,6 @@ pub fn signatures(
                 }));
         }
     }
+
     Ok(page)
 }

@@ -42,8 +42,9 @@ pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
         else {
             break;
         };
+
         if let Some(before) = found.last_mut() {
-            before.end = predecessor.map(|it| *it);
+            before.end = predecessor.map(|predecessor| *predecessor);
         }
         let last = row::read(store, Table::Checkpoint, &key::last_entry(log))?;
         found.push(v1::LogSummary {
@@ -55,6 +56,7 @@ pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
             here: false,
         });
     }
+
     Ok(found)
 }
 
@@ -85,6 +87,7 @@ pub fn first_receipt(
     let Some(StatementRow { first_index, .. }) = held else {
         return Ok(None);
     };
+
     let receipt = |index| {
         entry::entry(store, index)?
             .as_deref()
@@ -96,6 +99,7 @@ pub fn first_receipt(
         .map(EntryIndex)
         .map(receipt)
         .collect::<Result<_, _>>()?;
+
     Ok(Some(v1::AppendResponse {
         epoch: batch.epoch.0,
         sequence: batch.sequence.0,
@@ -152,11 +156,11 @@ pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGran
 pub fn registrar_keys(store: &impl Store) -> Result<Vec<Vec<u8>>, StoreFault> {
     let current = super::operators(store, "", usize::MAX)?
         .into_iter()
-        .filter(|it| it.revoked_at_index == 0)
-        .filter_map(|it| it.operator);
+        .filter(|summary| summary.revoked_at_index == 0)
+        .filter_map(|summary| summary.operator);
     Ok(current
-        .filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into()))
-        .map(|it| it.public_key)
+        .filter(|operator| operator.roles.contains(&v1::OperatorRole::Registrar.into()))
+        .map(|operator| operator.public_key)
         .collect())
 }
 
@@ -176,7 +180,7 @@ pub fn retired_nodes(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault>
     )?;
     let nodes = rows
         .iter()
-        .map(|it| row::decode::<NodeRow>(Table::Nodes, &it.key, &it.value))
+        .map(|stored| row::decode::<NodeRow>(Table::Nodes, &stored.key, &stored.value))
         .collect::<Result<Vec<_>, _>>()?;
     Ok(nodes
         .into_iter()

@@ -71,7 +71,7 @@ impl<'a, S: Store> Candidates<'a, S> {
         let mut choices: Vec<_> = keys
             .into_iter()
             .filter(|(_, value)| !value.is_empty())
-            .map(|(of, value)| (0, vec![(of, value.as_str())]))
+            .map(|(dimension, value)| (0, vec![(dimension, value.as_str())]))
             .collect();
         if !matches!(filter.verdict(), Verdict::Unspecified | Verdict::Allow) {
             // Such a verdict comes with a finding.
@@ -85,10 +85,9 @@ impl<'a, S: Store> Candidates<'a, S> {
                     .collect(),
             ));
         }
-        let (indexed, mut best) = (
-            KeyIndex::open(store)?.size().min(size),
-            None::<((bool, u64), Self)>,
-        );
+
+        let indexed = KeyIndex::open(store)?.size().min(size);
+        let mut best: Option<((bool, u64), Self)> = None;
         for (verdict, keys) in choices {
             let mut lists = Vec::new();
             for (dimension, value) in keys {
@@ -96,34 +95,36 @@ impl<'a, S: Store> Candidates<'a, S> {
                 let count = list.position_of(indexed.0)?;
                 lists.push((list, count));
             }
-            let complete_from = Some(if verdict == 0 { 0 } else { kinds_from(store)? })
-                .filter(|first| *first > size.start().0)
-                .unwrap_or(0);
+
+            // Lists that are complete for the whole log are preferred to any that are not.
+            let listed_from = if verdict == 0 { 0 } else { kinds_from(store)? };
+            let complete_from = if listed_from > size.start().0 {
+                listed_from
+            } else {
+                0
+            };
             let cost = (
                 complete_from > 0,
                 lists.iter().map(|(_, count)| count).sum(),
             );
             if complete_from < size.0 && best.as_ref().is_none_or(|(least, _)| cost < *least) {
-                let (unindexed, found, skipped) =
-                    (indexed.0..size.0, BTreeMap::new(), BTreeSet::new());
-                best = Some((
-                    cost,
-                    Self {
-                        store,
-                        tenant,
-                        size,
-                        verdict,
-                        unindexed,
-                        lists,
-                        complete_from,
-                        found,
-                        before,
-                        skipped,
-                        work: 0,
-                    },
-                ));
+                let candidates = Self {
+                    store,
+                    tenant,
+                    size,
+                    verdict,
+                    unindexed: indexed.0..size.0,
+                    lists,
+                    complete_from,
+                    found: BTreeMap::new(),
+                    before,
+                    skipped: BTreeSet::new(),
+                    work: 0,
+                };
+                best = Some((cost, candidates));
             }
         }
+
         Ok(best.map(|(_, candidates)| candidates))
     }
 
@@ -140,6 +141,7 @@ impl<'a, S: Store> Candidates<'a, S> {
                 self.before = *newest.key();
                 return Ok(Candidate::Session(Box::new(newest.remove())));
             }
+
             match index {
                 None if self.complete_from == 0 => return Ok(Candidate::End),
                 Some(index) if self.work < WORK_MAX => self.visit(index)?,
@@ -166,28 +168,32 @@ impl<'a, S: Store> Candidates<'a, S> {
         for (list, left) in self.lists.iter_mut().filter(|(_, left)| *left > 0) {
             *left -= u64::from(list.index(*left - 1)? == index);
         }
+
         let is_known = self.skipped.remove(&index);
         if is_known {
             return Ok(());
         }
+
         self.work += 1;
         let core = ParsedEntry::read(self.store, index)?.core;
         let has_verdict = self.verdict == 0
             || core
                 .decision
                 .is_some_and(|decision| decision.verdict == self.verdict);
-        let Some(place) = core
+        let Some(in_session) = core
             .session
-            .filter(|place| has_verdict && place.tenant_id == self.tenant)
+            .filter(|in_session| has_verdict && in_session.tenant_id == self.tenant)
         else {
             return Ok(());
         };
-        let Some(session) = session_at(self.store, self.tenant, &place.session_id, self.size)?
+        let Some(session) = session_at(self.store, self.tenant, &in_session.session_id, self.size)?
         else {
             return Ok(());
         };
         self.work += WORK_PER_SESSION;
-        let end = place.position.min(session.size);
+
+        // The session's earlier entries would only lead to it again, so the walk skips them.
+        let end = in_session.position.min(session.size);
         let earlier = indexes(
             self.store,
             &session,
@@ -200,6 +206,7 @@ impl<'a, S: Store> Candidates<'a, S> {
                 .map(|index| index.0)
                 .inspect(|index| self.work += u64::from(index % 16 == 0)),
         );
+
         if session.binding.ordinal < self.before {
             self.found.insert(session.binding.ordinal, session);
         }

@@ -38,11 +38,12 @@ pub(super) fn of_action(
     let Some(own) = &action.session else {
         return Ok(chain);
     };
+
     let decision = core.decision.unwrap_or_default();
     let named = action
         .attribution
         .as_ref()
-        .and_then(|by| by.credential.as_ref())
+        .and_then(|attribution| attribution.credential.as_ref())
         .map(|credential| &credential.credential_id);
     let mut wanted = Causes {
         prompt_id: &own.parent_event_id,
@@ -59,6 +60,7 @@ pub(super) fn of_action(
         request: None,
         action: &action,
     };
+
     let mut session = own.session_id.clone();
     for _ in 0..=ANCESTORS_MAX {
         let mut list = KeyList::open(
@@ -69,19 +71,22 @@ pub(super) fn of_action(
         if session == own.session_id {
             chain.extend(effects(store, &mut list, at, (index, &action), &decision)?);
         }
+
+        // The session's first event shows its start, and names the parent to search next.
         let mut parent = String::new();
         for position in 0..at.min(SEARCHED_MAX) {
             let entry = ParsedEntry::read(store, list.index(position)?)?;
             if let Some(first) = entry
                 .event
                 .and_then(|event| event.session)
-                .filter(|it| it.session_id == session)
+                .filter(|named| named.session_id == session)
             {
                 chain.push(entry.core.index);
                 parent = first.parent_session_id;
                 break;
             }
         }
+
         chain.extend(wanted.search(store, &mut list, at)?);
         session = if session == own.session_id && parent.is_empty() {
             own.parent_session_id.clone()
@@ -92,6 +97,7 @@ pub(super) fn of_action(
             break;
         }
     }
+
     chain.retain(|index| *index < size.0);
     Ok(chain)
 }
@@ -116,14 +122,19 @@ impl Causes<'_> {
         list: &mut KeyList<'_, impl Store>,
         at: u64,
     ) -> Result<Vec<u64>, StoreFault> {
-        let (mut found, mut answers, mut last_prompt) = (Vec::new(), Vec::new(), None);
+        let mut found = Vec::new();
+        let mut answers = Vec::new();
+        let mut last_prompt = None;
+
         for position in (at.saturating_sub(SEARCHED_MAX)..at).rev() {
             if self.has_prompt && self.credential.is_none() && !self.is_approved {
                 break;
             }
+
             let ParsedEntry { core, event } = ParsedEntry::read(store, list.index(position)?)?;
             answers.extend(answered_digest(&core).map(|digest| (digest, core.index)));
             let Some(event) = event else { continue };
+
             match &event.body {
                 Some(EventBody::IntentDeclared(_)) if !self.has_prompt => {
                     self.has_prompt = self.prompt_id.is_empty() || event.event_id == self.prompt_id;
@@ -157,8 +168,12 @@ impl Causes<'_> {
                 _ => (),
             }
         }
+
+        // Only the prompt is also sought in the ancestors.
         self.has_prompt |= last_prompt.is_some();
-        (self.credential, self.is_approved) = (None, false);
+        self.credential = None;
+        self.is_approved = false;
+
         found.extend(
             answers
                 .into_iter()
@@ -189,8 +204,8 @@ fn answered_digest(core: &v1::EntryCore) -> Option<Vec<u8>> {
         .ok()?
         .action?
     {
-        Action::ResolveApproval(it) => Some(it.action_digest),
-        Action::WithdrawApproval(it) => Some(it.action_digest),
+        Action::ResolveApproval(resolution) => Some(resolution.action_digest),
+        Action::WithdrawApproval(withdrawal) => Some(withdrawal.action_digest),
         _ => None,
     }
 }
@@ -203,17 +218,21 @@ fn effects(
     (index, action): (u64, &v1::Event),
     decision: &v1::Decision,
 ) -> Result<Vec<u64>, StoreFault> {
-    let (mut found, mut reports) = (Vec::new(), vec![action.event_id.clone()]);
+    let mut found = Vec::new();
+    let mut reports = vec![action.event_id.clone()];
+    // A denied action should have no outcome, so the search for one is short from the start.
     let mut left = if decision.verdict() == v1::Verdict::Deny {
         SEARCHED_AFTER_OUTCOME
     } else {
         usize::MAX
     };
+
     for position in at + 1..list.count().min(at + SEARCHED_MAX) {
         let Some(fewer) = left.checked_sub(1) else {
             break;
         };
         left = fewer;
+
         let ParsedEntry { core, event } = ParsedEntry::read(store, list.index(position)?)?;
         let is_end = match event.as_ref().and_then(|event| event.body.as_ref()) {
             Some(EventBody::ActionOutcome(outcome))
@@ -230,7 +249,7 @@ fn effects(
                 if core
                     .decision
                     .as_ref()
-                    .is_some_and(|it| it.same_call_as == index) =>
+                    .is_some_and(|repeated| repeated.same_call_as == index) =>
             {
                 reports.extend(event.map(|event| event.event_id));
                 false
@@ -242,13 +261,13 @@ fn effects(
             }
             _ => continue,
         };
+
         found.push(core.index);
-        left = if is_end {
-            left.min(SEARCHED_AFTER_OUTCOME)
-        } else {
-            left
-        };
+        if is_end {
+            left = left.min(SEARCHED_AFTER_OUTCOME);
+        }
     }
+
     Ok(found)
 }
 
@@ -264,6 +283,7 @@ pub(super) fn around_gap(
     let Some(session) = &gap.session else {
         return Ok(None);
     };
+
     let mut list = KeyList::open(
         store,
         map_key(Dimension::Session, &gap.tenant_id, &session.session_id),
@@ -276,6 +296,7 @@ pub(super) fn around_gap(
         }
         _ => return Ok(None),
     };
+
     for position in positions {
         let ParsedEntry {
             core,
@@ -284,7 +305,7 @@ pub(super) fn around_gap(
         else {
             continue;
         };
-        let is_it = match (&gap.body, &event.body) {
+        let is_match = match (&gap.body, &event.body) {
             (Some(EventBody::PolicyDecision(outside)), _) => {
                 outside.intent_event_id == event.event_id
             }
@@ -293,7 +314,7 @@ pub(super) fn around_gap(
             }
             _ => false,
         };
-        if is_it && core.index < size.0 {
+        if is_match && core.index < size.0 {
             return Ok(Some(core.index));
         }
     }

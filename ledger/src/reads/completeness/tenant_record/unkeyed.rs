@@ -49,10 +49,8 @@ impl UnkeyedEntries {
         size: TreeSize,
         should_continue: &mut dyn FnMut() -> bool,
     ) -> Result<Self, LineageFault> {
-        let (query, stretch) = (
-            &request.query.clone().unwrap_or_default(),
-            size.start().0..end,
-        );
+        let query = &request.query.clone().unwrap_or_default();
+        let stretch = size.start().0..end;
         let within = period.start..stretch.end;
         let is_whole = !within.is_empty()
             && within.end - within.start <= UNKEYED_ENTRIES_MAX
@@ -60,6 +58,7 @@ impl UnkeyedEntries {
         if request.count_only && !is_whole {
             return Ok(Self::default());
         }
+
         // The entries on either side show that the stretch is the period's.
         let whole = within.start.saturating_sub(1).max(size.start().0)..size.0.min(within.end + 1);
         let mut scan = Scan {
@@ -70,10 +69,9 @@ impl UnkeyedEntries {
             outlets: BTreeMap::new(),
             foreign: None,
         };
-        let (mut next, end) = (
-            stretch.start,
-            if is_whole { whole.end } else { stretch.end },
-        );
+
+        let mut next = stretch.start;
+        let end = if is_whole { whole.end } else { stretch.end };
         while next < end {
             check_cancelled(should_continue)?;
             let entries = entry::entries(store, EntryIndex(next), EntryIndex(end), READ_ENTRIES)?;
@@ -87,6 +85,7 @@ impl UnkeyedEntries {
                 next += 1;
             }
         }
+
         let mut found = scan.found;
         if is_whole && scan.foreign.is_none_or(|last| last < whole.start) {
             found.entries.extend(whole);
@@ -121,6 +120,7 @@ impl Scan<'_> {
                 && self.query.kinds.contains(&i32::from(kind))
                 && window_of(kind, self.period).contains(&core.index)
         };
+
         if let (Some(event), Some(decision)) = (event, &core.decision) {
             if event.tenant_id != self.query.tenant_id {
                 self.foreign = Some(core.index);
@@ -144,6 +144,7 @@ impl Scan<'_> {
                 Some(_) | None => self.foreign = Some(core.index),
             }
         }
+
         Ok(())
     }
 
@@ -157,6 +158,7 @@ impl Scan<'_> {
             // The rest is counted under no name.
             activity.clear();
         }
+
         let count = self
             .activity
             .entry(activity)
@@ -164,8 +166,9 @@ impl Scan<'_> {
                 activity: name.clone(),
                 ..Default::default()
             });
-        (count.events, count.last_index, count.last_unix_ns) =
-            (count.events + 1, core.index, core.committed_unix_ns);
+        count.events += 1;
+        count.last_index = core.index;
+        count.last_unix_ns = core.committed_unix_ns;
     }
 
     /// Returns the tenant that an entry names, or else looks it up.
@@ -181,6 +184,7 @@ impl Scan<'_> {
                 .and_then(|command| command.action),
             _ => None,
         };
+
         if let Some(Action::RegisterOutlet(v1::RegisterOutlet {
             outlet: Some(outlet),
         })) = &action
@@ -188,13 +192,14 @@ impl Scan<'_> {
             self.outlets
                 .insert(outlet.outlet_id.clone(), outlet.tenant_id.clone());
         }
+
         let referent = match &core.body {
             _ if !named.is_empty() => return Ok(Some(named)),
             Some(Body::Rejection(rejection)) => rejection
                 .at
                 .as_ref()
                 .map(|at| Referent::Collector(&at.collector_id)),
-            Some(Body::Equivocation(twice)) => twice
+            Some(Body::Equivocation(equivocation)) => equivocation
                 .second
                 .as_ref()
                 .map(|second| Referent::Collector(&second.collector_id)),
@@ -220,5 +225,5 @@ fn is_only_tenant(store: &impl Store, tenant: &str) -> Result<bool, StoreFault> 
     Ok(collectors.all(|collector| collector.tenant_id == tenant)
         && grants
             .iter()
-            .all(|it| it.tenant_id == tenant || it.tenant_id == ALL_TENANTS))
+            .all(|grant| grant.tenant_id == tenant || grant.tenant_id == ALL_TENANTS))
 }
