@@ -53,6 +53,7 @@ const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(20);
 fn main() -> ProcessExitCode {
     let matches = Cli::command().version(VERSION).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+
     if let Err(error) = log::init(DEFAULT_LOG_FILTER) {
         log::write_line(&format!("cannot start the log: {error}"));
         return ExitCode::Generic.into();
@@ -71,11 +72,8 @@ fn main() -> ProcessExitCode {
                 InitMode::Join
             };
             with_config(Config::load(&source), |config| {
-                finish(
-                    server::initialise(&config, founding),
-                    &config,
-                    start.then_some(&source),
-                )
+                let report = server::initialise(&config, founding);
+                finish(report, &config, start.then_some(&source))
             })
         }
         Command::Run { source } => {
@@ -92,11 +90,8 @@ fn main() -> ProcessExitCode {
         })),
         Command::Recover(RecoverCommand::Plan(args)) => {
             with_config(Config::load_to_recover(&args.source), |config| {
-                finish(
-                    runtime()?.block_on(recover::plan(&config, &args)),
-                    &config,
-                    None,
-                )
+                let report = runtime()?.block_on(recover::plan(&config, &args));
+                finish(report, &config, None)
             })
         }
         Command::Recover(RecoverCommand::Begin {
@@ -111,6 +106,7 @@ fn main() -> ProcessExitCode {
             exit_code(recover::rehearse(&args).map(print))
         }
     };
+
     log::flush();
     code.into()
 }
@@ -136,9 +132,12 @@ fn finish(
     config: &Config,
     start: Option<&ConfigSource>,
 ) -> Result<(), NodeError> {
+    // The owner is restored even if the step failed, but the step's own error is reported first.
     let restored = service::restore_owner(config);
     print(output?);
     restored?;
+
+    // Starting replaces this process, so buffered log lines would be lost.
     log::flush();
     start.map_or(Ok(()), |source| {
         Err(service::start(source, &config.data_dir))
@@ -176,6 +175,7 @@ fn reexec_with_one_arena() -> io::Result<()> {
     if !is_ours || env::var_os(C_ARENAS).is_some() {
         return Ok(());
     }
+
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_else(|| "proofline-node".into());
     Err(process::Command::new(program)
@@ -203,6 +203,7 @@ fn run(config: Config) -> Result<(), NodeError> {
             "############################################################################"
         );
     }
+
     until_signal(async |shutdown| server::run(config, COMMIT, shutdown).await)
 }
 
@@ -211,11 +212,13 @@ fn until_signal(
 ) -> Result<(), NodeError> {
     let runtime =
         runtime().map_err(|error| NodeError::Raft(format!("cannot start the runtime: {error}")))?;
+
     let ended = runtime.block_on(async {
         let shutdown = CancellationToken::new();
         tokio::spawn(cancel_on_signal(shutdown.clone()));
         serve(shutdown).await
     });
+
     runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);
     ended
 }
@@ -227,6 +230,7 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(processors.saturating_sub(1).max(1));
     }
+
     // Run tasks in FIFO order, so that a connection writes the responses of a whole group at once
     // instead of one by one.
     #[cfg(tokio_unstable)]
@@ -242,6 +246,7 @@ async fn cancel_on_signal(shutdown: CancellationToken) {
         tracing::error!("cannot receive signals");
         return;
     };
+
     tokio::select! {
         _ = terminate.recv() => (),
         _ = interrupt.recv() => (),

@@ -500,29 +500,33 @@ pub(crate) fn check_grants(
     })
 }
 
+/// Checks the roles that `rpc` requires. `holds` returns whether a SPIFFE id has a role for
+/// `scope`.
 fn authorize(
     caller: &Caller,
     rpc: Rpc,
     scope: TenantScope<'_>,
     holds: impl Fn(&str, Role) -> Result<bool, StoreFault>,
 ) -> Result<(), AccessError> {
+    // An RPC of a collector is checked by `check_collector`, against the registration.
     let AccessRequirement::AnyOf(roles) = rpc.needs() else {
         return Ok(());
     };
+
+    // A console that calls for a person cannot use any other role of its certificate.
     let (spiffe_id, person, own_roles) = match caller {
         Caller::Loopback => return Ok(()),
         Caller::Certified(spiffe_id) => (spiffe_id, None, roles),
         Caller::Named { console, person } => (console, Some(&**person), &[][..]),
     };
-    for role in own_roles
-        .iter()
-        .copied()
-        .chain(console::permits(person, rpc, scope).then_some(Role::Console))
-    {
+    let console_role = console::permits(person, rpc, scope).then_some(Role::Console);
+
+    for role in own_roles.iter().copied().chain(console_role) {
         if holds(spiffe_id, role)? {
             return Ok(());
         }
     }
+
     Err(AccessError::LacksRole {
         caller: caller.clone(),
         rpc,
@@ -540,22 +544,23 @@ pub fn check_collector(
     caller: &Caller,
     id: &str,
 ) -> Result<CollectorSummary, AccessError> {
-    let found = listing::collector(state, id)?
+    let collector = listing::collector(state, id)?
         .ok_or_else(|| AccessError::UnknownCollector(id.to_owned()))?;
+
     let is_caller = match caller {
         Caller::Loopback => true,
         Caller::Named { .. } => false,
-        Caller::Certified(spiffe_id) => found
+        Caller::Certified(spiffe_id) => collector
             .registration
             .as_ref()
-            .is_some_and(|it| *it.spiffe_id == **spiffe_id),
+            .is_some_and(|registration| *registration.spiffe_id == **spiffe_id),
     };
-    if is_caller {
-        Ok(found)
-    } else {
-        Err(AccessError::OtherCollector {
+    if !is_caller {
+        return Err(AccessError::OtherCollector {
             caller: caller.clone(),
             collector: id.to_owned(),
-        })
+        });
     }
+
+    Ok(collector)
 }

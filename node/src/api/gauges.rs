@@ -31,6 +31,7 @@ pub(crate) fn scrape(node: &NodeContext) -> String {
     add_health_gauges(node, &mut gauges);
     add_redundancy_gauges(node, &mut gauges);
     add_machine_gauges(node, &mut gauges);
+
     for cosigner in cosigners(&*node.state.view()).unwrap_or_default() {
         node.metrics.nodes.expect(&cosigner.name);
     }
@@ -51,6 +52,7 @@ fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
         .as_ref()
         .map_or(0, |published| published.size.leaves());
     let confirmed = node.confirmed.borrow().size.max(progress.tree_size.start());
+
     add(
         gauges,
         [
@@ -86,6 +88,7 @@ fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
             ),
         ],
     );
+
     // An unreadable outbox is not an empty one: leave the gauge out.
     if let Ok(all) = outlets::all(&*node.state.view()) {
         add(
@@ -93,10 +96,11 @@ fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
             [(
                 "outlet_pending_messages",
                 "Messages queued for delivery",
-                all.iter().map(|it| it.pending).sum(),
+                all.iter().map(|outlet| outlet.pending).sum(),
             )],
         );
     }
+
     let help = "Time between the newest entry and the newest one that the state commitment covers";
     if let Some(lag) = commitment_lag_seconds(node, confirmed) {
         gauges.register("commitment_lag_seconds", help, ConstGauge::new(lag));
@@ -104,7 +108,8 @@ fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
 }
 
 fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
-    let (own, voters) = (node.peers.node_id(), node.peers.voters());
+    let own = node.peers.node_id();
+    let voters = node.peers.voters();
     let leadership = *node.leadership.borrow();
     let leader = match leadership {
         Leadership::Here | Leadership::Elected | Leadership::NoQuorum => Some(own),
@@ -117,6 +122,7 @@ fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
         .filter(|voter| **voter == own || round.responses.contains_key(voter))
         .count();
     let term = node.raft.metrics().borrow().current_term;
+
     add(
         gauges,
         [
@@ -154,6 +160,7 @@ fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
             ),
         ],
     );
+
     let offset = node.clock.borrow().offset_s().unwrap_or(f64::NAN);
     gauges.register(
         "clock_offset_seconds",
@@ -204,6 +211,7 @@ fn add_health_gauges(node: &NodeContext, gauges: &mut Registry) {
             ),
         ],
     );
+
     gauges.register(
         "log_lines_dropped",
         "Log lines that could not be written",
@@ -213,13 +221,13 @@ fn add_health_gauges(node: &NodeContext, gauges: &mut Registry) {
 
 /// Left out while the state is unreadable, or has no genesis.
 fn add_redundancy_gauges(node: &NodeContext, gauges: &mut Registry) {
-    let Some(found) = node
-        .redundancy(&node.probed_members())
-        .ok()
-        .filter(|_| node.has_begun())
-    else {
+    let Ok(found) = node.redundancy(&node.probed_members()) else {
         return;
     };
+    if !node.has_begun() {
+        return;
+    }
+
     add(
         gauges,
         [
@@ -245,6 +253,7 @@ fn add_redundancy_gauges(node: &NodeContext, gauges: &mut Registry) {
             ),
         ],
     );
+
     let copies = Family::<[(&'static str, String); 1], Gauge>::default();
     for ended in &found.ended_logs {
         let count = i64::try_from(ended.nodes.len() + ended.servers.len()).unwrap_or(i64::MAX);
@@ -257,6 +266,7 @@ fn add_redundancy_gauges(node: &NodeContext, gauges: &mut Registry) {
         "Responding members and log servers that keep an ended `log`",
         copies,
     );
+
     let age = match found.last_backup_unix_ns {
         0 => f64::INFINITY,
         at => Duration::from_nanos(unix_ns().saturating_sub(at)).as_secs_f64(),
@@ -280,6 +290,7 @@ fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
             )],
         );
     }
+
     if let Ok(disk) = rustix::fs::statvfs(&*node.data_dir) {
         add(
             gauges,
@@ -297,6 +308,7 @@ fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
             ],
         );
     }
+
     let ends: GaugeFamily<1> = metrics::new(
         gauges,
         "certificate_ends_seconds",
@@ -305,6 +317,7 @@ fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
     for (name, seconds) in node.certificates.own_expiry() {
         ends.get_or_create(&[("certificate", name)]).set(seconds);
     }
+
     let build: GaugeFamily<2> = metrics::new(
         gauges,
         "build_info",
@@ -329,6 +342,7 @@ fn commitment_lag_seconds(node: &NodeContext, size: TreeSize) -> Option<f64> {
         .transpose()
         .ok()?
         .flatten();
+
     let covered = covered.map_or(Some(newest), |entry| {
         Some(entry::parse(&entry)?.1.committed_unix_ns)
     })?;

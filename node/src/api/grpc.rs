@@ -114,6 +114,8 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
              have keyCertSign or cRLSign",
         )
     })?;
+
+    // A console may name the person for whom it calls.
     let Some(named) = request.metadata().get_bin(proofline_proto::console::READER) else {
         return Ok(caller);
     };
@@ -121,7 +123,7 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
         .to_bytes()
         .map_err(|error| format!("the named reader is not valid: {error}"));
     encoded
-        .and_then(|it| caller.naming(&it))
+        .and_then(|encoded| caller.naming(&encoded))
         .map_err(|problem| status::malformed(Reason::Malformed, problem))
 }
 

@@ -69,9 +69,9 @@ impl TileReadState {
 
     /// Acquires a read permit, with a timeout.
     async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, Response> {
-        let turn =
+        let permit =
             tokio::time::timeout(PERMIT_TIMEOUT, Arc::clone(&self.reads).acquire_owned()).await;
-        turn.ok().and_then(Result::ok).ok_or_else(|| {
+        permit.ok().and_then(Result::ok).ok_or_else(|| {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 [(header::RETRY_AFTER, RETRY_AFTER_S)],
@@ -197,16 +197,18 @@ async fn transmitter(State(api): State<NodeContext>) -> Response {
 }
 
 async fn key_set(State(tiles): State<TileService>) -> Response {
-    let turn = match tiles.shared.acquire_permit().await {
-        Ok(turn) => turn,
+    let permit = match tiles.shared.acquire_permit().await {
+        Ok(permit) => permit,
         Err(busy) => return busy,
     };
+
     let settings = Arc::clone(&tiles.api.outlets);
     let read = tokio::task::spawn_blocking(move || {
         let set = outlets::key_set(&settings);
-        drop(turn);
+        drop(permit);
         set
     });
+
     match read.await {
         Ok(Ok(Some(set))) => (
             [
@@ -240,24 +242,17 @@ async fn checkpoint(
     State((router, _)): State<(LogRouter, TileReadState)>,
     Path(params): Path<TilePathParams>,
 ) -> Result<Response, Response> {
-    Ok(
-        match params
-            .open(&router, None)
-            .await?
-            .note()
-            .map_err(|status| refused(&status))?
-        {
-            Some(note) => (
-                [
-                    (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
-                    (header::CACHE_CONTROL, SECONDS),
-                ],
-                note,
-            )
-                .into_response(),
-            None => (StatusCode::NOT_FOUND, "no checkpoint is published yet\n").into_response(),
-        },
-    )
+    let log = params.open(&router, None).await?;
+    let note = log.note().map_err(|status| refused(&status))?;
+    let Some(note) = note else {
+        return Ok((StatusCode::NOT_FOUND, "no checkpoint is published yet\n").into_response());
+    };
+
+    let headers = [
+        (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
+        (header::CACHE_CONTROL, SECONDS),
+    ];
+    Ok((headers, note).into_response())
 }
 
 /// Number and width of a tile, as its path says.
@@ -273,13 +268,13 @@ impl TileName {
         let (number, width) = match path.split_once(".p/") {
             Some((number, width)) => (
                 number,
-                width
-                    .parse()
-                    .ok()
-                    .filter(|it: &u64| (1..WIDTH).contains(it) && it.to_string() == width)?,
+                width.parse().ok().filter(|parsed: &u64| {
+                    (1..WIDTH).contains(parsed) && parsed.to_string() == width
+                })?,
             ),
             None => (path, WIDTH),
         };
+
         let mut value: u64 = 0;
         let mut groups = number.split('/').peekable();
         while let Some(group) = groups.next() {
@@ -293,6 +288,7 @@ impl TileName {
             }
             value = value.checked_mul(1000)?.checked_add(digits.parse().ok()?)?;
         }
+
         let name = Self {
             number: value,
             width,
@@ -314,17 +310,19 @@ async fn tile(
         .level
         .parse()
         .ok()
-        .filter(|it: &u8| *it < 64 && it.to_string() == params.level);
+        .filter(|level: &u8| *level < 64 && level.to_string() == params.level);
     let (level, name) = level
         .zip(TileName::parse(&params.path))
         .ok_or_else(not_a_tile)?;
+
     // The cache key is the tile's number across all logs.
     let number =
         logs::first(params.log.unwrap_or(0)) / WIDTH + name.number.min(logs::SPAN / WIDTH - 1);
     if let Some(known) = shared.cached(level, TileName { number, ..name }) {
         return Ok(serve(Ok(Some(known)), IMMUTABLE));
     }
-    let turn = shared.acquire_permit().await?;
+
+    let permit = shared.acquire_permit().await?;
     let log = params.open(&router, None).await?;
     let read = log.read_published(move |state, size| {
         let bytes: Vec<u8> = LogTree::new(state, size)
@@ -334,7 +332,7 @@ async fn tile(
             .collect();
         shared.cache(level, number, &bytes);
         // The read holds the permit, not the request, so a caller cannot free it by disconnecting.
-        drop(turn);
+        drop(permit);
         Ok(bytes.get(..name.bytes()).map(<[u8]>::to_vec))
     });
     Ok(serve(read.await, IMMUTABLE))
@@ -347,14 +345,15 @@ async fn bundle(
     Path(params): Path<TilePathParams>,
 ) -> Result<Response, Response> {
     let name = TileName::parse(&params.path).ok_or_else(not_a_tile)?;
-    let nobody = || {
+    let unauthenticated = || {
         (
             StatusCode::UNAUTHORIZED,
             "entry bundles require the client certificate of an auditor\n",
         )
             .into_response()
     };
-    let caller = caller.ok_or_else(nobody)?;
+    let caller = caller.ok_or_else(unauthenticated)?;
+
     let log = params.open(&router, Some(&caller)).await?;
     log.check_role(&caller, Rpc::EntryBundle, TenantScope::Everything)
         .map_err(|status| refused(&status))?;
@@ -364,10 +363,11 @@ async fn bundle(
     )
     .await
     .map_err(|status| refused(&status))?;
-    let turn = shared.acquire_permit().await?;
+
+    let permit = shared.acquire_permit().await?;
     let read = log.read_published(move |state, size| {
         let framed = read_bundle(state, size, name);
-        drop(turn);
+        drop(permit);
         framed
     });
     Ok(serve(read.await, PRIVATE))
@@ -385,6 +385,7 @@ fn read_bundle(
     else {
         return Ok(None);
     };
+
     let from = size.start().0 + from;
     let limit = usize::try_from(name.width).unwrap_or(usize::MAX);
     let entries = listing::entries(
@@ -399,6 +400,7 @@ fn read_bundle(
             key: from.to_be_bytes().to_vec(),
         });
     }
+
     let framed = |entry: Vec<u8>| {
         [
             &u16::try_from(entry.len()).unwrap_or(u16::MAX).to_be_bytes()[..],

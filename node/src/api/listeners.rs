@@ -71,20 +71,22 @@ pub fn serve_clients(
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let state = api.state.clone();
-    let up_to_date = middleware::from_fn(move |request, next| {
+    let refuse_stale = middleware::from_fn(move |request, next| {
         stale_log::refuse(state.view().log(), request, next)
     });
     let routes = api
         .public()
         .add_service(health_service)
         .into_axum_router()
-        .layer(up_to_date);
+        .layer(refuse_stale);
     let serving = serve_public(socket, security, routes.into(), connections, shutdown)?;
+
     Ok(async move {
-        // The library begins with SERVING.
+        // tonic-health starts out as SERVING, whether or not this node is ready.
         health
             .set_service_status("", tonic_health::ServingStatus::NotServing)
             .await;
+
         tokio::select! {
             () = serving => (),
             () = report_health(health, api) => (),
@@ -100,24 +102,27 @@ pub(crate) fn serve_public(
     connections: usize,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
-    let connections = incoming(
-        socket,
-        security,
-        ConnectionLimiter::new(open_files::connections(connections, CLIENTS_PART)),
-    )?;
+    let limiter = ConnectionLimiter::new(open_files::connections(connections, CLIENTS_PART));
+    let connections = incoming(socket, security, limiter)?;
+
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()?;
-    let unfinished = PartialMessageLimiter::of(UNFINISHED_BYTES_MAX);
-    let in_time = middleware::from_fn(move |request, next| {
-        enforce_deadline(RESPONSE_TIMEOUT, unfinished.clone().count(request), next)
+    let partial_messages = PartialMessageLimiter::of(UNFINISHED_BYTES_MAX);
+    let limits = middleware::from_fn(move |request, next| {
+        enforce_deadline(
+            RESPONSE_TIMEOUT,
+            partial_messages.clone().count(request),
+            next,
+        )
     });
     let bounded = routes
         .add_service(reflection)
         .prepare()
         .into_axum_router()
-        .layer(in_time);
+        .layer(limits);
+
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
         .http2_max_header_list_size(HEADER_BYTES_MAX)
@@ -126,6 +131,7 @@ pub(crate) fn serve_public(
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .max_connection_age(CONNECTION_AGE_MAX)
         .add_routes(bounded.into());
+
     Ok(async move {
         if let Err(error) = server
             .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
@@ -140,6 +146,7 @@ pub(crate) fn serve_public(
 /// Never returns.
 async fn report_health(health: tonic_health::server::HealthReporter, api: NodeContext) {
     use tonic_health::ServingStatus::{NotServing, Serving};
+
     let mut leadership = api.leadership.clone();
     for service in [
         "proofline.v1.Audit",
@@ -149,6 +156,7 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: NodeCo
     ] {
         health.set_service_status(service, Serving).await;
     }
+
     let mut reported = None;
     loop {
         let status = if api.readiness().is_ok() {
@@ -156,7 +164,8 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: NodeCo
         } else {
             NotServing
         };
-        // A watcher gets a message for each report.
+
+        // Watchers get a message for each report, so only changes are reported.
         if reported.replace(status) != Some(status) {
             for service in [
                 "",
@@ -167,6 +176,7 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: NodeCo
                 health.set_service_status(service, status).await;
             }
         }
+
         tokio::select! {
             Ok(()) = leadership.changed() => (),
             () = tokio::time::sleep(HEALTH_INTERVAL) => (),
@@ -184,16 +194,15 @@ pub fn serve_peers(
     api: &NodeContext,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, NodeError> {
-    let connections = incoming(
-        socket,
-        security,
-        ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)),
-    )?;
+    let limiter = ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART));
+    let connections = incoming(socket, security, limiter)?;
+
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES * 2)
         .initial_connection_window_size(WINDOW_BYTES * 4)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .add_service(api.between_nodes());
+
     Ok(async move {
         if let Err(error) = server
             .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
@@ -213,16 +222,15 @@ pub fn serve_waiting(
     security: Security,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, NodeError> {
-    let connections = incoming(
-        socket,
-        security,
-        ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)),
-    )?;
+    let limiter = ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART));
+    let connections = incoming(socket, security, limiter)?;
+
     let waiting = || async {
         Status::unavailable("this node has no log key itself, and is waiting for one")
             .into_http::<Body>()
     };
     let server = Server::builder().add_routes(axum::Router::new().fallback(waiting).into());
+
     Ok(async move {
         if let Err(error) = server
             .serve_with_incoming_shutdown(connections, shutdown.cancelled_owned())
@@ -243,10 +251,8 @@ pub fn serve_tiles(
     routes: axum::Router,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
-    let connections = incoming(
-        socket,
-        security,
-        ConnectionLimiter::new(open_files::connections(TILE_CONNECTIONS, TILES_PART)),
-    )?;
+    let limiter = ConnectionLimiter::new(open_files::connections(TILE_CONNECTIONS, TILES_PART));
+    let connections = incoming(socket, security, limiter)?;
+
     Ok(open_http::serve(connections, routes, TILE_LIMITS, shutdown))
 }

@@ -74,6 +74,7 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
             options.out.display()
         ));
     }
+
     let backup = options
         .backup
         .as_deref()
@@ -81,12 +82,13 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         .transpose()?;
     let restored = backup
         .as_ref()
-        .map(|it| backup::new_node(it, config))
+        .map(|reader| backup::new_node(reader, config))
         .transpose()?;
     let payloads = backup
         .as_ref()
-        .map(|it| backup::restore(it, config, options.payload_keys.as_deref()))
+        .map(|reader| backup::restore(reader, config, options.payload_keys.as_deref()))
         .transpose()?;
+
     let mut survivor = Survivor::of(config).await?;
     check_newest(&survivor, config, options).await?;
     let whole = survivor.rebuild(u64::MAX).await?;
@@ -98,6 +100,8 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         whole.committed,
     )
     .await?;
+
+    // If a checkpoint contradicts uncommitted entries, the state is rebuilt without them.
     let (continued_to, size) = whole.end_within(known.kept);
     let set_aside = whole.entries_from(size)?;
     let kept = if set_aside.is_empty() {
@@ -120,6 +124,7 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
             config.node_id
         ));
     }
+
     let loss = v1::Loss {
         size: size.0,
         root: listing::head(&*state)?.root.0.to_vec(),
@@ -133,10 +138,11 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         from_backup: backup.is_some(),
     };
     let order = order(config, &listing::origin(&*state)?, &options.reason, &loss)?;
+
     let peer_roots = backup.map_or_else(
         || peer_roots(config),
-        |it| {
-            Ok(it
+        |reader| {
+            Ok(reader
                 .heads
                 .iter()
                 .flat_map(|head| &head.peer_roots)
@@ -149,24 +155,20 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         continued_to,
         peer_roots,
     };
-    write(
-        &options.out,
-        NOTES,
-        &serde_json::to_vec_pretty(&notes).map_err(io::Error::from)?,
-    )?;
+    let notes = serde_json::to_vec_pretty(&notes).map_err(io::Error::from)?;
+
+    // The order is written last: until it exists, a plan may be repeated in the same directory.
+    write(&options.out, NOTES, &notes)?;
     if !set_aside.is_empty() {
-        write(
-            &options.out,
-            "set-aside",
-            &v1::ReadEntriesResponse {
-                first_index: size.0,
-                entries: set_aside,
-            }
-            .encode_to_vec(),
-        )?;
+        let entries = v1::ReadEntriesResponse {
+            first_index: size.0,
+            entries: set_aside,
+        };
+        write(&options.out, "set-aside", &entries.encode_to_vec())?;
     }
     new_members::write_inputs(&options.out, config, &state)?;
     write(&options.out, ORDER, &order.encode_to_vec())?;
+
     let report = report::planned(
         &order.origin,
         &loss,
@@ -195,8 +197,8 @@ async fn check_newest(
         .filter(|path| fs::canonicalize(path).ok() != own)
     {
         let other = Survivor::open(DataDir::open_any(path, &config.genesis.origin)?).await?;
-        let ((term, index), (own_term, own_index)) =
-            (other.raft_log_end(), survivor.raft_log_end());
+        let (term, index) = other.raft_log_end();
+        let (own_term, own_index) = survivor.raft_log_end();
         if (term, index) > (own_term, own_index) {
             return refuse(format!(
                 "{} is newer: its journal ends in term {term} at {index}, and this one in term \
@@ -222,6 +224,7 @@ fn order(
         .to_vec();
     // The key is random, and is used once.
     let nonce = log_public_key.iter().take(16).copied().collect();
+
     let successor_origin = logs::successor(origin, &log_public_key);
     let end = v1::EndLog {
         successor_origin,
@@ -276,10 +279,13 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
         .end_log()
         .zip(ordered.loss())
         .ok_or_else(|| unreadable(ORDER))?;
+
+    // An earlier call may have installed the successor already.
     let mut survivor = Survivor::of(config).await?;
     if survivor.origin()? == end.successor_origin {
         return Ok(report::begun(&end.successor_origin, &loss, plan));
     }
+
     let Some(key) = LogKeyFiles::of(&config.data_dir).read(&end.log_public_key) else {
         return refuse(
             "this plan was made with another data directory, which has the key of the new log",
@@ -297,6 +303,7 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
             plan.join(ORDER).display()
         ));
     }
+
     let members = new_members::read(plan, &loss, config.node_id)?;
     new_members::install_peer_root(plan, config)?;
     if !peer_roots(config)?.is_disjoint(&notes.peer_roots) {
@@ -306,6 +313,7 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
              admit --recovers`, or `proofline ca new-peer-root`",
         );
     }
+
     let tree = SignedTree {
         size: TreeSize(loss.size),
         root: Hash::from_slice(&loss.root).ok_or_else(|| unreadable(ORDER))?,
@@ -314,20 +322,17 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
     // the newest.
     let note = signed_alone(&order.origin, tree, &end.successor_origin, &key)
         .ok_or_else(|| unreadable(ORDER))?;
+
     if matches!(config.log_key, LogKey::Ended) {
         LogKeyFiles::of(&config.data_dir).note_first_ended()?;
     }
     let kept = survivor.rebuild(notes.continued_to).await?;
     pending_members::write(&config.data_dir, &members)?;
-    survivor
-        .continue_with(
-            kept,
-            LogEnd {
-                order,
-                checkpoint: note.encode().into_bytes(),
-            },
-            config,
-        )
-        .await?;
+
+    let ending = LogEnd {
+        order,
+        checkpoint: note.encode().into_bytes(),
+    };
+    survivor.continue_with(kept, ending, config).await?;
     Ok(report::begun(&end.successor_origin, &loss, plan))
 }

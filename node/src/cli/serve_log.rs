@@ -72,20 +72,21 @@ pub async fn run(
     insecure_loopback: bool,
     shutdown: CancellationToken,
 ) -> Result<(), NodeError> {
-    let wrong = |problem: &dyn std::fmt::Display| {
+    let config_error = |problem: &dyn std::fmt::Display| {
         NodeError::Refused(format!("{}: {problem}", config.display()))
     };
-    let file: ServeLogConfig =
-        toml::from_str(&String::from_utf8_lossy(&read(config)?)).map_err(|error| wrong(&error))?;
+    let file: ServeLogConfig = toml::from_str(&String::from_utf8_lossy(&read(config)?))
+        .map_err(|error| config_error(&error))?;
     let base = config.parent().unwrap_or(Path::new("."));
-    let (transport, clients, anybody) = match (insecure_loopback, file.client_tls) {
+
+    let (transport, client_security, tile_security) = match (insecure_loopback, file.client_tls) {
         (true, _) => (
             Transport::Plaintext,
             Security::Plaintext,
             Security::Plaintext,
         ),
         (false, None) => {
-            return Err(wrong(
+            return Err(config_error(
                 &"client_tls is missing: add it, or start with --insecure-loopback for development",
             ));
         }
@@ -98,27 +99,26 @@ pub async fn run(
             )
         }
     };
-    let member = |NodeAddress {
-                      name,
-                      client_address,
-                  }| Member {
-        name,
-        client_address,
+
+    let member = |node: NodeAddress| Member {
+        name: node.name,
+        client_address: node.client_address,
         ..Member::default()
     };
     let members = file.nodes.into_iter().map(member).collect();
-    let newest = Arc::new(
-        LiveClusterClient::new(transport, members, config.with_extension("members"))
-            .map_err(|error| wrong(&error))?,
-    );
+    let cluster = LiveClusterClient::new(transport, members, config.with_extension("members"))
+        .map_err(|error| config_error(&error))?;
+    let cluster = Arc::new(cluster);
+
     let directory = state_in(&base.join(file.directory), file.log)?;
-    let Some(ends) = shutdown.run_until_cancelled(ends(&newest, file.log)).await else {
+    let Some(ends) = shutdown.run_until_cancelled(ends(&cluster, file.log)).await else {
         return Ok(());
     };
     let end = ends
         .iter()
         .find(|end| logs::log_of(end.size) == file.log)
-        .ok_or_else(|| wrong(&format!("log {} has not ended", file.log)))?;
+        .ok_or_else(|| config_error(&format!("log {} has not ended", file.log)))?;
+
     if !directory.exists() {
         let sizes: Vec<_> = ends.iter().map(|end| end.size).collect();
         EndedLog::rebuild(&directory, end, file.backup.is_some(), |empty| {
@@ -128,17 +128,16 @@ pub async fn run(
                         .replay(empty, &sizes, || shutdown.is_cancelled())?)
                 }
                 (None, Some(archive)) => replay(&base.join(archive), &ends, empty, &shutdown),
-                (None, None) => Err(wrong(&format!(
+                (None, None) => Err(config_error(&format!(
                     "{} does not exist, and no archive or backup is named",
                     directory.display()
                 ))),
             }
         })?;
     }
-    let desk = LogRouter::Archive(Arc::new(ArchivedLogServer::new(
-        EndedLog::open(&directory, end)?,
-        Arc::clone(&newest),
-    )));
+    let archived = ArchivedLogServer::new(EndedLog::open(&directory, end)?, Arc::clone(&cluster));
+    let router = LogRouter::Archive(Arc::new(archived));
+
     let bind = async |address| {
         TcpListener::bind(address)
             .await
@@ -147,25 +146,25 @@ pub async fn run(
     let tiles = match file.tiles_listen {
         Some(address) => Either::Left(listeners::serve_tiles(
             bind(address).await?,
-            anybody,
-            http::routes_of(desk.clone()),
+            tile_security,
+            http::routes_of(router.clone()),
             shutdown.clone(),
         )?),
         None => Either::Right(future::pending()),
     };
-    let (socket, connections) = (
-        bind(file.client_listen).await?,
-        usize::try_from(CLIENT_CONNECTIONS).unwrap_or(usize::MAX),
-    );
+
+    let socket = bind(file.client_listen).await?;
+    let connections = usize::try_from(CLIENT_CONNECTIONS).unwrap_or(usize::MAX);
     let address = socket.local_addr()?;
     let serving = listeners::serve_public(
         socket,
-        clients,
-        desk.services(),
+        client_security,
+        router.services(),
         connections,
         shutdown.clone(),
     )?;
     tracing::info!(origin = end.origin, entries = logs::within(end.size), clients = %address, "serving");
+
     let announced = file
         .client_address
         .or_else(|| (!address.ip().is_unspecified()).then(|| address.to_string()));
@@ -178,12 +177,15 @@ pub async fn run(
         log: file.log,
         client_address,
     });
+
     let task = tokio::select! {
         () = shutdown.cancelled() => return Ok(()),
         _ = serving => "client listener",
         _ = tiles => "tile listener",
-        () = newest.follow(server.as_ref()) => "cluster follower",
+        () = cluster.follow(server.as_ref()) => "cluster follower",
     };
+
+    // The listeners also end on shutdown, which is not a failure.
     if shutdown.is_cancelled() {
         Ok(())
     } else {
@@ -200,6 +202,7 @@ fn state_in(copy: &Path, log: u32) -> Result<PathBuf, NodeError> {
             "{path} exists, and no erasure would reach it here: serve a copy of `logs/{log}` alone"
         )));
     }
+
     Ok(if copy.join("logs").exists() {
         copy.join(format!("logs/{log}"))
     } else {
@@ -208,9 +211,9 @@ fn state_in(copy: &Path, log: u32) -> Result<PathBuf, NodeError> {
 }
 
 /// Waits until a node says how the logs up to `log` ended.
-async fn ends(newest: &LiveClusterClient, log: u32) -> Vec<v1::Predecessor> {
+async fn ends(cluster: &LiveClusterClient, log: u32) -> Vec<v1::Predecessor> {
     loop {
-        match newest.logs().await {
+        match cluster.logs().await {
             Ok(listed) => {
                 return (0..=log)
                     .zip(listed.logs)
@@ -234,8 +237,10 @@ fn replay(
     let diverged =
         |divergence: Divergence| NodeError::Refused(format!("{}: {divergence}", archive.display()));
     let mut replay = Replay::over(empty).map_err(diverged)?;
+
     for end in ends {
-        let (log, entries) = (logs::log_of(end.size), logs::within(end.size));
+        let log = logs::log_of(end.size);
+        let entries = logs::within(end.size);
         TileArchiveReader::open(archive, log)?.each(
             logs::first(log)..end.size,
             |index, entry| {
@@ -257,5 +262,6 @@ fn replay(
             },
         )?;
     }
+
     Ok(replay.finish().map_err(diverged)?.1)
 }

@@ -28,6 +28,7 @@ pub fn start(source: &ConfigSource, data_dir: &Path) -> NodeError {
         .iter()
         .any(|root| Path::new(root).join("systemd/system").join(UNIT).exists());
     let is_packaged = source.config == Path::new(PACKAGED_CONFIG) && source.data_dir.is_none();
+
     let error = if has_unit && is_packaged && Path::new("/run/systemd/system").exists() {
         Command::new("systemctl")
             .args(["enable", "--now", UNIT])
@@ -47,6 +48,7 @@ pub fn start(source: &ConfigSource, data_dir: &Path) -> NodeError {
                     .flat_map(|path| [flag.as_ref(), path.as_os_str()]),
             );
         }
+
         match fs::metadata(data_dir) {
             Ok(owner) if rustix::process::geteuid().is_root() && owner.uid() != 0 => {
                 run.uid(owner.uid()).gid(owner.gid()).exec()
@@ -55,6 +57,7 @@ pub fn start(source: &ConfigSource, data_dir: &Path) -> NodeError {
             Err(error) => error,
         }
     };
+
     NodeError::Refused(format!(
         "the node is prepared, but cannot be started: {error}"
     ))
@@ -69,10 +72,12 @@ pub fn restore_owner(config: &Config) -> io::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
+
     let mut paths = vec![config.data_dir.clone()];
     if let TransportSecurity::Mutual { peers, .. } = &config.security {
         paths.extend([peers.certificate.clone(), peers.roots.clone()]);
     }
+
     for path in paths.into_iter().filter(|path| path.exists()) {
         let path = fs::canonicalize(path)?;
         let owners = [

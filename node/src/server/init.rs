@@ -34,7 +34,9 @@ const BOOTSTRAP: &str = "bootstrap";
 pub fn initialise(config: &Config, founding: InitMode) -> Result<String, NodeError> {
     let is_new = !DataDir::is_initialised(&config.data_dir)?;
     let dir = DataDir::open(&config.data_dir, identity(config))?;
-    let (signed, high_water) = (dir.root().join(SIGNED_TREE), dir.high_water());
+
+    let signed = dir.root().join(SIGNED_TREE);
+    let high_water = dir.high_water();
     match (signed.exists(), RaftLog::trace(&dir)?) {
         (true, RaftLogPresence::None) => return Err(RaftLogError::Gone { path: high_water }.into()),
         (true, RaftLogPresence::Unused | RaftLogPresence::Used) => {
@@ -55,30 +57,26 @@ pub fn initialise(config: &Config, founding: InitMode) -> Result<String, NodeErr
             SignedTreeFile::create(&signed)?;
         }
     }
-    if founding == InitMode::Bootstrap {
-        let failed = |source| DataDirError::File {
-            path: dir.root().to_owned(),
-            source,
-        };
-        durable::replace(
-            &dir.root().join(BOOTSTRAP),
-            b"founds the cluster at its first start\n",
-        )
-        .map_err(failed)?;
-    }
-    DirectoryIds::open(dir.root()).map_err(|source| DataDirError::File {
+
+    let file_error = |source| DataDirError::File {
         path: dir.root().to_owned(),
         source,
-    })?;
+    };
+    if founding == InitMode::Bootstrap {
+        let marker = dir.root().join(BOOTSTRAP);
+        durable::replace(&marker, b"founds the cluster at its first start\n")
+            .map_err(file_error)?;
+    }
+    DirectoryIds::open(dir.root()).map_err(file_error)?;
+
     Ok(init_report(config, founding, is_new))
 }
 
 fn init_report(config: &Config, founding: InitMode, is_new: bool) -> String {
-    let (id, origin, path) = (
-        config.node_id,
-        &config.genesis.origin,
-        config.data_dir.display(),
-    );
+    let id = config.node_id;
+    let origin = &config.genesis.origin;
+    let path = config.data_dir.display();
+
     let done = if is_new {
         "is prepared"
     } else {
@@ -100,6 +98,7 @@ fn init_report(config: &Config, founding: InitMode, is_new: bool) -> String {
             format!("It waits to be added to its cluster: `proofline cluster node add {id}`.")
         }
     };
+
     format!(
         "{path} {done} for node {id} of {origin}. {next}\n\
          Use this only for a node that has never run. If node {id} ran before and lost its disk, \
@@ -133,13 +132,18 @@ pub(super) async fn bootstrap_cluster(
     if !marker.exists() {
         return Ok(());
     }
-    let members: std::collections::BTreeMap<u64, Member> =
-        members.iter().map(|it| (it.node_id, it.into())).collect();
+
+    let members: std::collections::BTreeMap<u64, Member> = members
+        .iter()
+        .map(|member| (member.node_id, member.into()))
+        .collect();
     match raft.initialize(members).await {
         // Every founder bootstraps with the same members; later ones find it done.
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => (),
         Err(error) => return Err(NodeError::Raft(error.to_string())),
     }
+
+    // A crash before this point leaves the marker, and the next start finds the work done.
     let failed = |source| DataDirError::File {
         path: marker.clone(),
         source,

@@ -12,7 +12,7 @@ use proofline_proto::peer::{GetSharedKeysResponse, peer_client::PeerClient};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::{NodeError, NodeTls, join_or_abort};
+use super::{NodeError, NodeTls, shutdown::join_or_abort};
 use crate::storage::log_keys::LogKeys;
 use crate::{
     api::listeners,
@@ -43,23 +43,27 @@ pub(super) async fn log_key(
         LogKey::Ended => return Ok(Some(keys(None))),
         LogKey::Awaited(path) => path,
     };
+
     // Meanwhile, callers get an error that says what this node is waiting for.
     let address = config.peer_listen;
     let socket = TcpListener::bind(address)
         .await
         .map_err(|source| NodeError::Bind { address, source })?;
-    let answering = CancellationToken::new();
-    let answers = tokio::spawn(listeners::serve_waiting(
+    let stop_listener = CancellationToken::new();
+    let listener = tokio::spawn(listeners::serve_waiting(
         socket,
         secure.peers.clone(),
-        answering.clone(),
+        stop_listener.clone(),
     )?);
+
     let fetched = tokio::select! {
         () = shutdown.cancelled() => None,
         fetched = fetch(config, secure, path) => Some(fetched.map(keys)),
     };
-    answering.cancel();
-    join_or_abort(answers).await;
+
+    // The real peer listener binds the same address next.
+    stop_listener.cancel();
+    join_or_abort(listener).await;
     fetched.transpose().map_err(NodeError::SharedKeys)
 }
 
@@ -76,11 +80,12 @@ async fn fetch(
         members = names.join(", "),
         "this node has no log key yet: waiting for one of these members to give it"
     );
+
     let mut logged = BTreeMap::new();
     loop {
         for member in &others {
             let reason = match request_keys(config, secure, member).await {
-                Ok(given) => match keep(config, path.to_owned(), given).await {
+                Ok(keys) => match store_keys(config, path.to_owned(), keys).await {
                     Ok(key) => {
                         tracing::info!(from = member.name, file = %path.display(), "received the log key and the outlet keys");
                         return Ok(key);
@@ -93,6 +98,7 @@ async fn fetch(
             };
             log_throttled(&mut logged, &member.name, reason);
         }
+
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
@@ -113,36 +119,33 @@ async fn request_keys(
         .channel(&Member::from(member))
         .map_err(|error| error.to_string())?;
     let mut client = PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+
     match tokio::time::timeout(REQUEST_TIMEOUT, client.get_shared_keys(request)).await {
-        Ok(answer) => answer
+        Ok(response) => response
             .map(tonic::Response::into_inner)
             .map_err(|status| root_cause(&status)),
         Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     }
 }
 
-async fn keep(
+async fn store_keys(
     config: &Config,
     log_key: PathBuf,
-    given: GetSharedKeysResponse,
+    keys: GetSharedKeysResponse,
 ) -> Result<Option<SigningKey>, SharedKeysError> {
-    let (public, outlets, path) = (
-        config.genesis.log_public_key.clone(),
-        config.outlets.keys.clone(),
-        log_key.clone(),
-    );
-    let places = move || {
-        shared_keys::keep(
-            given,
-            &public,
-            KeyPaths {
-                log_key: &log_key,
-                outlet_keys: outlets.as_deref(),
-            },
-        )
+    let public_key = config.genesis.log_public_key.clone();
+    let outlet_keys = config.outlets.keys.clone();
+    let path = log_key.clone();
+
+    let store = move || {
+        let paths = KeyPaths {
+            log_key: &log_key,
+            outlet_keys: outlet_keys.as_deref(),
+        };
+        shared_keys::keep(keys, &public_key, paths)
     };
-    let kept = tokio::task::spawn_blocking(places).await;
-    kept.unwrap_or_else(|error| {
+    let stored = tokio::task::spawn_blocking(store).await;
+    stored.unwrap_or_else(|error| {
         Err(SharedKeysError::File {
             path,
             source: error.into(),
@@ -152,10 +155,10 @@ async fn keep(
 
 /// Logs a member's error, unless the same one was logged recently.
 fn log_throttled(logged: &mut BTreeMap<String, (String, Instant)>, member: &str, reason: String) {
-    let is_told = logged
+    let is_repeat = logged
         .get(member)
         .is_some_and(|(before, at)| *before == reason && at.elapsed() < LOG_INTERVAL);
-    if !is_told {
+    if !is_repeat {
         tracing::warn!(member, reason, "still waiting for the log key");
         logged.insert(member.to_owned(), (reason, Instant::now()));
     }

@@ -39,9 +39,9 @@ pub(super) fn indexing(
     context: &NodeContext,
     schedule: Schedule,
     applies: ApplyFeed,
-    questions: mpsc::Receiver<CommitmentCheckRequest>,
+    check_requests: mpsc::Receiver<CommitmentCheckRequest>,
     confirmed: watch::Sender<ConfirmedCommitment>,
-    answers: watch::Sender<()>,
+    index_updates: watch::Sender<()>,
 ) -> Indexer {
     Indexer {
         state: context.state.clone(),
@@ -52,9 +52,9 @@ pub(super) fn indexing(
         keys: applies.keys,
         inbox: context.inbox.clone(),
         voters: Arc::new(context.peers.clone()),
-        check_requests: questions,
+        check_requests,
         confirmed,
-        index_updates: answers,
+        index_updates,
         schedule,
         metrics: Arc::clone(&context.metrics),
         failures: context.failures.clone(),

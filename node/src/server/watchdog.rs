@@ -16,6 +16,7 @@ pub(super) async fn raft(raft: Raft, failures: FailureReporter, shutdown: Cancel
     if shutdown.is_cancelled() {
         return;
     }
+
     let reason = match &raft.metrics().borrow().running_state {
         Err(fatal) => fatal.to_string(),
         // Raft ended without an error: its task panicked on a broken invariant.

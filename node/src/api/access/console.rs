@@ -13,11 +13,15 @@ use super::{Caller, Rpc, TenantScope};
 /// Returns whether a holder of the role may make this call, for a person or for itself.
 pub(super) fn permits(person: Option<&NamedReader>, rpc: Rpc, scope: TenantScope<'_>) -> bool {
     let covers = |tenants: &[String]| tenants.iter().any(|tenant| scope.is_covered_by(tenant));
+
     match rpc {
+        // Content and commands need a person: the console cannot make these calls for itself.
         Rpc::GetPayload | Rpc::GetApprovalPayload | Rpc::ReadPayloads | Rpc::SearchPayloads => {
-            person.is_some_and(|it| covers(&it.tenant_ids) && covers(&it.content_tenant_ids))
+            person.is_some_and(|person| {
+                covers(&person.tenant_ids) && covers(&person.content_tenant_ids)
+            })
         }
-        Rpc::SubmitPasskeyCommand => person.is_some_and(|it| covers(&it.tenant_ids)),
+        Rpc::SubmitPasskeyCommand => person.is_some_and(|person| covers(&person.tenant_ids)),
         Rpc::GetEntry
         | Rpc::ReadEntries
         | Rpc::ReadRecentFacts
@@ -54,7 +58,7 @@ pub(super) fn permits(person: Option<&NamedReader>, rpc: Rpc, scope: TenantScope
         | Rpc::ListGrants
         | Rpc::ListLossReports
         | Rpc::GetErasure
-        | Rpc::GetRetention => person.is_none_or(|it| covers(&it.tenant_ids)),
+        | Rpc::GetRetention => person.is_none_or(|person| covers(&person.tenant_ids)),
         _ => false,
     }
 }
@@ -67,6 +71,8 @@ impl Caller {
         };
         let person = NamedReader::decode(encoded)
             .map_err(|error| format!("the named reader is not valid: {error}"))?;
+
+        // Spaces separate the parts of the reader's name, so one in the issuer would be ambiguous.
         let is_text = |text: &str| !text.is_empty() && !text.chars().any(char::is_control);
         if !is_text(&person.issuer) || person.issuer.contains(' ') || !is_text(&person.subject) {
             return Err(
@@ -75,6 +81,7 @@ impl Caller {
                     .to_owned(),
             );
         }
+
         let named = Self::Named {
             console,
             person: person.into(),
@@ -95,25 +102,33 @@ pub(crate) fn certificate_of(reader: &str) -> &str {
 }
 
 /// Returns the roles nearest to what a person may do through a console that has these grants.
-pub(crate) fn grants_for(person: &NamedReader, of_console: &[RoleGrant]) -> Vec<RoleGrant> {
-    let served = || {
-        of_console
+pub(crate) fn grants_for(person: &NamedReader, console_grants: &[RoleGrant]) -> Vec<RoleGrant> {
+    let console_tenants = || {
+        console_grants
             .iter()
-            .filter(|it| it.role() == Role::Console)
-            .map(|it| it.tenant_id.as_str())
+            .filter(|grant| grant.role() == Role::Console)
+            .map(|grant| grant.tenant_id.as_str())
     };
-    let has = |tenants: &[String], tenant: &str| tenants.iter().any(|it| it == tenant || it == "*");
-    let named = person
+    let covers = |tenants: &[String], tenant: &str| {
+        tenants
+            .iter()
+            .any(|granted| granted == tenant || granted == "*")
+    };
+
+    // Either side may have "*", so the candidates are the tenants that either side names.
+    let candidates = person
         .tenant_ids
         .iter()
         .chain(&person.content_tenant_ids)
         .map(String::as_str)
-        .chain(served());
-    let readable = named.filter(|tenant| {
-        has(&person.tenant_ids, tenant) && served().any(|it| it == *tenant || it == "*")
+        .chain(console_tenants());
+    let readable = candidates.filter(|tenant| {
+        covers(&person.tenant_ids, tenant)
+            && console_tenants().any(|granted| granted == *tenant || granted == "*")
     });
+
     let grant = |tenant: &str| {
-        let role = if has(&person.content_tenant_ids, tenant) {
+        let role = if covers(&person.content_tenant_ids, tenant) {
             Role::Auditor
         } else {
             Role::Responder

@@ -51,9 +51,10 @@ impl OpenLog {
             LogRouter::Node(api) => &api.readers,
             LogRouter::Archive(archive) => &archive.readers,
         };
+
         let purpose = std::str::from_utf8(purpose)
             .ok()
-            .filter(|it| check_purpose(it).is_ok())
+            .filter(|purpose| check_purpose(purpose).is_ok())
             .unwrap_or_default();
         // Purposes contain no line break, so this key cannot collide with one for the newest log.
         let reading = (caller.to_string(), format!("{}\n{purpose}", self.log));
@@ -92,18 +93,14 @@ impl OpenLog {
                 .await
             }
             LogRouter::Archive(archive) => {
-                let (reader, purpose) = (caller.to_string(), purpose.to_owned());
-                archive
-                    .newest
-                    .admit(&AdmitReaderRequest {
-                        log: self.log,
-                        reader,
-                        kind: kind.into(),
-                        question,
-                        purpose,
-                    })
-                    .await
-                    .map(drop)
+                let request = AdmitReaderRequest {
+                    log: self.log,
+                    reader: caller.to_string(),
+                    kind: kind.into(),
+                    question,
+                    purpose: purpose.to_owned(),
+                };
+                archive.newest.admit(&request).await.map(drop)
             }
         }
     }
@@ -134,19 +131,20 @@ impl NodeContext {
         let is_changing = |status: &Status| {
             has_reason(status, Reason::LogEnding) || has_reason(status, Reason::LogEnded)
         };
+
         loop {
+            // The signature covers the origin, so it is made anew for each attempt.
             let signature = self
                 .node_key
                 .sign(&signed::access(&self.newest_origin(), &access))
                 .to_bytes()
                 .to_vec();
-            match self
-                .submit(item::Item::Access(AccessRecorded {
-                    signature,
-                    ..access.clone()
-                }))
-                .await
-            {
+            let item = item::Item::Access(AccessRecorded {
+                signature,
+                ..access.clone()
+            });
+
+            match self.submit(item).await {
                 Err(status) if is_changing(&status) && began.elapsed() < SUCCESSOR_TIMEOUT => {
                     tokio::time::sleep(RETRY_DELAY).await
                 }
@@ -173,6 +171,7 @@ impl NodeContext {
         while purpose.len() > ACCESS_TEXT_BYTES_MAX {
             purpose.pop();
         }
+
         self.record(AccessRecorded {
             question,
             ..self.access(caller, kind, &purpose)?
@@ -186,6 +185,7 @@ impl NodeContext {
         if !Feature::ReadAudit.is_in(self.progress.borrow().apply_version) {
             return;
         }
+
         let purpose = String::from_utf8_lossy(purpose).into_owned();
         let access = self
             .access(caller, AccessKind::LogRead, &purpose)
@@ -197,6 +197,7 @@ impl NodeContext {
         {
             return;
         }
+
         let api = self.clone();
         tokio::spawn(async move {
             let began = Instant::now();

@@ -33,6 +33,7 @@ impl NodeContext {
         request: AwaitApprovalsRequest,
     ) -> Result<AwaitApprovalsResponse, Status> {
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
+
         self.check_begun()?;
         check_collector(&self.state.view(), caller, &request.collector_id)?;
         if !(1..=INTENTS_MAX).contains(&request.intent_indexes.len()) {
@@ -41,6 +42,7 @@ impl NodeContext {
                 format!("give 1 to {INTENTS_MAX} intents"),
             ));
         }
+
         let mut progress = self.progress.clone();
         loop {
             let seen = *progress.borrow_and_update();
@@ -54,18 +56,20 @@ impl NodeContext {
                     format!("this node has not applied entry {ahead} yet"),
                 ));
             }
-            let asked_again = request.clone();
+
+            let query = request.clone();
             let states = self
-                .read_applied(move |applied| states(applied, &asked_again, seen.last_committed))
+                .read_applied(move |applied| states(applied, &query, seen.last_committed))
                 .await??;
-            let answer = AwaitApprovalsResponse {
+            let response = AwaitApprovalsResponse {
                 states: states.iter().map(|state| (*state).into()).collect(),
             };
             if states.iter().any(|state| *state != ApprovalState::Waiting) {
-                return Ok(answer);
+                return Ok(response);
             }
+
             // A snapshot may contain approval decisions that this process did not apply.
-            let version = |of: &Progress| (of.approval_generation, of.installed);
+            let version = |progress: &Progress| (progress.approval_generation, progress.installed);
             match tokio::time::timeout_at(
                 until,
                 progress.wait_for(|now| version(now) != version(&seen)),
@@ -74,7 +78,7 @@ impl NodeContext {
             {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return Err(shutting_down("the node is shutting down".to_owned())),
-                Err(_) => return self.check_current().map(|()| answer),
+                Err(_) => return self.check_current().map(|()| response),
             }
         }
     }

@@ -55,13 +55,15 @@ impl Audit for OpenLog {
     ) -> Result<Response<GetCheckpointResponse>, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::GetCheckpoint, TenantScope::Everything)?;
+
         let log_size = match (request.get_ref().covering_all, self.live()) {
             (false, _) => 0,
             (true, Some(api)) => api.all_published(&caller).await?.0,
             (true, None) => self.view()?.size().0,
         };
+
         let with_former = request.get_ref().with_former;
-        let answer = self.read(move |view| {
+        let response = self.read(move |view| {
             let former = if with_former {
                 listing::former_checkpoints(&*view.state, view.size()).map_err(fault)?
             } else {
@@ -73,7 +75,7 @@ impl Audit for OpenLog {
                 former,
             })
         });
-        answer.await.map(Response::new)
+        response.await.map(Response::new)
     }
 
     async fn watch_checkpoints(
@@ -85,16 +87,20 @@ impl Audit for OpenLog {
             Rpc::WatchCheckpoints,
             TenantScope::Everything,
         )?;
-        let news = self.live().map_or_else(
+
+        // An ended log has only its last checkpoint to send.
+        let updates = self.live().map_or_else(
             || stream::iter([None]).boxed(),
             |api| WatchStream::new(api.published.clone()).boxed(),
         );
-        let (log, shown) = (self.clone(), |checkpoint| GetCheckpointResponse {
+
+        let log = self.clone();
+        let response = |checkpoint| GetCheckpointResponse {
             checkpoint,
             ..Default::default()
-        });
-        let published = news.filter_map(move |_| {
-            std::future::ready(log.note().map(|note| note.map(shown)).transpose())
+        };
+        let published = updates.filter_map(move |_| {
+            std::future::ready(log.note().map(|note| note.map(response)).transpose())
         });
         Ok(Response::new(Box::pin(published)))
     }
@@ -107,19 +113,21 @@ impl Audit for OpenLog {
         let index = EntryIndex(request.into_inner().index);
         let entry = self.read(move |view| view.entry(index)).await?;
         let tenant = tenant(&entry);
+
         // Auditors of any tenant get the genesis with the registrations, too: every proof begins
         // with it.
-        let is_vouching = index.0 == logs::first(self.log)
+        let is_genesis_read = index.0 == logs::first(self.log)
             && self
                 .check_role(&caller, Rpc::GetRegistrations, TenantScope::AnyTenant)
                 .is_ok();
-        if !is_vouching {
+        if !is_genesis_read {
             self.check_role(
                 &caller,
                 Rpc::GetEntry,
                 TenantScope::OwnerTenant(tenant.as_deref()),
             )?;
         }
+
         self.record_read(&caller, &purpose).await?;
         Ok(Response::new(GetEntryResponse { entry }))
     }
@@ -139,21 +147,22 @@ impl Audit for OpenLog {
         request: Request<ListSessionsRequest>,
     ) -> Result<Response<ListSessionsResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
-        let asked = request.into_inner();
+        let request = request.into_inner();
         self.check_role(
             &caller,
             Rpc::ListSessions,
-            TenantScope::Tenant(&asked.tenant_id),
+            TenantScope::Tenant(&request.tenant_id),
         )?;
         self.record_read(&caller, &purpose).await?;
-        let limit = page(asked.page_size)?;
+
+        let limit = page(request.page_size)?;
         let (found, size) = self
             .read(move |view| {
                 let size = view.size();
                 let found = listing::sessions(
                     &*view.state,
-                    &asked.tenant_id,
-                    &asked.after_session_id,
+                    &request.tenant_id,
+                    &request.after_session_id,
                     limit,
                     size,
                 )
@@ -161,13 +170,10 @@ impl Audit for OpenLog {
                 Ok((found, size))
             })
             .await?;
-        let next_after = if found.len() == limit {
-            found
-                .last()
-                .map(|it| it.session_id.clone())
-                .unwrap_or_default()
-        } else {
-            String::new()
+
+        let next_after = match found.last() {
+            Some(last) if found.len() == limit => last.session_id.clone(),
+            _ => String::new(),
         };
         let sessions = found.iter().map(SessionAt::summary).collect();
         Ok(Response::new(ListSessionsResponse {
@@ -189,6 +195,7 @@ impl Audit for OpenLog {
             TenantScope::Tenant(&asked.tenant_id),
         )?;
         self.record_read(&caller, &purpose).await?;
+
         let limit = page(asked.page_size)?;
         self.read(move |view| session_page(view, &asked, limit))
             .await
@@ -204,6 +211,7 @@ impl Audit for OpenLog {
             Rpc::GetInclusionProof,
             TenantScope::Everything,
         )?;
+
         let index = EntryIndex(request.into_inner().index);
         let proof = self.read(move |view| {
             view.check_covers(index)?;
@@ -216,6 +224,7 @@ impl Audit for OpenLog {
                 .leaf(index)
                 .map_err(fault)?
                 .ok_or_else(|| beyond(view.size().0))?;
+
             Ok(GetInclusionProofResponse {
                 index: index.0,
                 log_path: path.iter().map(|hash| hash.0.to_vec()).collect(),
@@ -232,6 +241,7 @@ impl Audit for OpenLog {
     ) -> Result<Response<GetReceiptResponse>, Status> {
         self.check_role(&caller(&request)?, Rpc::GetReceipt, TenantScope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
+
         let no_key = || {
             refused(
                 Reason::AlreadyDone,
@@ -246,6 +256,7 @@ impl Audit for OpenLog {
             .live()
             .map(|api| (api.origin.clone(), api.log_keys.clone()))
             .ok_or_else(no_key)?;
+
         let receipt = self.read(move |view| {
             view.check_covers(index)?;
             let key = keys.of(&view.state).ok_or_else(|| {
@@ -268,8 +279,9 @@ impl Audit for OpenLog {
             Rpc::GetConsistencyProof,
             TenantScope::Everything,
         )?;
-        let asked = request.into_inner();
-        self.read(move |view| consistency(view, &asked))
+
+        let request = request.into_inner();
+        self.read(move |view| consistency(view, &request))
             .await
             .map(Response::new)
     }
@@ -279,14 +291,15 @@ impl Audit for OpenLog {
         request: Request<GetSessionProofRequest>,
     ) -> Result<Response<GetSessionProofResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
-        let asked = request.into_inner();
+        let request = request.into_inner();
         self.check_role(
             &caller,
             Rpc::GetSessionProof,
-            TenantScope::Tenant(&asked.tenant_id),
+            TenantScope::Tenant(&request.tenant_id),
         )?;
         self.record_read(&caller, &purpose).await?;
-        let proof = self.read(move |view| session_proof(view, &asked)).await?;
+
+        let proof = self.read(move |view| session_proof(view, &request)).await?;
         Ok(Response::new(GetSessionProofResponse {
             proof: Some(proof),
         }))
@@ -336,18 +349,19 @@ impl Audit for OpenLog {
                 "a request names at most {PASSKEY_OPERATORS_PER_REQUEST_MAX} operators"
             )));
         }
+
+        // A collector's own tenant decides the role, whichever tenant the request names.
         if !id.is_empty() || tenant_id.is_empty() {
-            let known = listing::collector(&*self.registry(), &id)
-                .map_err(fault)?
-                .and_then(|it| it.registration);
-            tenant_id = known
+            let collector = listing::collector(&*self.registry(), &id).map_err(fault)?;
+            let registration = collector
+                .and_then(|collector| collector.registration)
                 .ok_or_else(|| {
                     unknown(
                         Reason::UnknownCollector,
                         format!("collector {id:?} is not registered"),
                     )
-                })?
-                .tenant_id;
+                })?;
+            tenant_id = registration.tenant_id;
         }
         let scope = if tenant_id == "*" {
             TenantScope::Everything
@@ -355,6 +369,7 @@ impl Audit for OpenLog {
             TenantScope::Tenant(&tenant_id)
         };
         self.check_role(&caller, Rpc::GetRegistrations, scope)?;
+
         self.read(move |view| view.registrations(&id, &passkey_operator_ids))
             .await
             .map(Response::new)
@@ -371,12 +386,14 @@ fn consistency(
         request.second_size
     };
     view.check_covers(EntryIndex(second.saturating_sub(1)))?;
+
     let mut tree = proofline_ledger::LogTree::new(&*view.state, TreeSize(second));
     let path = tree
         .consistency_path(TreeSize(request.first_size))
         .map_err(fault)?;
     let path = path
         .ok_or_else(|| Status::invalid_argument("first_size is 0 or greater than second_size"))?;
+
     Ok(GetConsistencyProofResponse {
         path: path.iter().map(|hash| hash.0.to_vec()).collect(),
         checkpoint: view.published.note.clone(),
@@ -404,11 +421,13 @@ fn session_proof(
     let path = session_path(&*view.state, &session, position).map_err(fault)?;
     let path = path
         .ok_or_else(|| Status::out_of_range(format!("the session has {} entries", session.size)))?;
+
     let found = session_entries(&*view.state, &session, position, 1).map_err(fault)?;
     let (index, _) = found
         .first()
         .copied()
         .ok_or_else(|| Status::data_loss("the session's entry is missing"))?;
+
     Ok(SessionProof {
         checkpoint: view.published.note.clone(),
         position: position.0,
@@ -432,12 +451,14 @@ fn session_page(
         limit,
     )
     .map_err(fault)?;
+
     let mut sources = PageBatches::default();
     let members: Vec<_> = found
         .iter()
         .map(|(index, _)| sources.member(view, *index))
         .collect::<Result<_, _>>()?;
     let next = request.from_position + members.len() as u64;
+
     let summary = session.summary();
     let rejected = listing::rejected(
         &*view.state,
@@ -447,6 +468,7 @@ fn session_page(
     )
     .map_err(fault)?;
     let rejected_unknown = summary.sealed && !names_rejected(&*view.state).map_err(fault)?;
+
     Ok(ListSessionResponse {
         session: Some(summary),
         checkpoint: view.published.note.clone(),
@@ -486,6 +508,7 @@ impl PageBatches {
                 batch_path: Vec::new(),
             });
         };
+
         let at = event
             .at
             .ok_or_else(|| Status::data_loss("an event entry has no batch position"))?;
@@ -499,6 +522,7 @@ impl PageBatches {
                 self.batches.len() - 1
             }
         };
+
         let path = self
             .batches
             .get(position)

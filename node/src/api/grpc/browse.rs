@@ -28,17 +28,19 @@ impl Browse for LogRouter {
         &self,
         request: Request<v1::GetOwnRolesRequest>,
     ) -> Result<Response<v1::GetOwnRolesResponse>, Status> {
-        let (api, caller) = (self.node()?, caller(&request)?);
+        let api = self.node()?;
+        let caller = caller(&request)?;
         let named = matches!(caller, Caller::Named { .. }).then(|| caller.clone());
-        let answer = api.read_applied(move |state| {
-            let of_all = |role: Role| v1::RoleGrant {
+
+        let response = api.read_applied(move |state| {
+            let for_all_tenants = |role: Role| v1::RoleGrant {
                 spiffe_id: String::new(),
                 role: role.into(),
                 tenant_id: "*".to_owned(),
             };
             let grants = match &caller {
                 Caller::Loopback => [Role::Auditor, Role::Responder, Role::Operator]
-                    .map(of_all)
+                    .map(for_all_tenants)
                     .into(),
                 Caller::Certified(id) => listing::grants_of(state, id)?,
                 Caller::Named { console, person } => {
@@ -51,29 +53,31 @@ impl Browse for LogRouter {
                 apply_version: listing::apply_version(state)?,
             })
         });
-        let answer = answer.await?;
+        let response = response.await?;
+
         // The console asks this before it shows anything from its own index.
-        if let Some(reader) = named.filter(|_| !answer.grants.is_empty()) {
+        if let Some(reader) = named
+            && !response.grants.is_empty()
+        {
             api.record_read(&reader, b"");
         }
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn find_sessions(
         &self,
         request: Request<v1::FindSessionsRequest>,
     ) -> Result<Response<v1::FindSessionsResponse>, Status> {
-        let (log, (caller, purpose), asked) = (
-            self.open_for(&request).await?,
-            reader(&request)?,
-            request.into_inner(),
-        );
+        let log = self.open_for(&request).await?;
+        let (caller, purpose) = reader(&request)?;
+        let request = request.into_inner();
         log.check_role(
             &caller,
             Rpc::FindSessions,
-            TenantScope::Tenant(&asked.tenant_id),
+            TenantScope::Tenant(&request.tenant_id),
         )?;
-        if asked
+
+        if request
             .filter
             .as_ref()
             .is_some_and(|filter| filter.subjects.len() > SUBJECTS_MAX)
@@ -83,10 +87,11 @@ impl Browse for LogRouter {
                 format!("a filter may name at most {SUBJECTS_MAX} subjects"),
             ));
         }
-        let limit = page(asked.page_size)?;
+        let limit = page(request.page_size)?;
+
         log.record_read(&caller, &purpose).await?;
         log.read(move |view| {
-            find_sessions(&view.state.frozen(), &asked, limit, view.size()).map_err(fault)
+            find_sessions(&view.state.frozen(), &request, limit, view.size()).map_err(fault)
         })
         .await
         .map(Response::new)
@@ -96,30 +101,31 @@ impl Browse for LogRouter {
         &self,
         request: Request<v1::CountKeysRequest>,
     ) -> Result<Response<v1::CountKeysResponse>, Status> {
-        let (log, (caller, purpose), asked) = (
-            self.open_for(&request).await?,
-            reader(&request)?,
-            request.into_inner(),
-        );
-        if !(1..=KEYS_MAX).contains(&asked.keys.len()) {
+        let log = self.open_for(&request).await?;
+        let (caller, purpose) = reader(&request)?;
+        let request = request.into_inner();
+
+        if !(1..=KEYS_MAX).contains(&request.keys.len()) {
             return Err(malformed(
                 Reason::Malformed,
                 format!("ask for 1 to {KEYS_MAX} keys"),
             ));
         }
-        log.check_keys(&caller, Rpc::CountKeys, &asked.keys)?;
+        log.check_keys(&caller, Rpc::CountKeys, &request.keys)?;
+
         // Keys are indexed up to a second after their entries. A count waits for that, as a lineage
         // query does.
         if let Some(api) = log.live() {
             let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
             api.covered(&v1::LineageQuestion {
-                starts: asked.keys.iter().take(1).cloned().collect(),
+                starts: request.keys.iter().take(1).cloned().collect(),
                 ..Default::default()
             })
             .await?;
         }
+
         log.record_read(&caller, &purpose).await?;
-        log.read(move |view| count_keys(&view.state.frozen(), &asked).map_err(fault))
+        log.read(move |view| count_keys(&view.state.frozen(), &request).map_err(fault))
             .await
             .map(Response::new)
     }
@@ -128,11 +134,13 @@ impl Browse for LogRouter {
         &self,
         request: Request<v1::FollowTenantRequest>,
     ) -> Result<Response<Self::FollowTenantStream>, Status> {
-        let (log, (caller, purpose)) = (self.open_for(&request).await?, reader(&request)?);
+        let log = self.open_for(&request).await?;
+        let (caller, purpose) = reader(&request)?;
         let v1::FollowTenantRequest {
             tenant_id,
             from_index,
         } = request.into_inner();
+
         let all = log
             .stream_entries(
                 caller,
@@ -145,8 +153,10 @@ impl Browse for LogRouter {
                 },
             )
             .await?;
+
         let own = all.and_then(move |chunk| {
-            let (log, tenant_id) = (log.clone(), tenant_id.clone());
+            let log = log.clone();
+            let tenant_id = tenant_id.clone();
             async move {
                 log.read(move |view| of_tenant(view, &chunk, &tenant_id))
                     .await
@@ -159,12 +169,11 @@ impl Browse for LogRouter {
         &self,
         request: Request<v1::ListLaneEventsRequest>,
     ) -> Result<Response<v1::ListLaneEventsResponse>, Status> {
-        let (log, caller, request) = (
-            self.open_for(&request).await?,
-            caller(&request)?,
-            request.into_inner(),
-        );
+        let log = self.open_for(&request).await?;
+        let caller = caller(&request)?;
+        let request = request.into_inner();
         check_collector(&log.registry(), &caller, &request.collector_id)?;
+
         // Like a lane's head, this shows what is applied: a collector must learn of batches that no
         // checkpoint covers yet.
         let state = log.view()?.state;
@@ -182,15 +191,17 @@ fn of_tenant(
     let body = |exact: &[u8]| entry::parse(exact).and_then(|(_, core)| core.body);
     // The kill switch for all tenants concerns each of them. Other commands for all tenants do not.
     let is_own = |exact: &[u8]| {
-        tenant(exact).is_some_and(|of| {
-            of == wanted || (of == "*" && matches!(body(exact), Some(Body::Containment(_))))
+        tenant(exact).is_some_and(|owner| {
+            owner == wanted || (owner == "*" && matches!(body(exact), Some(Body::Containment(_))))
         })
     };
+
     let mut entries = Vec::new();
     for exact in &chunk.entries {
+        // A delivery belongs to the tenant of the entry that was delivered.
         let about = match body(exact) {
-            Some(Body::OutletDelivery(it)) => {
-                listing::entry(&*view.state, EntryIndex(it.entry_index)).map_err(fault)?
+            Some(Body::OutletDelivery(delivery)) => {
+                listing::entry(&*view.state, EntryIndex(delivery.entry_index)).map_err(fault)?
             }
             _ => None,
         };
@@ -198,6 +209,7 @@ fn of_tenant(
             entries.push(exact.to_vec());
         }
     }
+
     Ok(v1::FollowTenantResponse {
         entries,
         next_index: chunk.first_index + chunk.entries.len() as u64,

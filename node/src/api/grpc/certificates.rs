@@ -22,6 +22,7 @@ impl NodeContext {
         request: PutCertificatesRequest,
     ) -> Result<PutCertificatesResponse, Status> {
         check_number(request.certificates.len())?;
+
         let certificates = self.certificates.clone();
         let putting = tokio::task::spawn_blocking(move || certificates.put(&request.certificates));
         let (taken, refused) = putting
@@ -43,6 +44,7 @@ impl NodeContext {
             .collect::<Result<Vec<_>, _>>();
         let keys =
             keys.map_err(|_| malformed(Reason::Malformed, "a hash of a key has 32 bytes"))?;
+
         let certificates = self.certificates.clone();
         let reading = tokio::task::spawn_blocking(move || certificates.get(&keys));
         let found = reading

@@ -33,16 +33,21 @@ impl Cluster for LogRouter {
         &self,
         request: Request<v1::ReadRecentFactsRequest>,
     ) -> Result<Response<Self::ReadRecentFactsStream>, Status> {
-        let (api, (caller, purpose)) = (self.node()?, reader(&request)?);
+        let api = self.node()?;
+        let (caller, purpose) = reader(&request)?;
         api.check_role(&caller, Rpc::ReadRecentFacts, TenantScope::Everything)?;
         let permit = api.read_limiter.admit(&caller.to_string())?;
         api.record_read(&caller, &purpose);
+
         let mut rest = api.recent_facts.all().into_iter().peekable();
         let pages = std::iter::from_fn(move || {
-            let (_held, mut bytes) = (&permit, 0);
+            // This moves the permit into the iterator, so it is held as long as the stream.
+            let _permit = &permit;
+
+            let mut bytes = 0;
             let facts: Vec<_> = std::iter::from_fn(|| {
                 rest.next_if(|_| bytes < FACTS_PAGE_BYTES)
-                    .inspect(|it| bytes += it.entry.len())
+                    .inspect(|facts| bytes += facts.entry.len())
             })
             .collect();
             (!facts.is_empty()).then_some(Ok(v1::RecentFactsPage { facts }))
@@ -57,6 +62,7 @@ impl Cluster for LogRouter {
         caller(&request)?;
         let api = self.node()?;
         api.check_begun()?;
+
         let membership = api.raft.metrics().borrow().membership_config.clone();
         let members = api.peers.members();
         let voter = |node_id| {
@@ -68,6 +74,7 @@ impl Cluster for LogRouter {
                 ..Default::default()
             })
         };
+
         Ok(Response::new(v1::ListMembersResponse {
             voters: membership.voter_ids().filter_map(voter).collect(),
             version: membership.log_id().map_or(0, |at| at.index),
@@ -80,8 +87,10 @@ impl Cluster for LogRouter {
         &self,
         request: Request<v1::LogServer>,
     ) -> Result<Response<v1::AnnounceLogServerResponse>, Status> {
-        let (api, caller) = (self.node()?, caller(&request)?);
+        let api = self.node()?;
+        let caller = caller(&request)?;
         api.check_role(&caller, Rpc::AnnounceLogServer, TenantScope::Everything)?;
+
         let server = request.into_inner();
         let address = server
             .client_address
@@ -97,6 +106,7 @@ impl Cluster for LogRouter {
                 "name a log that has ended, and its server as host:port",
             ));
         }
+
         if !api.log_servers.announce(server) {
             return Err(malformed(
                 Reason::TooLarge,
@@ -116,16 +126,12 @@ impl Cluster for LogRouter {
             Rpc::GetAdmissionInputs,
             TenantScope::Everything,
         )?;
+
         let read = api.read_applied(|state| {
-            let (genesis, nodes, retired) = (
-                listing::genesis(state, 0)?,
-                cosigners(state)?,
-                listing::retired_nodes(state)?,
-            );
             Ok(v1::GetAdmissionInputsResponse {
-                genesis,
-                nodes,
-                retired,
+                genesis: listing::genesis(state, 0)?,
+                nodes: cosigners(state)?,
+                retired: listing::retired_nodes(state)?,
             })
         });
         read.await.map(Response::new)
@@ -155,6 +161,7 @@ impl Cluster for LogRouter {
             Rpc::FinishBackup,
             TenantScope::Everything,
         )?;
+
         let last = api.last_backup.clone();
         blocking(move || {
             last.set(unix_ns())
@@ -168,8 +175,10 @@ impl Cluster for LogRouter {
         &self,
         request: Request<v1::AcceptClockRequest>,
     ) -> Result<Response<v1::AcceptClockResponse>, Status> {
-        let (api, caller) = (self.node()?, caller(&request)?);
+        let api = self.node()?;
+        let caller = caller(&request)?;
         api.check_role(&caller, Rpc::AcceptClock, TenantScope::Everything)?;
+
         tracing::info!(%caller, "accepting the system clocks was requested");
         Ok(Response::new(api.accept_clocks(request.into_inner()).await))
     }
@@ -178,17 +187,16 @@ impl Cluster for LogRouter {
         &self,
         request: Request<v1::ListLossReportsRequest>,
     ) -> Result<Response<v1::LossReportList>, Status> {
-        let (api, caller, tenant) = (
-            self.node()?,
-            caller(&request)?,
-            request.into_inner().tenant_id,
-        );
+        let api = self.node()?;
+        let caller = caller(&request)?;
+        let tenant = request.into_inner().tenant_id;
         let scope = if tenant == "*" {
             TenantScope::Everything
         } else {
             TenantScope::Tenant(&tenant)
         };
         api.check_role(&caller, Rpc::ListLossReports, scope)?;
+
         let state = api.state.view();
         let reports =
             blocking(move || listing::loss_reports(&*state, &tenant).map_err(fault)).await?;

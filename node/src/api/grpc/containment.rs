@@ -54,6 +54,7 @@ impl NodeContext {
             Rpc::ListContainments,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let limit = page(request.page_size)?.min(PAGE_MAX);
         let wanted = if request.released {
             ListFilter::Everything
@@ -77,10 +78,11 @@ impl NodeContext {
             Ok(found)
         };
         let containments = self.read_applied(read).await?;
-        let next_after = containments
-            .last()
-            .filter(|_| containments.len() == limit)
-            .map_or(0, |it| it.containment_id);
+
+        let next_after = match containments.last() {
+            Some(last) if containments.len() == limit => last.containment_id,
+            _ => 0,
+        };
         Ok(ListContainmentsResponse {
             containments,
             next_after,
@@ -103,6 +105,7 @@ impl NodeContext {
                 format!("ask for 1 to {SUBJECTS_MAX} subjects"),
             ));
         }
+
         wait_for_index(self.progress.clone(), request.min_size).await?;
         let read = move |applied: &StateDb| {
             listing::containment_statuses(&applied.frozen(), &request.tenant_id, &request.subjects)
@@ -126,13 +129,14 @@ impl NodeContext {
         };
         watcher.check()?;
         wait_for_index(self.progress.clone(), request.from_index).await?;
+
         let steps = stream::try_unfold(
             watcher,
             |watcher| async move { watcher.step().await.map(Some) },
         );
         Ok(Box::pin(steps.flat_map(
-            |answers: Result<Vec<_>, Status>| match answers {
-                Ok(answers) => stream::iter(answers.into_iter().map(Ok).collect::<Vec<_>>()),
+            |responses: Result<Vec<_>, Status>| match responses {
+                Ok(responses) => stream::iter(responses.into_iter().map(Ok).collect::<Vec<_>>()),
                 Err(status) => stream::iter(vec![Err(status)]),
             },
         )))
@@ -204,8 +208,10 @@ impl ContainmentWatcher {
     async fn step(mut self) -> Result<(Vec<WatchContainmentResponse>, Self), Status> {
         loop {
             let seen = *self.api.progress.borrow();
-            let (next, size) = (self.next, seen.tree_size.0);
+            let next = self.next;
+            let size = seen.tree_size.0;
             self.check()?;
+
             let found = self
                 .api
                 .read_applied(move |applied| {
@@ -217,28 +223,32 @@ impl ContainmentWatcher {
                     )
                 })
                 .await?;
+            // After a full page, more changes may follow below `size`.
             self.next = if found.len() < CHANGES_MAX {
                 size
             } else {
                 found.last().map_or(size, |last| last.index.0 + 1)
             };
-            let mut answers: Vec<_> = found
+            let mut responses: Vec<_> = found
                 .into_iter()
                 .filter(|change| self.is_watched(change))
-                .map(answer)
+                .map(change_response)
                 .collect();
-            let beat = HEARTBEAT.saturating_sub(self.sent.map_or(HEARTBEAT, |sent| sent.elapsed()));
-            if answers.is_empty() && beat.is_zero() {
+
+            let until_heartbeat =
+                HEARTBEAT.saturating_sub(self.sent.map_or(HEARTBEAT, |sent| sent.elapsed()));
+            if responses.is_empty() && until_heartbeat.is_zero() {
                 self.api.check_current()?;
-                answers.push(WatchContainmentResponse {
+                responses.push(WatchContainmentResponse {
                     next_index: self.next,
                     ..Default::default()
                 });
             }
-            if !answers.is_empty() {
+            if !responses.is_empty() {
                 self.sent = Some(Instant::now());
-                return Ok((answers, self));
+                return Ok((responses, self));
             }
+
             let mut progress = self.api.progress.clone();
             let changed = async {
                 progress
@@ -246,7 +256,7 @@ impl ContainmentWatcher {
                     .await
                     .map(|_| ())
             };
-            if let Ok(Err(_)) = tokio::time::timeout(beat, changed).await {
+            if let Ok(Err(_)) = tokio::time::timeout(until_heartbeat, changed).await {
                 return Err(shutting_down());
             }
         }
@@ -262,7 +272,7 @@ impl ContainmentWatcher {
     }
 }
 
-fn answer(change: ContainmentEntry) -> WatchContainmentResponse {
+fn change_response(change: ContainmentEntry) -> WatchContainmentResponse {
     WatchContainmentResponse {
         next_index: change.index.0 + 1,
         index: change.index.0,

@@ -40,18 +40,20 @@ impl Control for NodeContext {
             .into_inner()
             .command
             .ok_or_else(|| Status::invalid_argument("command is missing"))?;
+
         // The ledger would drop the assertion, and the entry would then not be the submitted
         // command.
-        if command
+        let is_ambiguous = command
             .signatures
             .iter()
-            .any(|it| it.passkey.is_some() && it.assertion().is_none())
-        {
+            .any(|signature| signature.passkey.is_some() && signature.assertion().is_none());
+        if is_ambiguous {
             return Err(Status::invalid_argument(
                 "a signature has both a public key and a passkey's assertion",
             ));
         }
         self.check_submitter(&caller, &command).await?;
+
         let settled = match self.submit(item::Item::Command(command.clone())).await {
             Ok(settled) => settled,
             Err(refusal) => {
@@ -61,6 +63,7 @@ impl Control for NodeContext {
                     .map(Response::new);
             }
         };
+
         match settled.outcome {
             Some(propose_response::Outcome::Commanded(done)) => {
                 let index = EntryIndex(done.index);
@@ -78,22 +81,24 @@ impl Control for NodeContext {
         request: Request<ListAgentsRequest>,
     ) -> Result<Response<ListAgentsResponse>, Status> {
         let caller = caller(&request)?;
-        let asked = request.into_inner();
+        let request = request.into_inner();
         self.check_role(
             &caller,
             Rpc::ListAgents,
-            TenantScope::Tenant(&asked.tenant_id),
+            TenantScope::Tenant(&request.tenant_id),
         )?;
-        let limit = page(asked.page_size)?;
-        let state = AgentState::try_from(asked.state)
+
+        let limit = page(request.page_size)?;
+        let state = AgentState::try_from(request.state)
             .map_err(|_| Status::invalid_argument("unknown agent state"))?;
+
         let (agents, next_after) = self
             .read_applied(move |applied| {
                 listing::agents(
                     applied,
-                    &asked.tenant_id,
+                    &request.tenant_id,
                     state,
-                    &asked.after_agent_id,
+                    &request.after_agent_id,
                     limit,
                 )
             })
@@ -111,22 +116,25 @@ impl Control for NodeContext {
             page_size,
             tenant_id: tenant,
         } = request.into_inner();
+
         let scope = if tenant.is_empty() {
             TenantScope::Everything
         } else {
             TenantScope::Tenant(&tenant)
         };
         self.check_role(&caller, Rpc::ListCollectors, scope)?;
+
         let limit = page(page_size)?;
         let read = move |applied: &StateDb| match tenant.as_str() {
             "" | "*" => listing::collectors(applied, &after, limit),
             tenant => listing::collectors_of(applied, tenant, &after, limit),
         };
         let collectors = self.read_applied(read).await?;
+
         let last = collectors
             .last()
-            .and_then(|it| it.registration.as_ref())
-            .map(|it| it.collector_id.clone());
+            .and_then(|collector| collector.registration.as_ref())
+            .map(|registration| registration.collector_id.clone());
         let next_after = if collectors.len() == limit {
             last.unwrap_or_default()
         } else {
@@ -287,17 +295,19 @@ impl Control for NodeContext {
             Rpc::ListOperators,
             TenantScope::Everything,
         )?;
-        let asked = request.into_inner();
-        let limit = page(asked.page_size)?;
+
+        let request = request.into_inner();
+        let limit = page(request.page_size)?;
         let operators = self
             .read_applied(move |applied| {
-                listing::operators(applied, &asked.after_operator_id, limit)
+                listing::operators(applied, &request.after_operator_id, limit)
             })
             .await?;
+
         let last = operators
             .last()
-            .and_then(|it| it.operator.as_ref())
-            .map(|it| it.operator_id.clone());
+            .and_then(|summary| summary.operator.as_ref())
+            .map(|operator| operator.operator_id.clone());
         let next_after = if operators.len() == limit {
             last.unwrap_or_default()
         } else {
@@ -314,10 +324,11 @@ impl Control for NodeContext {
         request: Request<ListGrantsRequest>,
     ) -> Result<Response<ListGrantsResponse>, Status> {
         self.check_role(&caller(&request)?, Rpc::ListGrants, TenantScope::Everything)?;
-        let asked = request.into_inner();
-        let limit = page(asked.page_size)?;
+
+        let request = request.into_inner();
+        let limit = page(request.page_size)?;
         let (grants, next_after) = self
-            .read_applied(move |applied| listing::grants(applied, &asked.after, limit))
+            .read_applied(move |applied| listing::grants(applied, &request.after, limit))
             .await?;
         Ok(Response::new(ListGrantsResponse { grants, next_after }))
     }
@@ -331,10 +342,14 @@ impl Control for NodeContext {
             Rpc::ClusterStatus,
             TenantScope::Everything,
         )?;
+
         let tenants_without_retention = self.tenants_without_retention().await?;
-        let (status, node) = (self.cluster().await, self.clone());
+        let status = self.cluster().await;
+
+        let node = self.clone();
         let nodes = status.nodes.clone();
         let redundancy = Some(self.read_applied(move |_| node.redundancy(&nodes)).await?);
+
         Ok(Response::new(ClusterStatusResponse {
             tenants_without_retention,
             redundancy,

@@ -46,12 +46,14 @@ impl OpenLog {
             ))
         };
         let (entry, facts) = self.read(read).await?;
+
         let tenant = tenant(&entry);
         self.check_role(
             caller,
             Rpc::GetFacts,
             TenantScope::OwnerTenant(tenant.as_deref()),
         )?;
+
         let none = || {
             unknown(
                 Reason::NoFacts,
@@ -78,13 +80,15 @@ impl NodeContext {
                 .read_applied(move |applied| listing::active_rules(applied, request.known_index))
                 .await;
         }
-        // They judge the events of every tenant.
+
+        // Rules apply to the events of every tenant, so a role for any tenant suffices.
         self.check_role(caller, Rpc::GetRules, TenantScope::AnyTenant)?;
         let sets = self
             .read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX))
             .await?;
         let activations: Vec<RuleSetSummary> =
             sets.iter().map(|(summary, _)| summary.clone()).collect();
+
         let wanted = sets.into_iter().find(|(summary, _)| {
             request.activated_index == 0 || summary.activated_index == request.activated_index
         });
@@ -99,6 +103,7 @@ impl NodeContext {
         let (rule_set, rules) = wanted.map_or((None, String::new()), |(summary, rules)| {
             (Some(summary), rules)
         });
+
         let index = EntryIndex(rule_set.as_ref().map_or(0, |set| set.activated_index));
         let read = move |applied: &StateDb| {
             Ok((
@@ -107,12 +112,12 @@ impl NodeContext {
             ))
         };
         let (bundle, apply_version) = self.read_applied(read).await?;
-        let (schema, engine) = (RuleSet::schema().to_owned(), ENGINE.to_owned());
+
         Ok(GetRulesResponse {
             rule_set,
             rules,
-            schema,
-            engine,
+            schema: RuleSet::schema().to_owned(),
+            engine: ENGINE.to_owned(),
             activations,
             bundle,
             entry: Vec::new(),
@@ -130,11 +135,10 @@ impl NodeContext {
             Rpc::ListApprovals,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let limit = page(request.page_size)?;
-        let (wanted, after) = (
-            wanted(request.answered),
-            EntryIndex(request.after_intent_index),
-        );
+        let wanted = wanted(request.answered);
+        let after = EntryIndex(request.after_intent_index);
         let read = move |applied: &StateDb| {
             let mut found = listing::approvals(applied, &request.tenant_id, wanted, after, limit)?;
             for approval in &mut found {
@@ -148,10 +152,8 @@ impl NodeContext {
             Ok(found)
         };
         let approvals = self.read_applied(read).await?;
-        let next_after = approvals
-            .last()
-            .filter(|_| approvals.len() == limit)
-            .map_or(0, |it| it.intent_index);
+
+        let next_after = page_end(&approvals, limit).map_or(0, |last| last.intent_index);
         Ok(ListApprovalsResponse {
             approvals,
             next_after,
@@ -169,6 +171,7 @@ impl NodeContext {
             TenantScope::Tenant(&request.tenant_id)
         };
         self.check_role(caller, Rpc::ListUnresolved, scope)?;
+
         let limit = page(request.page_size)?;
         if request.tenant_id == "*" && request.after_index > 0 && request.after_tenant_id.is_empty()
         {
@@ -176,6 +179,7 @@ impl NodeContext {
                 "for all tenants, the next page needs both `next_after` and `next_after_tenant_id`",
             ));
         }
+
         self.read_applied(move |applied| unresolved(applied, &request, limit))
             .await
     }
@@ -190,15 +194,17 @@ impl NodeContext {
             Rpc::ListServers,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let limit = page(request.page_size)?;
         let servers = self
             .read_applied(move |applied| {
                 listing::servers(applied, &request.tenant_id, &request.after_server_id, limit)
             })
             .await?;
-        let last = servers.last().filter(|_| servers.len() == limit);
+
+        let next_after = page_end(&servers, limit).map(|last| last.server_id.clone());
         Ok(ListServersResponse {
-            next_after: last.map(|it| it.server_id.clone()).unwrap_or_default(),
+            next_after: next_after.unwrap_or_default(),
             servers,
         })
     }
@@ -213,12 +219,14 @@ impl NodeContext {
             Rpc::ListTools,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let limit = page(request.page_size)?;
         if !matches!(request.after.len(), 0 | TOOL_CURSOR_BYTES) {
             return Err(Status::invalid_argument(
                 "`after` must be the `next_after` of the previous page",
             ));
         }
+
         let (tools, next_after) = self
             .read_applied(move |applied| {
                 listing::tools(applied, &request.tenant_id, &request.after, limit)
@@ -237,6 +245,7 @@ impl NodeContext {
             Rpc::ListPurposes,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let limit = page(request.page_size)?;
         let purposes = self
             .read_applied(move |applied| {
@@ -248,9 +257,10 @@ impl NodeContext {
                 )
             })
             .await?;
-        let last = purposes.last().filter(|_| purposes.len() == limit);
+
+        let next_after = page_end(&purposes, limit).map(|last| last.purpose_id.clone());
         Ok(ListPurposesResponse {
-            next_after: last.map(|it| it.purpose_id.clone()).unwrap_or_default(),
+            next_after: next_after.unwrap_or_default(),
             purposes,
         })
     }
@@ -265,22 +275,23 @@ impl NodeContext {
             Rpc::ListIncidents,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let limit = page(request.page_size)?;
+        let tenant = request.tenant_id.clone();
+        let after = request.after_incident_id.clone();
         let found = self
-            .read_applied({
-                let (tenant, after) =
-                    (request.tenant_id.clone(), request.after_incident_id.clone());
-                move |applied: &StateDb| listing::incidents(applied, &tenant, &after, limit)
+            .read_applied(move |applied: &StateDb| {
+                listing::incidents(applied, &tenant, &after, limit)
             })
             .await?;
-        let next_after = found
-            .last()
-            .filter(|_| found.len() == limit)
-            .map(|it| it.incident_id.clone())
+        let next_after = page_end(&found, limit)
+            .map(|last| last.incident_id.clone())
             .unwrap_or_default();
+
         // Incidents that only containments have named are not open.
-        let is_wanted = |it: &IncidentSummary| {
-            !it.steps.is_empty() && (request.closed || it.next() != IncidentStage::Unspecified)
+        let is_wanted = |incident: &IncidentSummary| {
+            !incident.steps.is_empty()
+                && (request.closed || incident.next() != IncidentStage::Unspecified)
         };
         Ok(ListIncidentsResponse {
             incidents: found.into_iter().filter(is_wanted).collect(),
@@ -298,16 +309,15 @@ impl NodeContext {
             Rpc::ListHolds,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let limit = page(request.page_size)?;
         let wanted = wanted(request.released);
         let read = move |applied: &StateDb| {
             listing::holds(applied, &request.tenant_id, wanted, request.after_id, limit)
         };
         let holds = self.read_applied(read).await?;
-        let next_after = holds
-            .last()
-            .filter(|_| holds.len() == limit)
-            .map_or(0, |it| it.hold_id);
+
+        let next_after = page_end(&holds, limit).map_or(0, |last| last.hold_id);
         Ok(ListHoldsResponse { holds, next_after })
     }
 }
@@ -319,7 +329,7 @@ fn unresolved(
     request: &ListUnresolvedRequest,
     limit: usize,
 ) -> Result<ListUnresolvedResponse, StoreFault> {
-    let tenant = Some(request.tenant_id.as_str()).filter(|tenant| *tenant != "*");
+    let tenant = (request.tenant_id != "*").then_some(request.tenant_id.as_str());
     let query = UnresolvedQuery {
         tenant,
         // Entry 0 is the genesis, so 0 means no cursor.
@@ -332,6 +342,7 @@ fn unresolved(
         before: (request.before_unix_ns > 0).then_some(UnixNanos(request.before_unix_ns)),
         limit,
     };
+
     let UnresolvedPage { intents, next } = listing::unresolved(applied, &query)?;
     let (next_after_tenant_id, next_after) =
         next.map_or((String::new(), 0), |(tenant, index)| (tenant, index.0));
@@ -340,6 +351,15 @@ fn unresolved(
         next_after,
         next_after_tenant_id,
     })
+}
+
+/// Returns the row after which the next page begins; `None` if this page is not full.
+fn page_end<T>(rows: &[T], limit: usize) -> Option<&T> {
+    if rows.len() == limit {
+        rows.last()
+    } else {
+        None
+    }
 }
 
 fn wanted(everything: bool) -> ListFilter {

@@ -38,7 +38,8 @@ impl NodeContext {
 
     /// Returns the state of the log that an entry is in.
     pub(super) async fn state_with(&self, index: EntryIndex) -> Result<Arc<StateDb>, Status> {
-        let (newest, log) = (self.state.view(), logs::log_of(index.0));
+        let newest = self.state.view();
+        let log = logs::log_of(index.0);
         if log < newest.log() {
             Ok(Arc::clone(&self.ended_log(log).await?.state))
         } else {
@@ -67,6 +68,8 @@ impl NodeContext {
         if self.state.view().log() == 0 {
             return Err(refusal_status(&forged));
         }
+
+        // Find the ended log for whose origin the signatures verify.
         let signed = Item {
             item: Some(item.clone()),
         };
@@ -82,9 +85,10 @@ impl NodeContext {
                 .rev()
                 .skip(1)
                 .map(check)
-                .find(|(_, it)| !matches!(it, PreparedItem::Refused(_))))
+                .find(|(_, prepared)| !matches!(prepared, PreparedItem::Refused(_))))
         });
         let (log, prepared) = found.await?.ok_or_else(|| refusal_status(&forged))?;
+
         let outcome = match (item, prepared) {
             (item::Item::Batch(batch), PreparedItem::Batch(prepared))
                 if self.lane_reaches(&batch)? =>
@@ -109,6 +113,7 @@ impl NodeContext {
             _ => None,
         };
         let outcome = outcome.ok_or_else(|| log_ended(&self.newest_origin()))?;
+
         Ok(ProposeResponse {
             log_index: self.progress.borrow().applied.unwrap_or_default().0,
             outcome: Some(outcome),
@@ -130,18 +135,20 @@ impl NodeContext {
         if leaving.is_empty() || self.state.view().log() == 0 {
             return Ok(());
         }
+
         let (going, staying): (Vec<_>, Vec<_>) = self
             .cluster()
             .await
             .nodes
             .into_iter()
             .partition(|node| leaving.contains(&node.node_id));
+
         for node in going {
-            if let Some(log) = node
+            let last_copy = node
                 .ended_logs
                 .iter()
-                .find(|log| staying.iter().all(|it| !it.ended_logs.contains(log)))
-            {
+                .find(|log| staying.iter().all(|other| !other.ended_logs.contains(log)));
+            if let Some(log) = last_copy {
                 let message = format!(
                     "only {} keeps log {log}: wait until another member has fetched it, copy its \
                      directory logs/{log} there, or move it to storage",

@@ -12,9 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{
-    OpenLog, lineage::SLOW_READER_TIMEOUT, open_log::fault, status::deadline_exceeded as too_late,
-};
+use super::{OpenLog, lineage::SLOW_READER_TIMEOUT, open_log::fault, status::deadline_exceeded};
 use crate::{
     api::access::{Caller, Rpc, TenantScope},
     context::QueryPermit,
@@ -43,7 +41,7 @@ impl OpenLog {
         } else {
             next.saturating_add(request.limit)
         };
-        let walk = EntryStreamer {
+        let streamer = EntryStreamer {
             log: self.clone(),
             caller,
             tenant,
@@ -51,13 +49,22 @@ impl OpenLog {
             end,
             follows: request.follow,
         };
-        walk.check_role()?;
-        self.record_read(&walk.caller, purpose).await?;
-        let permit = self.router.read_limiter().admit(&walk.caller.to_string())?;
-        let ((sender, taken), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
-        tokio::spawn(walk.run(sender, late, permit));
-        let late = stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) });
-        Ok(Box::pin(ReceiverStream::new(taken).chain(late)))
+
+        streamer.check_role()?;
+        self.record_read(&streamer.caller, purpose).await?;
+        let permit = self
+            .router
+            .read_limiter()
+            .admit(&streamer.caller.to_string())?;
+
+        let (sender, receiver) = mpsc::channel(1);
+        // The timeout's error needs a channel of its own, because the other one is full by then.
+        let (timeout_sender, timed_out) = oneshot::channel();
+        tokio::spawn(streamer.run(sender, timeout_sender, permit));
+
+        let timeout_error =
+            stream::once(timed_out).filter_map(|status| async move { status.ok().map(Err) });
+        Ok(Box::pin(ReceiverStream::new(receiver).chain(timeout_error)))
     }
 }
 
@@ -88,18 +95,19 @@ impl EntryStreamer {
     /// for `SLOW_READER_TIMEOUT` loses its permit.
     async fn run(
         mut self,
-        to: mpsc::Sender<Result<ReadEntriesResponse, Status>>,
-        late: oneshot::Sender<Status>,
+        sender: mpsc::Sender<Result<ReadEntriesResponse, Status>>,
+        timeout_sender: oneshot::Sender<Status>,
         _permit: QueryPermit,
     ) {
         loop {
             let step = tokio::select! {
-                () = to.closed() => return,
+                () = sender.closed() => return,
                 step = self.step() => step.transpose(),
             };
             let Some(message) = step else { return };
+
             let is_end = message.is_err();
-            match tokio::time::timeout(SLOW_READER_TIMEOUT, to.send(message)).await {
+            match tokio::time::timeout(SLOW_READER_TIMEOUT, sender.send(message)).await {
                 Ok(Ok(())) if !is_end => (),
                 Ok(Ok(()) | Err(_)) => return,
                 Err(_) => {
@@ -107,21 +115,25 @@ impl EntryStreamer {
                         "the caller read no entries for {} s: continue from the last one",
                         SLOW_READER_TIMEOUT.as_secs()
                     );
-                    return drop(late.send(too_late(Reason::AnswerTooLong, message)));
+                    return drop(
+                        timeout_sender.send(deadline_exceeded(Reason::AnswerTooLong, message)),
+                    );
                 }
             }
         }
     }
 
     async fn step(&mut self) -> Result<Option<ReadEntriesResponse>, Status> {
-        let mut news = self
-            .log
-            .live()
-            .filter(|_| self.follows)
-            .map(|api| api.published.clone());
+        let mut checkpoints = match self.log.live() {
+            Some(api) if self.follows => Some(api.published.clone()),
+            _ => None,
+        };
+
         while self.next < self.end {
-            news.iter_mut()
-                .for_each(tokio::sync::watch::Receiver::mark_unchanged);
+            // Marked before the view is taken, so that no later checkpoint is missed.
+            if let Some(checkpoints) = &mut checkpoints {
+                checkpoints.mark_unchanged();
+            }
             let covered = self.log.try_view()?.map_or(0, |view| view.size().0);
             if self.next < covered {
                 // A following reader may stay for months, so it is reauthorized for each message.
@@ -134,8 +146,11 @@ impl EntryStreamer {
                     entries,
                 }));
             }
-            let Some(news) = &mut news else { break };
-            if news.changed().await.is_err() {
+
+            let Some(checkpoints) = &mut checkpoints else {
+                break;
+            };
+            if checkpoints.changed().await.is_err() {
                 break;
             }
         }

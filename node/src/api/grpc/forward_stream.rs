@@ -23,19 +23,17 @@ impl ForwardLimiter {
     ) {
         let mut batches = std::pin::pin!(batches);
         while let Some(batch) = batches.next().await {
-            let passed = match batch {
+            let forwarded = match batch {
                 Ok(item) => {
-                    self.forward_one(
-                        ProposeRequest {
-                            item: Some(Item { item: Some(item) }),
-                        },
-                        &requests,
-                    )
-                    .await
+                    let request = ProposeRequest {
+                        item: Some(Item { item: Some(item) }),
+                    };
+                    self.forward_one(request, &requests).await
                 }
                 Err(status) => Err(Some(status)),
             };
-            match passed {
+
+            match forwarded {
                 Ok(()) => (),
                 Err(None) => return,
                 Err(Some(status)) => return drop(refused.send(Err(status)).await),
@@ -50,15 +48,19 @@ impl ForwardLimiter {
         requests: &mpsc::Sender<ProposeRequest>,
     ) -> Result<(), Option<Status>> {
         let full = |_| Some(AdmissionError::Full.into());
+
+        // A request larger than the whole budget takes all of it, or it could never be sent.
         let bytes = u32::try_from(request.encoded_len().min(self.bytes_max)).unwrap_or(u32::MAX);
         let held = timeout(self.timeout, self.permits.acquire_many(bytes))
             .await
             .map_err(full)?
             .map_err(|_| None)?;
+
         timeout(self.timeout, requests.send(request))
             .await
             .map_err(full)?
             .map_err(|_| None)?;
+
         // The channel has capacity 1, so once it is free again the connection has taken this
         // request.
         drop(

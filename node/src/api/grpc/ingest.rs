@@ -39,8 +39,10 @@ impl Ingest for NodeContext {
             .into_inner()
             .open
             .ok_or_else(|| Status::invalid_argument("open is missing"))?;
+
         self.check_begun()?;
         check_collector(&self.state.view(), &caller, &open.collector_id)?;
+
         let opened = self
             .submit(item::Item::OpenLane(open))
             .await
@@ -57,9 +59,10 @@ impl Ingest for NodeContext {
     ) -> Result<Response<AppendResponse>, Status> {
         let caller = caller(&request)?;
         let item = self
-            .batch(&caller, request.into_inner())
+            .authorize_batch(&caller, request.into_inner())
             .inspect_err(|status| self.metrics.refused(status))?;
-        self.counted(item).await.map(Response::new)
+
+        self.append_batch(item).await.map(Response::new)
     }
 
     async fn propose(
@@ -68,9 +71,11 @@ impl Ingest for NodeContext {
     ) -> Result<Response<ProposeResponse>, Status> {
         let caller = caller(&request)?;
         let batch = request.into_inner().batch;
+
+        // The shape is checked before the batch is moved, but an access error takes precedence.
         let is_proposal = batch.as_ref().is_some_and(is_one_intent);
         let item = self
-            .batch(&caller, AppendRequest { batch })
+            .authorize_batch(&caller, AppendRequest { batch })
             .inspect_err(|status| self.metrics.refused(status))?;
         if !is_proposal {
             return Err(malformed(
@@ -78,7 +83,9 @@ impl Ingest for NodeContext {
                 "a proposal must be a batch of exactly one event, an action_intent",
             ));
         }
-        proposed(self.counted(item).await?).map(Response::new)
+
+        let receipt = self.append_batch(item).await?;
+        proposal_response(receipt).map(Response::new)
     }
 
     async fn await_approvals(
@@ -97,33 +104,32 @@ impl Ingest for NodeContext {
     ) -> Result<Response<ReceiptStream>, Status> {
         let caller = caller(&request)?;
         let api = self.clone();
-        // Responses are in batch order, and the stream's window bounds how many are pending.
-        let (arrived, arrivals) = std::sync::mpsc::channel();
+
+        // Responses are in batch order, so each one is paired with the oldest arrival time. The
+        // stream's window bounds how many are pending.
+        let (arrival_sender, arrivals) = std::sync::mpsc::channel();
         let batches = request.into_inner().map(move |request| {
-            let _ = arrived.send(Instant::now());
-            api.batch(&caller, request?)
+            let _ = arrival_sender.send(Instant::now());
+            api.authorize_batch(&caller, request?)
         });
-        let settled = match self
+
+        let route = self
             .route()
             .await
-            .inspect_err(|status| self.metrics.refused(status))?
-        {
+            .inspect_err(|status| self.metrics.refused(status))?;
+        let results = match route {
             Route::Here => Either::Left(self.stream_here(batches)),
             Route::Node(leader) => {
-                let passed_on = self.stream_to(leader, batches).await;
-                Either::Right(passed_on.inspect_err(|status| self.metrics.refused(status))?)
+                let forwarded = self.stream_to(leader, batches).await;
+                Either::Right(forwarded.inspect_err(|status| self.metrics.refused(status))?)
             }
         };
+
         let metrics = std::sync::Arc::clone(&self.metrics);
-        let receipts = settled.map(move |settled| {
-            metrics.appended(
-                &settled,
-                arrivals
-                    .try_recv()
-                    .map(|at| at.elapsed())
-                    .unwrap_or_default(),
-            );
-            receipt(settled)
+        let receipts = results.map(move |result| {
+            let latency = arrivals.try_recv().map(|arrived| arrived.elapsed());
+            metrics.appended(&result, latency.unwrap_or_default());
+            receipt(result)
         });
         Ok(Response::new(Box::pin(receipts)))
     }
@@ -133,20 +139,21 @@ impl Ingest for NodeContext {
         request: Request<GetCollectorHeadRequest>,
     ) -> Result<Response<GetCollectorHeadResponse>, Status> {
         let caller = caller(&request)?;
-        let asked = request.into_inner();
+        let request = request.into_inner();
+
         self.check_begun()?;
         let state = self.state.view();
-        let registration = check_collector(&state, &caller, &asked.collector_id)?.registration;
-        let head = listing::collector_head(&*state, &asked.collector_id, Lane(asked.lane))
+        let registration = check_collector(&state, &caller, &request.collector_id)?.registration;
+
+        let head = listing::collector_head(&*state, &request.collector_id, Lane(request.lane))
             .map_err(|fault| fault_status(&fault))?;
-        let used = listing::payload_bytes_used(
-            &*state,
-            &asked.collector_id,
-            UnixNanos(crate::raft::clock_guard::unix_ns()),
-        );
+        let now = UnixNanos(crate::raft::clock_guard::unix_ns());
+        let payload_bytes_used = listing::payload_bytes_used(&*state, &request.collector_id, now)
+            .map_err(|fault| fault_status(&fault))?;
+
         Ok(Response::new(GetCollectorHeadResponse {
             registration,
-            payload_bytes_used: used.map_err(|fault| fault_status(&fault))?,
+            payload_bytes_used,
             ..head
         }))
     }
@@ -161,6 +168,7 @@ impl Ingest for NodeContext {
             tenant_id,
             session_id,
         } = request.into_inner();
+
         self.check_begun()?;
         if self.active_collector(&caller, &collector_id)?.tenant_id != tenant_id {
             return Err(denied(
@@ -168,6 +176,7 @@ impl Ingest for NodeContext {
                 format!("collector {collector_id:?} is not registered for tenant {tenant_id:?}"),
             ));
         }
+
         self.read_applied(move |state| listing::session_binding(state, &tenant_id, &session_id))
             .await
             .map(Response::new)
@@ -182,8 +191,10 @@ impl Ingest for NodeContext {
             collector_id,
             after,
         } = request.into_inner();
+
         self.check_begun()?;
         let tenant = self.active_collector(&caller, &collector_id)?.tenant_id;
+
         self.read_applied(move |state| {
             proofline_ledger::payloads::erasures_of_tenant(state, &tenant, after)
         })
@@ -202,12 +213,14 @@ fn is_one_intent(batch: &Batch) -> bool {
         .is_ok_and(|event| matches!(event.body, Some(Body::ActionIntent(_))))
 }
 
-fn proposed(receipt: AppendResponse) -> Result<ProposeResponse, Status> {
+/// Converts the receipt of a batch of one intent.
+fn proposal_response(receipt: AppendResponse) -> Result<ProposeResponse, Status> {
     let event = receipt
         .events
         .into_iter()
         .next()
         .ok_or_else(other_outcome)?;
+
     Ok(ProposeResponse {
         index: receipt.first_index,
         verdict: event.verdict,
@@ -222,25 +235,33 @@ fn proposed(receipt: AppendResponse) -> Result<ProposeResponse, Status> {
 }
 
 impl NodeContext {
-    async fn counted(&self, batch: item::Item) -> Result<AppendResponse, Status> {
+    /// Submits a batch, and records its result and latency in the metrics.
+    async fn append_batch(&self, batch: item::Item) -> Result<AppendResponse, Status> {
         let arrived = Instant::now();
-        let settled = self.submit(batch).await;
-        self.metrics.appended(&settled, arrived.elapsed());
-        receipt(settled)
+        let result = self.submit(batch).await;
+
+        self.metrics.appended(&result, arrived.elapsed());
+        receipt(result)
     }
 
-    fn batch(&self, caller: &Caller, request: AppendRequest) -> Result<item::Item, Status> {
+    /// Returns the request's batch, if the caller is the collector that the batch names.
+    fn authorize_batch(
+        &self,
+        caller: &Caller,
+        request: AppendRequest,
+    ) -> Result<item::Item, Status> {
         let batch = request
             .batch
             .ok_or_else(|| Status::invalid_argument("batch is missing"))?;
+
         self.check_begun()?;
         check_collector(&self.state.view(), caller, &batch.collector_id)?;
         Ok(item::Item::Batch(batch))
     }
 }
 
-fn receipt(settled: SubmitResult) -> Result<AppendResponse, Status> {
-    match settled?.outcome {
+fn receipt(result: SubmitResult) -> Result<AppendResponse, Status> {
+    match result?.outcome {
         Some(propose_response::Outcome::Appended(receipt)) => Ok(receipt),
         _ => Err(other_outcome()),
     }

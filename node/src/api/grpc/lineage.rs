@@ -69,17 +69,19 @@ impl OpenLog {
             ));
         }
         check_purpose(&request.purpose)?;
+
         self.check_scope(caller, &question)?;
         recordable(&question)?;
         if let Some(api) = self.live() {
             let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
             api.covered(&question).await?;
         }
+
         let permit = self.router.lineage_limiter().admit(&caller.to_string())?;
         let (resolved, to_record) = oneshot::channel();
         let (recorded, may_answer) = oneshot::channel();
-        let (pages, taken) = mpsc::channel(PAGES_AHEAD);
-        let answer = LineageResponder {
+        let (pages, receiver) = mpsc::channel(PAGES_AHEAD);
+        let responder = LineageResponder {
             log: self.clone(),
             caller: caller.clone(),
             question,
@@ -89,15 +91,18 @@ impl OpenLog {
             pages,
             _permit: permit,
         };
-        tokio::task::spawn_blocking(move || answer.run(&Handle::current()));
+        tokio::task::spawn_blocking(move || responder.run(&Handle::current()));
+
+        // The log records the query as the responder resolved it, and no page is sent before that.
         let question = to_record
             .await
             .map_err(|_| Status::internal("the query was interrupted"))??;
         self.record(caller, kind, &request.purpose, question)
             .await?;
+
         // If the responder was interrupted, the receiver is gone and the page stream ends.
         drop(recorded.send(AccessLogged));
-        Ok(Box::pin(ReceiverStream::new(taken)))
+        Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 
     /// Authorizes a query. A query about one tenant only ever reaches that tenant's entries.
@@ -119,9 +124,12 @@ impl OpenLog {
                 // A collector belongs to one tenant permanently, as does every entry that carries
                 // its id.
                 let known = listing::collector(&*self.registry(), &start.value).map_err(fault)?;
-                let tenant = known.and_then(|it| it.registration).map(|it| it.tenant_id);
+                let tenant = known
+                    .and_then(|collector| collector.registration)
+                    .map(|registration| registration.tenant_id);
                 return self.check_role(caller, rpc, TenantScope::OwnerTenant(tenant.as_deref()));
             }
+
             let scope = if start.tenant_id.is_empty() {
                 TenantScope::Everything
             } else {
@@ -137,8 +145,9 @@ impl OpenLog {
         if resolved.from_unix_ns == 0 && resolved.to_unix_ns == 0 {
             return Ok(());
         }
-        let seen = self.check_role(caller, Rpc::TraceLineage, TenantScope::Everything);
-        seen.map_err(|status| {
+
+        let access = self.check_role(caller, Rpc::TraceLineage, TenantScope::Everything);
+        access.map_err(|status| {
             if status.code() == Code::PermissionDenied {
                 ask_by_index(resolved)
             } else {
@@ -187,8 +196,9 @@ impl LineageResponder {
             resolved,
             may_answer,
             pages,
-            _permit: _room,
+            _permit,
         } = self;
+
         let until = Instant::now() + RESPONSE_TIMEOUT;
         let CheckpointView {
             state,
@@ -198,15 +208,15 @@ impl LineageResponder {
             Ok(view) => view,
             Err(status) => return drop(resolved.send(Err(status))),
         };
-        let looked = ConsistentView::of(&log, &state);
-        let begun = looked.as_ref().map_err(Clone::clone).and_then(|look| {
-            let under = LineageBasis {
-                note: look.published.note.clone(),
-                size: look.published.size,
-                commitment: look.commitment,
+        let consistent = ConsistentView::of(&log, &state);
+        let begun = consistent.as_ref().map_err(Clone::clone).and_then(|view| {
+            let basis = LineageBasis {
+                note: view.published.note.clone(),
+                size: view.published.size,
+                commitment: view.commitment,
                 page_entries,
             };
-            let lineage = Lineage::begin(&look.frozen, question, under).map_err(lineage_status)?;
+            let lineage = Lineage::begin(&view.frozen, question, basis).map_err(lineage_status)?;
             log.check_window(&caller, lineage.question())
                 .map(|()| lineage)
         });
@@ -214,39 +224,43 @@ impl LineageResponder {
             Ok(lineage) => lineage,
             Err(status) => return drop(resolved.send(Err(status))),
         };
-        let asked = lineage.question().clone();
-        let exact = recordable(&asked);
+
+        // Nothing is sent to the reader unless the access is in the log.
+        let query = lineage.question().clone();
+        let exact = recordable(&query);
         let may_be_recorded = exact.is_ok();
         if resolved.send(exact).is_err() || !may_be_recorded || may_answer.blocking_recv().is_err()
         {
             return;
         }
+
         loop {
             // Stop if the caller's role was revoked, or the reader disconnected.
             let mut denied = None;
-            let mut goes_on = || {
-                let may_ask = log
-                    .check_scope(&caller, &asked)
-                    .and_then(|()| log.check_window(&caller, &asked));
-                denied = may_ask.and_then(|()| check_deadline(until)).err();
+            let mut may_continue = || {
+                let access = log
+                    .check_scope(&caller, &query)
+                    .and_then(|()| log.check_window(&caller, &query));
+                denied = access.and_then(|()| check_deadline(until)).err();
                 denied.is_none() && !pages.is_closed()
             };
-            let made = if goes_on() {
-                lineage.next_page(&mut goes_on)
+
+            let next = if may_continue() {
+                lineage.next_page(&mut may_continue)
             } else {
                 Err(LineageFault::Stopped)
             };
-            let page = match made {
+            let page = match next {
                 Ok(Some(page)) => Ok(page),
                 Ok(None) => return,
                 Err(error) => Err(denied.unwrap_or_else(|| lineage_status(error))),
             };
+
             let is_end = page.is_err();
-            let taken = runtime.block_on(tokio::time::timeout(
-                SLOW_READER_TIMEOUT,
-                pages.send(page.map(|page| LineagePage { unsigned, ..page })),
-            ));
-            if is_end || !matches!(taken, Ok(Ok(()))) {
+            let page = page.map(|page| LineagePage { unsigned, ..page });
+            let sent =
+                runtime.block_on(tokio::time::timeout(SLOW_READER_TIMEOUT, pages.send(page)));
+            if is_end || !matches!(sent, Ok(Ok(()))) {
                 return;
             }
         }
@@ -254,20 +268,15 @@ impl LineageResponder {
 }
 
 pub(super) fn check_deadline(until: Instant) -> Result<(), Status> {
-    let late = || {
-        refused(
-            Reason::AnswerTooLong,
-            format!(
-                "the query took longer than {} s: narrow it",
-                RESPONSE_TIMEOUT.as_secs()
-            ),
-        )
-    };
     if Instant::now() < until {
-        Ok(())
-    } else {
-        Err(late())
+        return Ok(());
     }
+
+    let message = format!(
+        "the query took longer than {} s: narrow it",
+        RESPONSE_TIMEOUT.as_secs()
+    );
+    Err(refused(Reason::AnswerTooLong, message))
 }
 
 /// A frozen state, and the checkpoint under which it is read.
@@ -283,10 +292,11 @@ impl<'a> ConsistentView<'a> {
             let published = log.view()?.published;
             let frozen = state.frozen();
             let commitment = indexed_commitment(&frozen).map_err(fault)?;
+
             // The checkpoint was taken first: a commitment that was written since may lie beyond
             // it.
-            let is_covered =
-                log.ended.is_some() || commitment.is_none_or(|of| of.index.0 < published.size.0);
+            let is_covered = log.ended.is_some()
+                || commitment.is_none_or(|commitment| commitment.index.0 < published.size.0);
             if is_covered && listing::head(&frozen).map_err(fault)?.size >= published.size {
                 return Ok(Self {
                     frozen,
@@ -295,6 +305,7 @@ impl<'a> ConsistentView<'a> {
                 });
             }
         }
+
         Err(retryable_status(
             Reason::NothingCommitted,
             "the state is being replaced",

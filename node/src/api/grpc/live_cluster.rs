@@ -45,11 +45,13 @@ impl LiveClusterClient {
         configured
             .iter()
             .try_for_each(|member| transport.channel_for_clients(member).map(drop))?;
+
         // Without the cache, the configured nodes name the others again.
         let learned = fs::read(&cache)
             .ok()
             .and_then(|text| serde_json::from_slice(&text).ok())
             .unwrap_or_default();
+
         let client = Self {
             transport,
             nodes: ArcSwap::default(),
@@ -69,11 +71,12 @@ impl LiveClusterClient {
             .cloned()
             .collect();
         members.extend(others);
+
         let nodes = members.into_iter().filter_map(|member| {
             self.transport
                 .channel_for_clients(&member)
                 .ok()
-                .map(|it| (member, it))
+                .map(|channel| (member, channel))
         });
         self.nodes.store(nodes.collect::<Vec<_>>().into());
         self.answered_last.store(0, Ordering::Relaxed);
@@ -81,7 +84,9 @@ impl LiveClusterClient {
 
     /// Learns the voters, and announces `server` to each of them, for as long as it runs.
     pub(crate) async fn follow(&self, server: Option<&v1::LogServer>) {
-        let (mut voters, mut told) = (Vec::new(), None);
+        let mut voters = Vec::new();
+        let mut last_refusal = None;
+
         loop {
             let ask = async |channel: Channel| {
                 let mut node = ClusterClient::new(channel);
@@ -94,42 +99,46 @@ impl LiveClusterClient {
                         .announce_log_server(server.clone())
                         .await
                         .err()
-                        .filter(|it| it.code() != Code::Unavailable),
+                        .filter(|status| status.code() != Code::Unavailable),
                     None => None,
                 };
                 Ok::<_, Status>((members, refusal))
             };
+
             let nodes = self.nodes.load_full();
-            let asked = nodes
+            let calls = nodes
                 .iter()
                 .map(|(_, channel)| tokio::time::timeout(ANNOUNCE_INTERVAL, ask(channel.clone())));
-            let (lists, refusals): (Vec<_>, Vec<_>) = futures::future::join_all(asked)
+            let (lists, refusals): (Vec<_>, Vec<_>) = futures::future::join_all(calls)
                 .await
                 .into_iter()
                 .flatten()
                 .flatten()
                 .unzip();
+
+            // The same refusal is logged once, not in every round.
             let refusal = refusals
                 .into_iter()
                 .flatten()
                 .next()
                 .map(|status| status.message().to_owned());
-            if let Some(refusal) = refusal.as_ref().filter(|_| refusal != told) {
+            if refusal != last_refusal
+                && let Some(refusal) = &refusal
+            {
                 tracing::warn!(refusal, "the nodes do not list this server");
             }
-            told = refusal;
-            if let Some(newest) = lists
-                .into_iter()
-                .max_by_key(|list| list.version)
-                .filter(|list| list.voters != voters)
-            {
+            last_refusal = refusal;
+
+            let newest = lists.into_iter().max_by_key(|list| list.version);
+            if let Some(newest) = newest.filter(|list| list.voters != voters) {
                 voters = newest.voters;
-                let member = |it: &v1::Member| Member {
-                    name: it.name.clone(),
-                    client_address: it.client_address.clone(),
+                let member = |voter: &v1::Member| Member {
+                    name: voter.name.clone(),
+                    client_address: voter.client_address.clone(),
                     ..Member::default()
                 };
                 let members: Vec<_> = voters.iter().map(member).collect();
+
                 if let Err(error) = serde_json::to_vec(&members)
                     .map_err(Into::into)
                     .and_then(|text| durable::replace(&self.cache, &text))
@@ -138,6 +147,7 @@ impl LiveClusterClient {
                 }
                 self.connect(members);
             }
+
             tokio::time::sleep(ANNOUNCE_INTERVAL).await;
         }
     }
@@ -166,11 +176,10 @@ impl LiveClusterClient {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (mut problems, first, nodes) = (
-            Vec::new(),
-            self.answered_last.load(Ordering::Relaxed),
-            self.nodes.load_full(),
-        );
+        let mut problems = Vec::new();
+        let first = self.answered_last.load(Ordering::Relaxed);
+        let nodes = self.nodes.load_full();
+
         for (at, (Member { name, .. }, channel)) in nodes
             .iter()
             .enumerate()
@@ -181,9 +190,9 @@ impl LiveClusterClient {
             match tokio::time::timeout(REQUEST_TIMEOUT, call(LogsClient::new(channel.clone())))
                 .await
             {
-                Ok(Ok(answer)) => {
+                Ok(Ok(response)) => {
                     self.answered_last.store(at, Ordering::Relaxed);
-                    return Ok(answer.into_inner());
+                    return Ok(response.into_inner());
                 }
                 Ok(Err(status)) => problems.push(format!("{name}: {}", status.message())),
                 Err(_) => problems.push(format!(
@@ -192,6 +201,7 @@ impl LiveClusterClient {
                 )),
             }
         }
+
         Err(retryable_status(
             Reason::NotRecorded,
             format!(

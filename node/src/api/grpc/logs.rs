@@ -38,13 +38,14 @@ impl Logs for LogRouter {
         request: Request<ListLogsRequest>,
     ) -> Result<Response<ListLogsResponse>, Status> {
         caller(&request)?;
-        let (mut answer, here) = match self {
+
+        let (mut response, here) = match self {
             Self::Node(api) => {
                 api.check_begun()?;
                 let ended = api.state.ended().clone();
                 let read = api.read_applied(move |state| {
-                    let (logs, unconfirmed) =
-                        (listing::logs(state)?, listing::is_unconfirmed(state)?);
+                    let logs = listing::logs(state)?;
+                    let unconfirmed = listing::is_unconfirmed(state)?;
                     let here = ended
                         .before(state.log())
                         .into_iter()
@@ -63,10 +64,11 @@ impl Logs for LogRouter {
             }
             Self::Archive(archive) => (archive.newest.logs().await?, vec![archive.log.size.log()]),
         };
-        (0..)
-            .zip(&mut answer.logs)
-            .for_each(|(number, log)| log.here = here.contains(&number));
-        Ok(Response::new(answer))
+
+        for (number, log) in (0..).zip(&mut response.logs) {
+            log.here = here.contains(&number);
+        }
+        Ok(Response::new(response))
     }
 
     async fn prepare_successor(
@@ -88,43 +90,42 @@ impl Logs for LogRouter {
         &self,
         request: Request<AdmitReaderRequest>,
     ) -> Result<Response<AdmitReaderResponse>, Status> {
-        let (api, server) = (self.node()?, caller(&request)?);
+        let api = self.node()?;
+        let server = caller(&request)?;
         api.check_role(&server, Rpc::AdmitReader, TenantScope::Everything)?;
-        let asked = request.into_inner();
-        let kind = asked.kind();
-        if asked.log >= api.state.view().log()
-            || matches!(
-                kind,
-                AccessKind::PayloadRead
-                    | AccessKind::PayloadBatchRead
-                    | AccessKind::PayloadSearch
-                    | AccessKind::Membership
-                    | AccessKind::TenantRecord
-            )
-        {
+
+        let request = request.into_inner();
+        let kind = request.kind();
+        let is_other_kind = matches!(
+            kind,
+            AccessKind::PayloadRead
+                | AccessKind::PayloadBatchRead
+                | AccessKind::PayloadSearch
+                | AccessKind::Membership
+                | AccessKind::TenantRecord
+        );
+        if request.log >= api.state.view().log() || is_other_kind {
             return Err(malformed(
                 Reason::Malformed,
                 format!(
                     "log {} has not ended, or the access kind is not a log read",
-                    asked.log
+                    request.log
                 ),
             ));
         }
+
         if kind != AccessKind::Unspecified {
             // The entry names the server, because the reader's name is only that server's claim.
-            let (reader, log) = (
-                Caller::Certified(asked.reader.as_str().into()),
-                format!("log {} at {server}", asked.log),
-            );
-            api.record_under(&reader, kind, &log, &asked.purpose, asked.question)
+            let reader = Caller::Certified(request.reader.as_str().into());
+            let heading = format!("log {} at {server}", request.log);
+            api.record_under(&reader, kind, &heading, &request.purpose, request.question)
                 .await?;
         }
+
         let grants = api
             .read_applied(move |state| {
-                listing::grants_of(
-                    state,
-                    crate::api::access::console::certificate_of(&asked.reader),
-                )
+                let spiffe_id = crate::api::access::console::certificate_of(&request.reader);
+                listing::grants_of(state, spiffe_id)
             })
             .await?;
         Ok(Response::new(AdmitReaderResponse { grants }))
@@ -134,8 +135,10 @@ impl Logs for LogRouter {
         &self,
         request: Request<v1::BeginBackupRequest>,
     ) -> Result<Response<v1::BeginBackupResponse>, Status> {
-        let (api, caller) = (self.node()?, caller(&request)?);
+        let api = self.node()?;
+        let caller = caller(&request)?;
         api.check_role(&caller, Rpc::BeginBackup, TenantScope::Everything)?;
+
         // Recorded as an export with an empty query, meaning every entry, which all apply versions
         // accept.
         api.record_under(
@@ -146,6 +149,7 @@ impl Logs for LogRouter {
             Vec::new(),
         )
         .await?;
+
         let peer_roots = api
             .peers
             .root_digests()
@@ -158,16 +162,16 @@ impl Logs for LogRouter {
         request: Request<v1::ReadSignaturesRequest>,
     ) -> Result<Response<v1::SignaturesPage>, Status> {
         let (caller, purpose) = reader(&request)?;
-        let (from, to) = (
-            EntryIndex(request.get_ref().from_index),
-            EntryIndex(request.get_ref().to_index),
-        );
-        let reading = self.open(Some(logs::log_of(from.0)), Some(&caller)).await?;
-        reading.check_role(&caller, Rpc::ReadSignatures, TenantScope::Everything)?;
-        reading.record_read(&caller, &purpose).await?;
-        let room = self.read_limiter().admit(&caller.to_string())?;
-        let page = reading.read(move |view| {
-            let _room = room;
+        let from = EntryIndex(request.get_ref().from_index);
+        let to = EntryIndex(request.get_ref().to_index);
+
+        let log = self.open(Some(logs::log_of(from.0)), Some(&caller)).await?;
+        log.check_role(&caller, Rpc::ReadSignatures, TenantScope::Everything)?;
+        log.record_read(&caller, &purpose).await?;
+
+        let permit = self.read_limiter().admit(&caller.to_string())?;
+        let page = log.read(move |view| {
+            let _permit = permit;
             if view.is_unsigned {
                 return Err(retryable_status(
                     Reason::LogNotHere,
@@ -190,13 +194,14 @@ impl Logs for LogRouter {
         request: Request<ProveRowsRequest>,
     ) -> Result<Response<ProveRowsResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
-        let asked = request.into_inner();
-        let reading = self.open(Some(asked.log), Some(&caller)).await?;
-        reading.check_role(&caller, Rpc::ProveRows, TenantScope::Everything)?;
-        let ended = reading.ended.clone().ok_or_else(|| {
+        let request = request.into_inner();
+        let log = self.open(Some(request.log), Some(&caller)).await?;
+        log.check_role(&caller, Rpc::ProveRows, TenantScope::Everything)?;
+
+        let ended = log.ended.clone().ok_or_else(|| {
             malformed(
                 Reason::Malformed,
-                format!("log {} has not ended", asked.log),
+                format!("log {} has not ended", request.log),
             )
         })?;
         let no_table = || {
@@ -208,32 +213,32 @@ impl Logs for LogRouter {
                 ),
             )
         };
-        let (table, limit) = (
-            Table::ALL
-                .into_iter()
-                .find(|it| it.name() == asked.table)
-                .ok_or_else(no_table)?,
-            page(asked.page_size)?,
-        );
-        let room = self.lineage_limiter().admit(&caller.to_string())?;
-        reading.record_read(&caller, &purpose).await?;
+        let table = Table::ALL
+            .into_iter()
+            .find(|table| table.name() == request.table)
+            .ok_or_else(no_table)?;
+        let limit = page(request.page_size)?;
+
+        let permit = self.lineage_limiter().admit(&caller.to_string())?;
+        log.record_read(&caller, &purpose).await?;
         let proven = blocking(move || {
-            let _room = room;
+            let _permit = permit;
             ended
                 .inheritance()
-                .and_then(|all| all.prove(&*ended.state, table, &asked.from_key, limit))
+                .and_then(|all| all.prove(&*ended.state, table, &request.from_key, limit))
                 .map_err(fault)
         });
-        let answer = ProveRowsResponse {
+
+        let response = ProveRowsResponse {
             rows: proven.await?,
         };
-        if answer.encoded_len() > ROWS_BYTES_MAX && limit > 1 {
+        if response.encoded_len() > ROWS_BYTES_MAX && limit > 1 {
             return Err(malformed(
                 Reason::TooLarge,
                 "these rows do not fit into one response: use a smaller page size",
             ));
         }
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 }
 
@@ -251,6 +256,7 @@ impl NodeContext {
                 in_force,
             }));
         }
+
         let files = self.log_keys.files.clone();
         let key = match &public_key[..] {
             [] => {
@@ -268,6 +274,8 @@ impl NodeContext {
         };
         let log_public_key = key.verifying_key().to_bytes().to_vec();
         let origin = logs::successor(&self.newest_origin(), &log_public_key);
+
+        // The witnesses are tested with a checkpoint of the successor's empty tree.
         let empty = SignedTree {
             size: TreeSize(logs::first(logs::number(&origin))),
             root: LogHash::empty(),
@@ -278,18 +286,25 @@ impl NodeContext {
             self.ready_voters(&log_public_key),
             self.witnesses.know(&empty)
         );
-        let of_witness = |(name, known): (String, Result<(), String>)| Readiness {
+        let readiness = |(name, known): (String, Result<(), String>)| Readiness {
             name,
             problem: known.err().unwrap_or_default(),
             working: false,
         };
-        let witnesses: Vec<_> = witnesses.into_iter().map(of_witness).collect();
-        let count = |of: &[Readiness]| of.iter().filter(|it| it.problem.is_empty()).count();
+        let witnesses: Vec<_> = witnesses.into_iter().map(readiness).collect();
+
+        let count_ready = |parties: &[Readiness]| {
+            parties
+                .iter()
+                .filter(|party| party.problem.is_empty())
+                .count()
+        };
         // A voter that is still working could be the leader at the end, and would block all
         // appends.
-        let ready = count(&voters) > voters.len() / 2
-            && !voters.iter().any(|it| it.working)
-            && count(&witnesses) == witnesses.len();
+        let ready = count_ready(&voters) > voters.len() / 2
+            && !voters.iter().any(|voter| voter.working)
+            && count_ready(&witnesses) == witnesses.len();
+
         Ok(PrepareSuccessorResponse {
             successor_origin: origin,
             log_public_key,
@@ -301,7 +316,7 @@ impl NodeContext {
 
     async fn ready_voters(&self, log_public_key: &[u8]) -> Vec<Readiness> {
         let voters = self.peers.voters();
-        let asked = self
+        let calls = self
             .peers
             .members()
             .into_iter()
@@ -313,16 +328,17 @@ impl NodeContext {
                         ..self.prepare_log(log_public_key).await
                     };
                 }
+
                 let problem = match tokio::time::timeout(
                     PEER_TIMEOUT,
                     self.peers.prepare_log(node, log_public_key.to_vec()),
                 )
                 .await
                 {
-                    Ok(Ok(answer)) => {
+                    Ok(Ok(readiness)) => {
                         return Readiness {
                             name: member.name,
-                            ..answer
+                            ..readiness
                         };
                     }
                     Ok(Err(status)) => format!("it does not answer ({})", status.message()),
@@ -334,7 +350,7 @@ impl NodeContext {
                     working: false,
                 }
             });
-        futures::future::join_all(asked).await
+        futures::future::join_all(calls).await
     }
 
     /// Refuses an order to end the log until the next one can begin: ending is irreversible.
@@ -355,7 +371,9 @@ impl NodeContext {
         if log_public_key.is_empty() {
             return Ok(());
         }
-        if let Some(repair) = time_repair.filter(|_| command.origin == *self.newest_origin()) {
+        if let Some(repair) = time_repair
+            && command.origin == *self.newest_origin()
+        {
             self.check_clock_for(repair)?;
         }
 
@@ -364,13 +382,14 @@ impl NodeContext {
         if found.ready || command.origin != *self.newest_origin() {
             return Ok(());
         }
+
         let missing = found
             .voters
             .iter()
             .chain(&found.witnesses)
-            .filter(|it| !it.problem.is_empty());
+            .filter(|party| !party.problem.is_empty());
         let missing: Vec<_> = missing
-            .map(|it| format!("{}: {}", it.name, it.problem))
+            .map(|party| format!("{}: {}", party.name, party.problem))
             .collect();
         Err(refused(
             Reason::SuccessorNotReady,
@@ -384,10 +403,9 @@ impl NodeContext {
     /// Refuses to repair time with a clock that the order contradicts, or that is as far ahead as
     /// the ledger.
     fn check_clock_for(&self, repair: v1::TimeRepair) -> Result<(), Status> {
-        let (clock, committed) = (
-            i128::from(time::unix_ns()),
-            i128::from(self.progress.borrow().last_committed.0),
-        );
+        let clock = i128::from(time::unix_ns());
+        let committed = i128::from(self.progress.borrow().last_committed.0);
+
         let problem = if i128::from(repair.at_unix_ns) > clock + time::STEP_MAX_NS {
             "the order was written after the time of this node's clock: one of the two clocks is \
              wrong"

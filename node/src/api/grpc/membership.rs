@@ -72,10 +72,11 @@ impl NodeContext {
     /// Fetches every member's status. An unreachable member is listed with the error.
     pub(super) async fn cluster(&self) -> ClusterStatusResponse {
         let members = self.peers.members();
-        let asked = members
+        let calls = members
             .iter()
             .map(|(node_id, member)| self.member_status(*node_id, member));
-        let nodes: Vec<NodeStatus> = futures::future::join_all(asked).await;
+        let nodes: Vec<NodeStatus> = futures::future::join_all(calls).await;
+
         let term = self.raft.metrics().borrow().current_term;
         let leader_id = match *self.leadership.borrow() {
             Leadership::NoLeader => 0,
@@ -84,6 +85,7 @@ impl NodeContext {
         };
         let failure_tolerance = self.failure_tolerance(&nodes);
         let apply_version = self.progress.borrow().apply_version;
+
         ClusterStatusResponse {
             origin: self.newest_origin().to_string(),
             leader_id,
@@ -110,15 +112,18 @@ impl NodeContext {
                 .await
                 .unwrap_or_else(|status| unknown(status.message().to_owned()));
         }
+
         let before = unix_ns();
         match tokio::time::timeout(PEER_TIMEOUT, self.peers.status(node_id)).await {
             Err(_) => unknown(format!("no answer within {} s", PEER_TIMEOUT.as_secs())),
             Ok(Err(status)) => unknown(status.message().to_owned()),
-            Ok(Ok(answer)) => {
+            Ok(Ok(response)) => {
+                // The member is assumed to have read its clock halfway through the call.
                 let middle = i128::midpoint(before.into(), unix_ns().into());
-                let offset_ms = (i128::from(answer.clock_unix_ns) - middle) / 1_000_000;
+                let offset_ms = (i128::from(response.clock_unix_ns) - middle) / 1_000_000;
                 let clock_offset_ms = i64::try_from(offset_ms).unwrap_or(i64::MAX);
-                answer.status.map_or_else(
+
+                response.status.map_or_else(
                     || unknown("an empty answer".to_owned()),
                     |status| NodeStatus {
                         clock_offset_ms,
@@ -149,8 +154,10 @@ impl NodeContext {
                 format!("the leader is node {leader}: ask it, at {address}"),
             ));
         }
-        let (api, caller) = (self.clone(), caller.clone());
+
         // In a task of its own: a caller that hangs up does not leave a change half done.
+        let api = self.clone();
+        let caller = caller.clone();
         let changing = tokio::spawn(async move { api.execute_change(&caller, request).await });
         changing
             .await
@@ -171,11 +178,13 @@ impl NodeContext {
                 ));
             }
         };
+
         let added: BTreeMap<u64, Member> = request.add.iter().cloned().map(new_member).collect();
         for (node_id, member) in &added {
             self.check_new(*node_id, member).await?;
         }
         self.check_logs_stay(&request.remove).await?;
+
         self.record_change(caller, &request, "").await?;
         let changed = self
             .change_to(added, request.clone(), Instant::now() + within)
@@ -198,9 +207,11 @@ impl NodeContext {
         if !Feature::MembershipAudit.is_in(self.progress.borrow().apply_version) {
             return Ok(());
         }
+
+        // The text must be a valid purpose, and a character has up to four bytes.
         let not_made: String = not_made
             .chars()
-            .filter(|it| !it.is_control())
+            .filter(|letter| !letter.is_control())
             .take(ACCESS_TEXT_BYTES_MAX / 4)
             .collect();
         let access = self.access(caller, v1::AccessKind::Membership, &not_made)?;
@@ -220,6 +231,7 @@ impl NodeContext {
         for (node_id, member) in &added {
             self.add_learner(*node_id, member, until).await?;
         }
+
         let payloads = if request.lose_payloads {
             PayloadPolicy::MayBeLost
         } else {
@@ -231,6 +243,7 @@ impl NodeContext {
         }
         self.remove(request.remove.into_iter().collect(), payloads)
             .await?;
+
         Ok(ChangeMembershipResponse {
             voters: self.peers.voters(),
         })
@@ -251,14 +264,16 @@ impl NodeContext {
             }
             None => (),
         }
-        let answer = self.probe(member).await;
+
+        let probed = self.probe(member).await;
         let unreachable = |reason| {
             retryable_status(
                 Reason::MemberUnreachable,
                 format!("{member} does not answer ({reason}); the membership has not changed"),
             )
         };
-        let status = answer.map_err(unreachable)?.status.unwrap_or_default();
+        let status = probed.map_err(unreachable)?.status.unwrap_or_default();
+
         self.check_release(member, &status)?;
         match status.node_id {
             found if found == node_id => Ok(()),
@@ -290,7 +305,7 @@ impl NodeContext {
         let mut reason = "no answer in time".to_owned();
         while Instant::now() < until {
             match tokio::time::timeout_at(until, self.peers.probe(member)).await {
-                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Ok(response)) => return Ok(response),
                 Ok(Err(status)) => status.message().clone_into(&mut reason),
                 Err(_) => break,
             }
@@ -311,19 +326,22 @@ impl NodeContext {
             return Ok(());
         }
         let was_member = self.peers.members().contains_key(&node_id);
+
         let caught_up = tokio::time::timeout_at(until, async {
             tokio::select! {
                 caught_up = self.catch_up(node_id, member) => caught_up?,
                 () = self.wait_until_stalled(node_id) => return Err(deadline_exceeded(Reason::DidNotCatchUp, format!("{member} makes no progress"))),
             }
+
             // The apply version may have been raised meanwhile. From now on the node is a member,
             // and is checked before any raise.
-            let answer = self.probe(member).await.map_err(|reason| {
+            let probed = self.probe(member).await.map_err(|reason| {
                 retryable_status(Reason::MemberUnreachable, format!("{member}: {reason}"))
             })?;
-            self.check_release(member, &answer.status.unwrap_or_default())
+            self.check_release(member, &probed.status.unwrap_or_default())
         });
         let caught_up = caught_up.await;
+
         let error = match caught_up {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error,
@@ -338,6 +356,7 @@ impl NodeContext {
         if was_member {
             return Err(error);
         }
+
         let removed = self
             .change(
                 ChangeMembers::RemoveNodes(BTreeSet::from([node_id])),
@@ -368,6 +387,7 @@ impl NodeContext {
                 .replication
                 .as_ref()
                 .and_then(|all| all.get(&node_id).copied()?);
+
             if before.replace((steps, matched)) == Some((steps, matched)) {
                 return;
             }
@@ -386,6 +406,7 @@ impl NodeContext {
             .map_err(changed_status)?
             .log_id
             .index;
+
         for _ in 0..ROUNDS_MAX {
             let began = Instant::now();
             self.replicated(node_id, goal).await?;
@@ -407,6 +428,7 @@ impl NodeContext {
                 .is_some_and(|matched| matched.index >= index),
             None => true,
         });
+
         match ended.await {
             Ok(seen) if seen.replication.is_some() => Ok(()),
             Ok(_) => Err(no_leader("the leader changed: retry")),
@@ -429,6 +451,7 @@ impl NodeContext {
             })
             .await?;
         }
+
         self.change(ChangeMembers::AddVoterIds(added), RemovalMode::Leave)
             .await
     }
@@ -439,6 +462,7 @@ impl NodeContext {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
         let staying: BTreeSet<u64> = voters.difference(&node_ids).copied().collect();
         let leaving: BTreeSet<u64> = voters.intersection(&node_ids).copied().collect();
+
         if !leaving.is_empty() {
             // Raft itself refuses to remove all voters.
             if let PayloadPolicy::RepairedBy(until) = payloads
@@ -448,6 +472,7 @@ impl NodeContext {
                 self.wait_repaired(until, "no voter was removed", enough)
                     .await?;
             }
+
             // A leader that removes itself steps down, so it could not perform a second step.
             let removed = if leaving.contains(&self.peers.node_id()) {
                 RemovalMode::Leave
@@ -457,15 +482,17 @@ impl NodeContext {
             self.change(ChangeMembers::RemoveVoters(leaving), removed)
                 .await?;
         }
+
         let learners: BTreeSet<u64> = self
             .peers
             .members()
             .into_keys()
-            .filter(|it| node_ids.contains(it))
+            .filter(|node| node_ids.contains(node))
             .collect();
         if learners.is_empty() || learners.contains(&self.peers.node_id()) {
             return Ok(());
         }
+
         if let PayloadPolicy::RepairedBy(until) = payloads {
             let meanwhile = format!("node {learners:?} is no longer a voter, but still a learner");
             self.wait_repaired(until, &meanwhile, |survey| {

@@ -49,7 +49,10 @@ pub(super) async fn blocking<T: Send + 'static>(
 impl OpenLog {
     /// Returns the node, if the log was still growing when the call came.
     pub(super) fn live(&self) -> Option<&NodeContext> {
-        self.router.node().ok().filter(|_| self.ended.is_none())
+        if self.ended.is_some() {
+            return None;
+        }
+        self.router.node().ok()
     }
 
     /// Checks the caller's role. The roles of the newest log apply to every log.
@@ -87,6 +90,7 @@ impl OpenLog {
                 is_unsigned: ended.is_unsigned,
             }));
         }
+
         let api = self.router.node()?;
         let published = api
             .published
@@ -97,6 +101,7 @@ impl OpenLog {
         if state.log() != self.log {
             return Err(log_ended(&api.newest_origin()));
         }
+
         Ok(published.map(|published| CheckpointView {
             state,
             published,
@@ -243,16 +248,17 @@ pub(super) fn tenant(entry: &[u8]) -> Option<String> {
     if !core.tenant_id.is_empty() {
         return Some(core.tenant_id);
     }
+
     match core.body? {
         v1::entry_core::Body::Event(recorded) => {
             let event: v1::Event = prost::Message::decode(recorded.event).ok()?;
             Some(event.tenant_id)
         }
         v1::entry_core::Body::Command(signed) => named_tenant(&signed),
-        v1::entry_core::Body::ErasureDeferred(it) => named_tenant(&it.command?),
-        v1::entry_core::Body::InheritedCollector(it) => Some(it.tenant_id),
-        v1::entry_core::Body::Rejection(it) => {
-            Some(it.tenant_id).filter(|tenant| !tenant.is_empty())
+        v1::entry_core::Body::ErasureDeferred(deferred) => named_tenant(&deferred.command?),
+        v1::entry_core::Body::InheritedCollector(collector) => Some(collector.tenant_id),
+        v1::entry_core::Body::Rejection(rejection) => {
+            (!rejection.tenant_id.is_empty()).then_some(rejection.tenant_id)
         }
         v1::entry_core::Body::Containment(change) => change
             .targets
@@ -289,6 +295,7 @@ impl LogRouter {
             Self::Archive(archive) => archive.log.size.log(),
         };
         let log = log.unwrap_or(own);
+
         let (ended, grants) = match (self, caller) {
             (Self::Node(_), _) if log == own => (None, Vec::new()),
             (Self::Node(api), _) => (Some(api.ended_log(log).await?), Vec::new()),
@@ -306,6 +313,7 @@ impl LogRouter {
                 )
             }
         };
+
         Ok(OpenLog {
             router: self.clone(),
             log,
@@ -315,24 +323,24 @@ impl LogRouter {
     }
 
     pub(super) async fn open_for<T: Sync>(&self, request: &Request<T>) -> Result<OpenLog, Status> {
-        let number = |name: &'static str| {
-            let read = request.metadata().get(name).map(|given| {
-                given
-                    .to_str()
-                    .ok()
-                    .and_then(|text| text.parse::<u32>().ok())
-            });
-            read.map(|it| {
-                it.ok_or_else(|| {
-                    malformed(
-                        Reason::Malformed,
-                        format!("the metadata {name} must be the number of a log"),
-                    )
-                })
+        let number = |name: &'static str| -> Result<Option<u32>, Status> {
+            let Some(value) = request.metadata().get(name) else {
+                return Ok(None);
+            };
+            let parsed = value
+                .to_str()
+                .ok()
+                .and_then(|text| text.parse::<u32>().ok());
+            parsed.map(Some).ok_or_else(|| {
+                malformed(
+                    Reason::Malformed,
+                    format!("the metadata {name} must be the number of a log"),
+                )
             })
-            .transpose()
         };
-        let (mut log, known) = (number(logs::LOG)?, number(logs::NEWEST_LOG)?.unwrap_or(0));
+        let mut log = number(logs::LOG)?;
+        let known = number(logs::NEWEST_LOG)?.unwrap_or(0);
+
         if let Self::Node(api) = self {
             // A response from one log would look complete to a caller that knows no other.
             if known < api.state.view().log() {
@@ -340,6 +348,7 @@ impl LogRouter {
             }
             log = log.or(Some(known));
         }
+
         self.open(log, Some(&caller(request)?)).await
     }
 }

@@ -43,38 +43,38 @@ impl NodeContext {
             TenantScope::Tenant(&request.tenant_id),
         )?;
         let limit = page(request.page_size)?;
+
         let known = self.read_applied(outlets::all).await?;
-        let is_asked_for = |it: &OutletAt| {
-            let tenant = it.outlet.tenant_id.as_str();
+        let is_visible = |row: &OutletAt| {
+            let tenant = row.outlet.tenant_id.as_str();
             request.tenant_id == "*" || tenant == "*" || tenant == request.tenant_id
         };
         // Rows are in key order, which differs from id order.
         let by_id: BTreeMap<String, OutletAt> = known
             .into_iter()
-            .filter(is_asked_for)
-            .map(|it| (it.outlet.outlet_id.clone(), it))
+            .filter(is_visible)
+            .map(|row| (row.outlet.outlet_id.clone(), row))
             .collect();
+
+        // One row more than the limit shows whether another page follows.
         let mut found: Vec<OutletAt> = by_id
             .into_values()
-            .filter(|it| it.outlet.outlet_id > request.after_outlet_id)
+            .filter(|row| row.outlet.outlet_id > request.after_outlet_id)
             .take(limit + 1)
             .collect();
         let is_last = found.len() <= limit;
         found.truncate(limit);
-        let next_after = if is_last {
-            String::new()
-        } else {
-            found
-                .last()
-                .map(|it| it.outlet.outlet_id.clone())
-                .unwrap_or_default()
+        let next_after = match found.last() {
+            Some(last) if !is_last => last.outlet.outlet_id.clone(),
+            _ => String::new(),
         };
+
         let problems = self.problems_of_members().await;
         let outlets = self
             .read_applied(move |applied| {
                 found
                     .into_iter()
-                    .map(|it| status(applied, it, &problems))
+                    .map(|row| status(applied, row, &problems))
                     .collect()
             })
             .await?;
@@ -90,7 +90,7 @@ impl NodeContext {
         self.read_applied(move |applied| {
             let known: Vec<Outlet> = outlets::all(applied)?
                 .into_iter()
-                .map(|it| it.outlet)
+                .map(|row| row.outlet)
                 .collect();
             let problems = settings.problems(&known).into_iter();
             Ok(problems
@@ -102,25 +102,25 @@ impl NodeContext {
 
     /// Fetches every member's outlet problems. An unreachable member yields an error.
     async fn problems_of_members(&self) -> BTreeMap<u64, Result<Vec<OutletProblem>, String>> {
-        let asked = self.peers.members().into_keys().map(|node_id| async move {
+        let calls = self.peers.members().into_keys().map(|node_id| async move {
             if node_id == self.peers.node_id() {
+                let problems = self.outlet_problems().await;
                 return (
                     node_id,
-                    self.outlet_problems()
-                        .await
-                        .map_err(|status| status.message().to_owned()),
+                    problems.map_err(|status| status.message().to_owned()),
                 );
             }
-            let answer =
+
+            let response =
                 tokio::time::timeout(PEER_TIMEOUT, self.peers.outlet_problems(node_id)).await;
-            let problems = match answer {
+            let problems = match response {
                 Ok(Ok(problems)) => Ok(problems),
                 Ok(Err(status)) => Err(status.message().to_owned()),
                 Err(_) => Err(format!("no answer within {} s", PEER_TIMEOUT.as_secs())),
             };
             (node_id, problems)
         });
-        futures::future::join_all(asked).await.into_iter().collect()
+        futures::future::join_all(calls).await.into_iter().collect()
     }
 
     pub(super) async fn deliveries(
@@ -133,12 +133,15 @@ impl NodeContext {
             Rpc::ListDeliveries,
             TenantScope::Tenant(&request.tenant_id),
         )?;
-        let (limit, origin) = (page(request.page_size)?, Arc::clone(&self.origin));
+
+        let limit = page(request.page_size)?;
+        let origin = Arc::clone(&self.origin);
         if (request.containment_id == 0) == request.outlet_id.is_empty() {
             return Err(Status::invalid_argument(
                 "ask for the deliveries of one containment or of one outlet",
             ));
         }
+
         let missing = format!(
             "containment {} or outlet {:?} is not known for this tenant",
             request.containment_id, request.outlet_id
@@ -166,6 +169,7 @@ impl NodeContext {
             TenantScope::Tenant(&request.tenant_id),
         )?;
         let limit = page(request.page_size)?.min(AFTER_MAX);
+
         let missing = format!(
             "containment {} is not known for this tenant",
             request.containment_id
@@ -183,20 +187,21 @@ fn status(
     problems: &BTreeMap<u64, Result<Vec<OutletProblem>, String>>,
 ) -> Result<OutletStatus, StoreFault> {
     let id = outlet.outlet.outlet_id.clone();
-    let readiness = |(node_id, said): (&u64, &Result<Vec<OutletProblem>, String>)| {
-        let problem = match said {
+    let readiness = |(node_id, reported): (&u64, &Result<Vec<OutletProblem>, String>)| {
+        let problem = match reported {
             Ok(problems) => problems
                 .iter()
                 .find(|outlet| outlet.outlet_id == id)
                 .map(|outlet| outlet.problem.clone())
                 .unwrap_or_default(),
-            Err(silent) => silent.clone(),
+            Err(failure) => failure.clone(),
         };
         OutletReadiness {
             node_id: *node_id,
             problem,
         }
     };
+
     let last = outlet
         .last
         .map(|index| delivery(store, index))
@@ -223,6 +228,7 @@ fn deliveries_of_containment(
     if containment_of(store, request.containment_id, &request.tenant_id)?.is_none() {
         return Ok(None);
     }
+
     let mut deliveries = Vec::new();
     let mut after = EntryIndex(request.after_index);
     // The index mixes events with deliveries, so scan several pages of it.
@@ -240,6 +246,7 @@ fn deliveries_of_containment(
             deliveries.extend(delivery(store, index)?);
             after = index;
         }
+
         if is_last {
             return Ok(Some(ListDeliveriesResponse {
                 deliveries,
@@ -248,6 +255,7 @@ fn deliveries_of_containment(
             }));
         }
     }
+
     Ok(Some(ListDeliveriesResponse {
         deliveries,
         next_after: after.0,
@@ -263,12 +271,13 @@ fn deliveries_of_outlet(
 ) -> Result<Option<ListDeliveriesResponse>, StoreFault> {
     let known = outlets::all(store)?
         .into_iter()
-        .find(|it| it.outlet.outlet_id == request.outlet_id);
-    let is_of =
-        |it: &OutletAt| request.tenant_id == "*" || it.outlet.tenant_id == request.tenant_id;
-    let Some(outlet) = known.filter(is_of).map(|it| it.outlet) else {
+        .find(|row| row.outlet.outlet_id == request.outlet_id);
+    let is_visible =
+        |row: &OutletAt| request.tenant_id == "*" || row.outlet.tenant_id == request.tenant_id;
+    let Some(outlet) = known.filter(is_visible).map(|row| row.outlet) else {
         return Ok(None);
     };
+
     let indexes = outlets::deliveries_of_outlet(
         store,
         &request.outlet_id,
@@ -284,20 +293,23 @@ fn deliveries_of_outlet(
         .into_iter()
         .filter_map(|index| delivery(store, index).transpose())
         .collect::<Result<_, _>>()?;
+
+    // Pending messages are listed on the first page only.
     let waiting = if request.after_index == 0 {
         outlets::waiting(store, origin, &outlet, Direction::Ascending, PENDING_MAX)?
     } else {
         Vec::new()
     };
-    let pending = waiting.into_iter().map(|it| PendingDelivery {
-        entry_index: it.entry.0,
-        ordinal: it.ordinal,
-        jti: it.jti,
-        change_unix_ns: it.committed.0,
-        containment_id: it.containment,
-        signal: Some(it.signal),
-        escalated: it.is_escalated,
+    let pending = waiting.into_iter().map(|message| PendingDelivery {
+        entry_index: message.entry.0,
+        ordinal: message.ordinal,
+        jti: message.jti,
+        change_unix_ns: message.committed.0,
+        containment_id: message.containment,
+        signal: Some(message.signal),
+        escalated: message.is_escalated,
     });
+
     Ok(Some(ListDeliveriesResponse {
         deliveries,
         next_after,
@@ -312,6 +324,7 @@ fn delivery(store: &impl Store, index: EntryIndex) -> Result<Option<RecordedDeli
     let Some(Body::OutletDelivery(delivery)) = core.body else {
         return Ok(None);
     };
+
     let about = outlets::core(store, EntryIndex(delivery.entry_index))?.unwrap_or_default();
     Ok(Some(RecordedDelivery {
         index: index.0,
@@ -328,12 +341,12 @@ fn containment_of(
     id: u64,
     tenant: &str,
 ) -> Result<Option<ContainmentSummary>, StoreFault> {
-    let is_of = |it: &ContainmentSummary| {
-        it.targets
-            .first()
-            .is_some_and(|of| tenant == "*" || of.tenant_id == "*" || of.tenant_id == tenant)
+    let is_visible = |containment: &ContainmentSummary| {
+        containment.targets.first().is_some_and(|target| {
+            tenant == "*" || target.tenant_id == "*" || target.tenant_id == tenant
+        })
     };
-    Ok(outlets::containment(store, id)?.filter(is_of))
+    Ok(outlets::containment(store, id)?.filter(is_visible))
 }
 
 fn after_containment(
@@ -348,6 +361,7 @@ fn after_containment(
     containment.order = listing::operator_decision(store, EntryIndex(containment.cause_index))?;
     containment.release =
         listing::operator_decision(store, EntryIndex(containment.released_by_index))?;
+
     let indexes = outlets::after_containment(
         store,
         request.containment_id,
@@ -359,16 +373,22 @@ fn after_containment(
     } else {
         0
     };
+
     let mut entries = Vec::new();
     for index in indexes {
         let Some(exact) = listing::entry(store, index)? else {
             continue;
         };
+
         // A tenant must not see what another tenant's agents did under the kill switch. Deliveries
         // belong to no tenant.
-        let is_seen =
-            request.tenant_id == "*" || tenant(&exact).is_none_or(|of| of == request.tenant_id);
-        let Some((_, core)) = entry::parse(&exact).filter(|_| is_seen) else {
+        let is_visible = request.tenant_id == "*"
+            || tenant(&exact).is_none_or(|owner| owner == request.tenant_id);
+        if !is_visible {
+            continue;
+        }
+
+        let Some((_, core)) = entry::parse(&exact) else {
             continue;
         };
         let carried_out = listing::carried_out(store, &core)?.map(denied);
@@ -382,6 +402,7 @@ fn after_containment(
             carried_out,
         });
     }
+
     let rejected_unknown = !names_rejected(store)?;
     Ok(Some(AfterContainmentResponse {
         containment: Some(containment),

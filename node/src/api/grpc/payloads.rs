@@ -105,13 +105,16 @@ impl Payloads for NodeContext {
         request: Request<GetRetentionRequest>,
     ) -> Result<Response<RetentionReport>, Status> {
         let caller = caller(&request)?;
-        let asked = request.into_inner();
+        let request = request.into_inner();
         self.check_role(
             &caller,
             Rpc::GetRetention,
-            TenantScope::Tenant(&asked.tenant_id),
+            TenantScope::Tenant(&request.tenant_id),
         )?;
-        self.retention_of(asked.tenant_id).await.map(Response::new)
+
+        self.retention_of(request.tenant_id)
+            .await
+            .map(Response::new)
     }
 }
 
@@ -126,15 +129,17 @@ impl NodeContext {
         &self,
         read: impl FnOnce(&Vault, &StateStore) -> Result<T, VaultError> + Send + 'static,
     ) -> Result<T, Status> {
-        let (vault, store) = (Arc::clone(self.payloads.vault()), self.state.clone());
+        let vault = Arc::clone(self.payloads.vault());
+        let store = self.state.clone();
         blocking(move || read(&vault, &store).map_err(|error| vault_status(&error))).await
     }
 
     /// Waits, with a timeout, until this node has applied an entry.
     async fn applied_through(&self, index: u64) -> Result<(), Status> {
         self.waiters.note();
+
         let mut progress = self.progress.clone();
-        let applied = progress.wait_for(|seen| seen.tree_size > TreeSize(index));
+        let applied = progress.wait_for(|current| current.tree_size > TreeSize(index));
         match tokio::time::timeout(APPLY_TIMEOUT, applied).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(not_applied(index)),
@@ -142,33 +147,31 @@ impl NodeContext {
     }
 
     async fn retention_of(&self, tenant_id: String) -> Result<RetentionReport, Status> {
-        let (vault, tenant) = (self.payloads.vault().clone(), tenant_id.clone());
+        let vault = self.payloads.vault().clone();
+        let tenant = tenant_id.clone();
         let read = move |state: &StateDb| -> Result<_, StoreFault> {
             let holds = payloads::holds(state, &tenant, HOLDS_MAX)?;
             let totals = vault.totals(&tenant);
-            let oldest = totals.as_ref().ok().and_then(|totals| totals.oldest);
-            let committed = |index| {
-                Some(
-                    proofline_ledger::entry::parse(&vault.entry(state, index).ok()??)?
-                        .1
-                        .committed_unix_ns,
-                )
+
+            let committed_at = |index| {
+                let entry = vault.entry(state, index).ok()??;
+                let (_, core) = proofline_ledger::entry::parse(&entry)?;
+                Some(core.committed_unix_ns)
             };
-            let oldest = oldest.map(|index| (index, committed(index)));
-            Ok((
-                listing::apply_version(state)?,
-                payloads::retention(state, &tenant)?,
-                holds,
-                totals,
-                oldest,
-            ))
+            let oldest = totals.as_ref().ok().and_then(|totals| totals.oldest);
+            let oldest = oldest.map(|index| (index, committed_at(index)));
+
+            let version = listing::apply_version(state)?;
+            let retention = payloads::retention(state, &tenant)?;
+            Ok((version, retention, holds, totals, oldest))
         };
         let (version, retention, holds, totals, oldest) = self.read_applied(read).await?;
         let totals = totals.map_err(|error| vault_status(&error))?;
+
         Ok(RetentionReport {
             floor_days: payloads::retention_floor(version),
-            days: retention.as_ref().map_or(0, |it| it.days),
-            set_by_index: retention.map_or(0, |it| it.set_by.0),
+            days: retention.as_ref().map_or(0, |retention| retention.days),
+            set_by_index: retention.map_or(0, |retention| retention.set_by.0),
             payloads: totals.payloads,
             bytes: totals.bytes,
             oldest_index: oldest.map_or(0, |(index, _)| index.0),
@@ -198,12 +201,14 @@ fn paced<T: Send + 'static>(
     responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
     permit: QueryPermit,
 ) -> ResponseStream<T> {
-    let ((sender, receiver), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
+    let (sender, receiver) = mpsc::channel(1);
+    // The timeout's error needs a channel of its own, because the other one is full by then.
+    let (timeout_sender, timed_out) = oneshot::channel();
+
     tokio::spawn(async move {
-        let (mut responses, _permit) = (
-            std::pin::pin!(responses.take_until(sender.closed())),
-            permit,
-        );
+        let mut responses = std::pin::pin!(responses.take_until(sender.closed()));
+        let _permit = permit;
+
         while let Some(response) = responses.next().await {
             if tokio::time::timeout(SLOW_READER_TIMEOUT, sender.send(response))
                 .await
@@ -213,13 +218,17 @@ fn paced<T: Send + 'static>(
                     "the caller read nothing for {} s",
                     SLOW_READER_TIMEOUT.as_secs()
                 );
-                return drop(late.send(deadline_exceeded(Reason::AnswerTooLong, message)));
+                return drop(
+                    timeout_sender.send(deadline_exceeded(Reason::AnswerTooLong, message)),
+                );
             }
         }
     });
+
     Box::pin(
-        ReceiverStream::new(receiver)
-            .chain(stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) })),
+        ReceiverStream::new(receiver).chain(
+            stream::once(timed_out).filter_map(|status| async move { status.ok().map(Err) }),
+        ),
     )
 }
 

@@ -63,11 +63,11 @@ impl PeerService {
         Self(api)
     }
 
-    fn check_caller<T>(&self, request: &Request<T>, about: PeerCallKind) -> Result<(), Status> {
-        self.check(request.extensions().get(), about)
+    fn check_caller<T>(&self, request: &Request<T>, kind: PeerCallKind) -> Result<(), Status> {
+        self.check(request.extensions().get(), kind)
     }
 
-    fn check(&self, caller: Option<&tls::Caller>, about: PeerCallKind) -> Result<(), Status> {
+    fn check(&self, caller: Option<&tls::Caller>, kind: PeerCallKind) -> Result<(), Status> {
         let identity = match caller.map(|caller| (caller.channel, &caller.identity)) {
             Some((tls::Channel::Plaintext, _)) => return Ok(()),
             Some((tls::Channel::Tls, Some(identity))) => identity,
@@ -77,12 +77,9 @@ impl PeerService {
                 ));
             }
         };
-        match (
-            self.0
-                .peers
-                .membership_of(identity.node_name().unwrap_or_default()),
-            about,
-        ) {
+
+        let name = identity.node_name().unwrap_or_default();
+        match (self.0.peers.membership_of(name), kind) {
             (PeerMembership::Member | PeerMembership::MembershipUnknown, _)
             | (PeerMembership::NonMember, PeerCallKind::Raft) => Ok(()),
             (PeerMembership::NonMember, PeerCallKind::Service)
@@ -100,27 +97,22 @@ impl PeerService {
     /// it was initialized with the id of a node that ran before. A single call may be meant for a
     /// previous owner of this address.
     fn check_target_directory<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let DirectoryMatch::Another {
-            duration: for_so_long,
-        } = self.0.directories.match_request(request.metadata())
+        let DirectoryMatch::Another { duration } =
+            self.0.directories.match_request(request.metadata())
         else {
             return Ok(());
         };
+
         let node_id = self.0.peers.node_id();
-        if for_so_long >= WRONG_DIRECTORY_TIMEOUT
-            && self
-                .0
-                .raft
-                .metrics()
-                .borrow()
-                .last_log_index
-                .unwrap_or_default()
-                == 0
-        {
-            self.0
-                .failures
-                .report(Failure::DirectoryReplaced { node_id });
+        if duration >= WRONG_DIRECTORY_TIMEOUT {
+            let last_log_index = self.0.raft.metrics().borrow().last_log_index;
+            if last_log_index.unwrap_or_default() == 0 {
+                self.0
+                    .failures
+                    .report(Failure::DirectoryReplaced { node_id });
+            }
         }
+
         Err(refused(
             Reason::OtherDirectory,
             format!(
@@ -131,12 +123,12 @@ impl PeerService {
     }
 
     async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
-        let answer = transport::append_entries(&self.0.raft, &self.0.newest_origin(), request)
+        let response = transport::append_entries(&self.0.raft, &self.0.newest_origin(), request)
             .await
             .map_err(|error| peer_status(&error))?;
         Ok(AppendEntriesResponse {
             commit_may_wait: !self.0.waiters.are_expected(),
-            ..answer
+            ..response
         })
     }
 
@@ -150,12 +142,13 @@ impl PeerService {
         let Some(identity) = identity else {
             return request.get_ref().node_id;
         };
-        let is_it = |member: &Member| Some(member.name.as_str()) == identity.node_name();
+
+        let is_sender = |member: &Member| Some(member.name.as_str()) == identity.node_name();
         self.0
             .peers
             .members()
             .into_iter()
-            .find(|(_, member)| is_it(member))
+            .find(|(_, member)| is_sender(member))
             .map_or(0, |(node, _)| node)
     }
 }
@@ -193,24 +186,26 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::AppendStreamStream>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
+
         let call = Arc::new((
             self.clone(),
             request.extensions().get::<tls::Caller>().cloned(),
         ));
         // An open stream would keep this node from shutting down.
-        let answers = request
-            .into_inner()
-            .take_until(stopped(&self.0.raft))
-            .then(move |request| {
-                let call = Arc::clone(&call);
-                async move {
-                    let (rpc, caller) = &*call;
-                    // The caller may have been removed since the stream began.
-                    rpc.check(caller.as_ref(), PeerCallKind::Raft)?;
-                    rpc.append(request?).await
-                }
-            });
-        Ok(Response::new(Box::pin(answers)))
+        let responses =
+            request
+                .into_inner()
+                .take_until(stopped(&self.0.raft))
+                .then(move |request| {
+                    let call = Arc::clone(&call);
+                    async move {
+                        let (rpc, caller) = &*call;
+                        // The caller may have been removed since the stream began.
+                        rpc.check(caller.as_ref(), PeerCallKind::Raft)?;
+                        rpc.append(request?).await
+                    }
+                });
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn request_vote(
@@ -227,6 +222,7 @@ impl Peer for PeerService {
                 "this node has no log yet, so it does not vote",
             ));
         }
+
         let response = transport::request_vote(&self.0.raft, request.into_inner()).await;
         response
             .map(Response::new)
@@ -242,6 +238,7 @@ impl Peer for PeerService {
         if self.0.clock.borrow().now() == ClockVerdict::Disagrees {
             return Err(SubmissionError::ClockNotTrusted.into());
         }
+
         handover::take_over(&self.0.raft, request.into_inner())
             .await
             .map(|()| Response::new(TakeOverResponse {}))
@@ -274,10 +271,9 @@ impl Peer for PeerService {
         request: Request<ProposeRequest>,
     ) -> Result<Response<ProposeResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0
-            .submit_here(submission(request.into_inner())?)
-            .await
-            .map(Response::new)
+
+        let item = submission(request.into_inner())?;
+        self.0.submit_here(item).await.map(Response::new)
     }
 
     async fn propose_stream(
@@ -294,17 +290,16 @@ impl Peer for PeerService {
         request: Request<CosignRequest>,
     ) -> Result<Response<CosignResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        let asked = request.into_inner();
-        let root = Hash::from_slice(&asked.root)
+
+        let request = request.into_inner();
+        let root = Hash::from_slice(&request.root)
             .ok_or_else(|| Status::invalid_argument("the root is not 32 bytes"))?;
-        let cosignature = self
-            .0
-            .cosigner
-            .cosign(SignedTree {
-                size: TreeSize(asked.size),
-                root,
-            })
-            .await;
+        let tree = SignedTree {
+            size: TreeSize(request.size),
+            root,
+        };
+
+        let cosignature = self.0.cosigner.cosign(tree).await;
         let cosignature = cosignature.map_err(|error| cosign_status(&error))?;
         Ok(Response::new(CosignResponse {
             unix_s: cosignature.unix_s,
@@ -317,11 +312,12 @@ impl Peer for PeerService {
         request: Request<CheckCommitmentRequest>,
     ) -> Result<Response<CheckCommitmentResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        let said = request
+        let commitment = request
             .into_inner()
             .commitment
             .ok_or_else(|| Status::invalid_argument("no commitment is named"))?;
-        let opinion = self.0.checker.opinion(said).await;
+
+        let opinion = self.0.checker.opinion(commitment).await;
         let opinion = opinion.ok_or_else(|| {
             Status::unavailable("this node has not computed so much, or has gone beyond it")
         })?;
@@ -335,6 +331,7 @@ impl Peer for PeerService {
         request: Request<GetStatusRequest>,
     ) -> Result<Response<GetStatusResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
+
         let status = self.0.own_status().await?;
         let outlets = if request.get_ref().outlets {
             self.0.outlet_problems().await?
@@ -364,6 +361,7 @@ impl Peer for PeerService {
         self.check_caller(&request, PeerCallKind::Service)?;
         let shown_by = self.sender(&request);
         let shown = request.into_inner().checkpoint;
+
         let gossip = self.0.gossip();
         let own = gossip.published_note().unwrap_or_default();
         if shown != own {
@@ -371,6 +369,7 @@ impl Peer for PeerService {
             // disconnects.
             drop(tokio::spawn(async move { gossip.compare(shown_by, shown).await }).await);
         }
+
         Ok(Response::new(PublishedCheckpoint {
             checkpoint: own,
             node_id: self.0.peers.node_id(),
@@ -458,6 +457,7 @@ impl Peer for PeerService {
         request: Request<FetchEndedLogRequest>,
     ) -> Result<Response<Self::FetchEndedLogStream>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
+
         let log = request.get_ref().log;
         if self.0.ended_log(log).await?.is_unsigned {
             return Err(retryable_status(
@@ -465,6 +465,7 @@ impl Peer for PeerService {
                 format!("this copy of log {log} lacks the collectors' signatures"),
             ));
         }
+
         let files = self
             .0
             .state
@@ -492,6 +493,7 @@ impl Peer for PeerService {
                 "the caller's certificate names no node of this trust domain",
             ));
         }
+
         self.0
             .share_keys(request.into_inner())
             .await
@@ -540,15 +542,21 @@ impl NodeContext {
         let node_id = self.peers.node_id();
         let member = self.peers.members().remove(&node_id).unwrap_or_default();
         let read = |applied: &StateDb| Ok((listing::head(applied)?, indexed_commitment(applied)?));
-        let (head, answered) = self.read_applied(read).await?;
+        let (head, indexed) = self.read_applied(read).await?;
+
         let (state, applied) = {
             let metrics = self.raft.metrics();
-            let seen = metrics.borrow();
-            (seen.state, seen.last_applied.map_or(0, |at| at.index))
+            let current = metrics.borrow();
+            (
+                current.state,
+                current.last_applied.map_or(0, |log_id| log_id.index),
+            )
         };
-        // Raft's own figure is read a moment apart from the state.
+        // Raft's own figure is read a moment apart from the state, so the index that belongs to
+        // this very head is preferred.
         let exact = self.history.borrow().index_of(head.size);
         let round = self.neighbours.borrow().clone();
+
         Ok(NodeStatus {
             node_id,
             name: member.name,
@@ -567,7 +575,7 @@ impl NodeContext {
                 .as_ref()
                 .map_or(0, |published| published.size.0),
             commitment_size: self.confirmed.borrow().size.0,
-            answered_size: answered.map_or(0, |of| of.size.0),
+            answered_size: indexed.map_or(0, |commitment| commitment.size.0),
             clock_offset_ms: 0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: self.commit.to_owned(),

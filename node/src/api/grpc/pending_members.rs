@@ -17,7 +17,7 @@ const CATCH_UP_TIMEOUT_S: u32 = 86_400;
 impl NodeContext {
     /// Returns once nobody is pending.
     pub(crate) async fn add_pending_members(self) {
-        let mut told = String::new();
+        let mut last_problem = String::new();
         loop {
             let problem = match self.add_running_members().await {
                 Ok(pending) if pending.is_empty() => return,
@@ -31,13 +31,14 @@ impl NodeContext {
                 ),
                 Err(error) => error.to_string(),
             };
-            if problem != told {
+
+            if problem != last_problem {
                 tracing::warn!(
                     problem,
                     "the new nodes of the recovery are not all members yet"
                 );
             }
-            told = problem;
+            last_problem = problem;
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
@@ -61,6 +62,7 @@ impl NodeContext {
                 {
                     continue;
                 }
+
                 let Member {
                     name,
                     peer_address,
@@ -80,6 +82,7 @@ impl NodeContext {
                 self.change_members(&Caller::Certified("recovery order".into()), request)
                     .await?;
             }
+
             pending.remove(&node_id);
             pending_members::write(&self.data_dir, &pending)?;
         }

@@ -37,20 +37,23 @@ pub(super) fn receipt(
         ));
     }
     let root = LogHash::from_bytes(tree.root().map_err(fault)?.0);
+
     let origin = KeyName::parse(origin).map_err(|error| Status::internal(error.to_string()))?;
     let key = VerifierKey::new(
         origin.clone(),
         SignatureType::Ed25519,
         log_key.verifying_key().as_bytes(),
-    );
-    let key = key.map_err(|error| Status::internal(error.to_string()))?;
+    )
+    .map_err(|error| Status::internal(error.to_string()))?;
+
+    let leaf = proofline_proto::logs::within(index.0);
     let mut receipt = CoseReceipt {
         algorithm: ReceiptAlgorithm::Ed25519,
         key_id: key.id(),
         origin,
-        subject: proofline_verifier::EntryIndex(proofline_proto::logs::within(index.0)),
+        subject: proofline_verifier::EntryIndex(leaf),
         size: TreeSize(view.size().leaves()),
-        index: proofline_verifier::EntryIndex(proofline_proto::logs::within(index.0)),
+        index: proofline_verifier::EntryIndex(leaf),
         path: path
             .iter()
             .map(|hash| LogHash::from_bytes(hash.0))
@@ -58,6 +61,7 @@ pub(super) fn receipt(
         signature: [0; 64],
     };
     receipt.signature = log_key.sign(&receipt.signed_bytes(&root)).to_bytes();
+
     Ok(GetReceiptResponse {
         receipt: receipt.encode(),
         checkpoint: view.published.note.clone(),

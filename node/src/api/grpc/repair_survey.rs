@@ -30,15 +30,20 @@ impl RepairSurvey {
         let (Some(own), Some(other)) = (self.0.get(&node), self.0.get(&source)) else {
             return false;
         };
-        let reached = own.reached.iter().find(|it| it.node_id == source);
+
+        let reached = own.reached.iter().find(|cursor| cursor.node_id == source);
         node == source
-            || reached
-                .is_some_and(|it| it.incarnation == other.incarnation && it.number >= other.last)
+            || reached.is_some_and(|cursor| {
+                cursor.incarnation == other.incarnation && cursor.number >= other.last
+            })
     }
 
     /// Tells whether `node` has whatever was acknowledged while `voters` were the voters.
     fn is_complete(&self, node: u64, voters: &BTreeSet<u64>) -> bool {
-        let seen = voters.iter().filter(|of| self.has_seen(node, **of)).count();
+        let seen = voters
+            .iter()
+            .filter(|voter| self.has_seen(node, **voter))
+            .count();
         seen >= voters.len() - voters.len() / 2
     }
 
@@ -53,12 +58,11 @@ impl RepairSurvey {
         staying: &BTreeSet<u64>,
         voters: &BTreeSet<u64>,
     ) -> bool {
-        staying
+        let complete = staying
             .iter()
             .filter(|node| self.is_complete(**node, voters))
-            .count()
-            * 2
-            > staying.len()
+            .count();
+        complete * 2 > staying.len()
     }
 
     /// Returns whether a majority of `staying` has scanned each reachable node of `leaving`.
@@ -67,18 +71,17 @@ impl RepairSurvey {
         leaving: &BTreeSet<u64>,
         staying: &BTreeSet<u64>,
     ) -> bool {
-        let is_seen = |of: u64| {
-            staying
+        let is_seen = |source: u64| {
+            let seen_by = staying
                 .iter()
-                .filter(|node| self.has_seen(**node, of))
-                .count()
-                * 2
-                > staying.len()
+                .filter(|node| self.has_seen(**node, source))
+                .count();
+            seen_by * 2 > staying.len()
         };
         leaving
             .iter()
-            .filter(|of| self.0.contains_key(of))
-            .all(|of| is_seen(*of))
+            .filter(|node| self.0.contains_key(node))
+            .all(|node| is_seen(*node))
     }
 }
 
@@ -98,6 +101,7 @@ impl NodeContext {
             if enough(&survey) {
                 return Ok(());
             }
+
             if Instant::now() >= until {
                 let silent = if silent.is_empty() {
                     String::new()
@@ -116,26 +120,27 @@ impl NodeContext {
 
     async fn survey(&self) -> (RepairSurvey, BTreeSet<u64>) {
         let members: BTreeSet<u64> = self.peers.members().into_keys().collect();
-        let asked = members.iter().map(|node| async move {
+        let calls = members.iter().map(|node| async move {
             if *node == self.peers.node_id() {
                 return Some((*node, self.payloads.progress()));
             }
-            let answer = tokio::time::timeout(PEER_TIMEOUT, self.peers.status(*node))
+            let response = tokio::time::timeout(PEER_TIMEOUT, self.peers.status(*node))
                 .await
                 .ok()?
                 .ok()?;
-            Some((*node, answer.status?.payloads?))
+            Some((*node, response.status?.payloads?))
         });
-        let said: BTreeMap<u64, PayloadProgress> = futures::future::join_all(asked)
+        let reported: BTreeMap<u64, PayloadProgress> = futures::future::join_all(calls)
             .await
             .into_iter()
             .flatten()
             .collect();
+
         let silent = members
             .into_iter()
-            .filter(|node| !said.contains_key(node))
+            .filter(|node| !reported.contains_key(node))
             .collect();
-        (RepairSurvey(said), silent)
+        (RepairSurvey(reported), silent)
     }
 }
 

@@ -25,6 +25,7 @@ impl NodeContext {
         } else {
             self.founders.to_vec()
         };
+
         let node = request.node_id;
         if let Err(refused) = shared_keys::check(&request, &self.origin, &registered, unix_ns()) {
             tracing::warn!(node, %refused, "refused to give the shared keys to a node");
@@ -37,6 +38,7 @@ impl NodeContext {
             };
             return Err(denied(reason, refused.to_string()));
         }
+
         let log_key = match &request.log_public_key[..] {
             [] => self.log_keys.first().cloned(),
             successor => Some(
@@ -46,6 +48,7 @@ impl NodeContext {
                     .ok_or_else(|| Status::not_found("this node does not have that log key"))?,
             ),
         };
+
         let outlets = self.outlets.clone();
         let reading = tokio::task::spawn_blocking(move || {
             shared_keys::own(log_key.as_ref(), outlets.keys.as_deref())
@@ -56,6 +59,7 @@ impl NodeContext {
         let keys = keys.map_err(|error| {
             Status::unavailable(format!("cannot read the outlet keys: {error}"))
         })?;
+
         tracing::info!(
             node,
             "gave the log key and the outlet keys to a registered node"

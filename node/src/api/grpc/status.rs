@@ -33,6 +33,7 @@ pub(super) fn replayed_entry(status: &Status) -> Result<Option<EntryIndex>, Inva
     let Some(mut info) = info.filter(|info| info.reason == Reason::CommandReplayed.as_str()) else {
         return Ok(None);
     };
+
     let value = info.metadata.remove(REPLAYED_ENTRY);
     match value.as_deref().map(str::parse::<u64>) {
         Some(Ok(index)) => Ok(Some(EntryIndex(index))),
@@ -48,7 +49,9 @@ pub(super) fn replayed_entry(status: &Status) -> Result<Option<EntryIndex>, Inva
 pub(super) fn retry_stale_signature_check(status: Status, newest: &str) -> Status {
     let info = tonic_types::StatusExt::get_details_error_info(&status)
         .filter(|info| info.reason == Reason::SignatureDoesNotVerify.as_str());
-    match info.and_then(|info| info.metadata.get("log")?.parse::<u32>().ok()) {
+    let checked_log = info.and_then(|info| info.metadata.get("log")?.parse::<u32>().ok());
+
+    match checked_log {
         Some(checked) if checked < logs::number(newest) => refusal_status(&Refusal::LogEnding {
             successor: newest.to_owned(),
         }),
@@ -59,14 +62,15 @@ pub(super) fn retry_stale_signature_check(status: Status, newest: &str) -> Statu
 /// Maps a refusal by the state machine to a gRPC status.
 #[must_use]
 pub(super) fn refusal_status(refusal: &Refusal) -> Status {
-    answer(refusal).status(refusal.to_string())
+    status_builder(refusal).status(refusal.to_string())
 }
 
-fn answer(refusal: &Refusal) -> StatusBuilder {
+fn status_builder(refusal: &Refusal) -> StatusBuilder {
     use Code::{
         Aborted, AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied,
         ResourceExhausted, Unavailable,
     };
+
     match refusal {
         Refusal::Malformed(_) => StatusBuilder::new(InvalidArgument, Reason::Malformed),
         Refusal::TooLarge { limit, .. } => {
@@ -328,12 +332,11 @@ pub(super) fn beyond_commitment(covered: u64) -> Status {
 /// Denies a time window to a caller who may not see the entries that prove it, and gives the
 /// equivalent index range.
 pub(super) fn ask_by_index(resolved: &LineageQuestion) -> Status {
-    // By index, an end at 0 is none. Entry 0 is the genesis and carries no key, so the answer is
-    // the same.
-    let (from, to) = (
-        resolved.from_index,
-        resolved.to_index.max(logs::start(resolved.from_index) + 1),
-    );
+    // In a query by index, an end of 0 means no end. Entry 0 is the genesis and carries no key, so
+    // including it does not change the answer.
+    let from = resolved.from_index;
+    let to = resolved.to_index.max(logs::start(resolved.from_index) + 1);
+
     let message = format!(
         "a window of time may need entries of other tenants as proof. Without a role for all \
          tenants, ask for the same window by index: --from {from} --to {to}"

@@ -54,28 +54,23 @@ pub(super) type SubmitResult = Result<ProposeResponse, Status>;
 impl NodeContext {
     /// Submits one item and waits until this node has applied it.
     pub(super) async fn submit(&self, item: item::Item) -> SubmitResult {
-        match self.route().await? {
-            Route::Here => self.submit_here(item).await,
-            Route::Node(leader) => {
-                self.waiters.note();
-                let request = ForwardedRequest::of(&item);
-                let answer = self
-                    .peers
-                    .propose(
-                        leader,
-                        ProposeRequest {
-                            item: Some(Item { item: Some(item) }),
-                        },
-                    )
-                    .await;
-                self.applied(
-                    leader,
-                    answer.map_err(|status| self.forwarded_status(leader, status))?,
-                    request,
-                )
-                .await
-            }
-        }
+        let leader = match self.route().await? {
+            Route::Here => return self.submit_here(item).await,
+            Route::Node(leader) => leader,
+        };
+
+        self.waiters.note();
+        let forwarded = ForwardedRequest::of(&item);
+        let request = ProposeRequest {
+            item: Some(Item { item: Some(item) }),
+        };
+        let response = self
+            .peers
+            .propose(leader, request)
+            .await
+            .map_err(|status| self.forwarded_status(leader, status))?;
+
+        self.verify_applied(leader, response, forwarded).await
     }
 
     /// Maps the leader's error. One without details came from the connection, so the submission may
@@ -95,53 +90,58 @@ impl NodeContext {
     async fn admit(&self, item: item::Item) -> Result<PendingSubmission, Status> {
         // Commands and access records have priority, so that load does not delay operators and
         // investigators.
-        let goes_first = matches!(item, item::Item::Command(_) | item::Item::Access(_));
+        let has_priority = matches!(item, item::Item::Command(_) | item::Item::Access(_));
+
         Ok(match self.prepare(item).await? {
-            CheckedSubmission::New(submission) if goes_first => {
+            CheckedSubmission::New(submission) if has_priority => {
                 PendingSubmission::Waiting(self.inbox.admit_command(*submission)?)
             }
             CheckedSubmission::New(submission) => {
                 PendingSubmission::Waiting(self.inbox.admit(*submission)?)
             }
-            CheckedSubmission::Answered(answer) => PendingSubmission::Answered(answer),
+            CheckedSubmission::Answered(response) => PendingSubmission::Answered(response),
         })
     }
 
     /// Parses an item and checks its signatures, once, before it takes queue capacity.
     async fn prepare(&self, item: item::Item) -> Result<CheckedSubmission, Status> {
-        let (work, origin) = (ParseCost::of(&item), self.newest_origin());
-        let checked = run_by_cost(work, move || (prepare(&item, &origin), item)).await;
+        let cost = ParseCost::of(&item);
+        let origin = self.newest_origin();
+        let checked = run_by_cost(cost, move || (prepare(&item, &origin), item)).await;
         let (prepared, item) = checked.map_err(|_| Status::internal("parsing was interrupted"))?;
+
         let prepared = match prepared? {
+            // A signature covers the log's origin, so an item that was signed for an ended log
+            // looks forged to the newest one.
             PreparedItem::Refused(forged @ Refusal::Forged { .. }) => {
-                let response = self
-                    .of_ended_log(item, forged)
-                    .await
-                    .map(CheckedSubmission::Answered);
+                let response = self.of_ended_log(item, forged).await;
                 return response
+                    .map(CheckedSubmission::Answered)
                     .map_err(|status| retry_stale_signature_check(status, &self.newest_origin()));
             }
             PreparedItem::Refused(refusal) => return Err(refusal_status(&refusal)),
             prepared => prepared,
         };
+
         if let item::Item::Command(command) = &item {
             self.check_raise(command).await?;
             self.check_successor(command).await?;
         }
-        Ok(CheckedSubmission::New(Box::new(Submission::new(
-            Item { item: Some(item) },
-            prepared,
-        ))))
+
+        let submission = Submission::new(Item { item: Some(item) }, prepared);
+        Ok(CheckedSubmission::New(Box::new(submission)))
     }
 
     /// Finds the leader, waiting for an election in progress.
     pub(super) async fn route(&self) -> Result<Route, Status> {
         let mut leadership = self.leadership.clone();
-        let known = |seen: &Leadership| matches!(seen, Leadership::Here | Leadership::Other(_));
-        let Ok(Ok(seen)) = tokio::time::timeout(LEADER_TIMEOUT, leadership.wait_for(known))
+        let has_leader =
+            |current: &Leadership| matches!(current, Leadership::Here | Leadership::Other(_));
+        let waited = tokio::time::timeout(LEADER_TIMEOUT, leadership.wait_for(has_leader))
             .await
-            .map(|seen| seen.map(|seen| *seen))
-        else {
+            .map(|found| found.map(|current| *current));
+
+        let Ok(Ok(current)) = waited else {
             // A skewed clock keeps this node from campaigning, and is what the operator has to fix.
             return Err(match self.clock.borrow().now() {
                 ClockVerdict::Disagrees => SubmissionError::ClockNotTrusted.into(),
@@ -150,7 +150,8 @@ impl NodeContext {
                 }
             });
         };
-        match seen {
+
+        match current {
             Leadership::Other(leader) => Ok(Route::Node(leader)),
             Leadership::Here
             | Leadership::Elected
@@ -161,46 +162,45 @@ impl NodeContext {
 
     /// Waits until this node has applied what the leader acknowledged, and verifies it against its
     /// own log: the leader is not trusted.
-    async fn applied(
+    async fn verify_applied(
         &self,
         leader: u64,
         response: ProposeResponse,
         request: ForwardedRequest,
     ) -> SubmitResult {
+        use propose_response::Outcome::{Appended, Commanded, Opened, Recorded};
+
         let mut progress = self.progress.clone();
-        let reached = progress.wait_for(|seen| seen.applied >= Some(LogIndex(response.log_index)));
+        let reached =
+            progress.wait_for(|current| current.applied >= Some(LogIndex(response.log_index)));
         match tokio::time::timeout(APPLY_TIMEOUT, reached).await {
             Ok(Ok(_)) => (),
             Ok(Err(_)) | Err(_) => return Err(SubmissionError::FateUnknown.into()),
         }
+
+        // The entry may be in a log that has ended since.
         let state = match &response.outcome {
-            Some(propose_response::Outcome::Commanded(said)) => {
-                self.state_with(EntryIndex(said.index)).await?
-            }
-            Some(propose_response::Outcome::Appended(said)) => {
-                self.state_with(EntryIndex(said.first_index)).await?
-            }
+            Some(Commanded(claimed)) => self.state_with(EntryIndex(claimed.index)).await?,
+            Some(Appended(claimed)) => self.state_with(EntryIndex(claimed.first_index)).await?,
             _ => self.state.view(),
         };
-        let is_true = match (&response.outcome, request) {
-            (
-                Some(propose_response::Outcome::Commanded(said)),
-                ForwardedRequest::Command(command),
-            ) => entry::is_command_at(&*state, EntryIndex(said.index), &command),
-            (Some(propose_response::Outcome::Appended(said)), ForwardedRequest::Other) => {
-                entry::is_receipt_of(&*state, said)
+
+        let is_confirmed = match (&response.outcome, request) {
+            (Some(Commanded(claimed)), ForwardedRequest::Command(command)) => {
+                entry::is_command_at(&*state, EntryIndex(claimed.index), &command)
             }
-            (
-                Some(propose_response::Outcome::Opened(_) | propose_response::Outcome::Recorded(_)),
-                ForwardedRequest::Other,
-            ) => Ok(true),
+            (Some(Appended(claimed)), ForwardedRequest::Other) => {
+                entry::is_receipt_of(&*state, claimed)
+            }
+            (Some(Opened(_) | Recorded(_)), ForwardedRequest::Other) => Ok(true),
             (Some(_), ForwardedRequest::Command(_) | ForwardedRequest::Other) | (None, _) => {
                 Ok(false)
             }
         };
-        if is_true.map_err(|fault| fault_status(&fault))? {
+        if is_confirmed.map_err(|fault| fault_status(&fault))? {
             return Ok(response);
         }
+
         tracing::error!(
             leader,
             log_index = response.log_index,
@@ -225,26 +225,24 @@ impl NodeContext {
                 return Err(refusal);
             }
         };
-        let mut progress = self.progress.clone();
+
         // If this node does not catch up in time, the check below fails.
-        drop(
-            tokio::time::timeout(
-                APPLY_TIMEOUT,
-                progress.wait_for(|seen| seen.tree_size.0 > index.0),
-            )
-            .await,
-        );
+        let mut progress = self.progress.clone();
+        let reached = progress.wait_for(|current| current.tree_size.0 > index.0);
+        drop(tokio::time::timeout(APPLY_TIMEOUT, reached).await);
+
+        // The index may come from the leader, which must not be able to disclose another entry.
         let entry = self.entry_in_any_log(index).await?;
-        let is_it = entry::parse(&entry)
+        let is_same_command = entry::parse(&entry)
             .is_some_and(|(_, core)| core.body == Some(v1::entry_core::Body::Command(command)));
-        if is_it {
-            Ok(v1::SubmitCommandResponse {
-                index: index.0,
-                entry,
-            })
-        } else {
-            Err(refusal)
+        if !is_same_command {
+            return Err(refusal);
         }
+
+        Ok(v1::SubmitCommandResponse {
+            index: index.0,
+            entry,
+        })
     }
 
     /// Submits a stream of batches to this node's own inbox. Responses are in batch order.
@@ -254,6 +252,7 @@ impl NodeContext {
     {
         let (sender, tickets) = mpsc::channel(STREAM_WINDOW);
         let api = self.clone();
+
         // Ends with the batches, at the first refusal, or when the response stream is dropped.
         tokio::spawn(async move {
             let mut batches = std::pin::pin!(batches);
@@ -262,15 +261,17 @@ impl NodeContext {
                     Ok(item) => api.admit_with_backpressure(item).await,
                     Err(status) => Err(status),
                 };
+
                 let is_last = admitted.is_err();
                 if sender.send(admitted).await.is_err() || is_last {
                     return;
                 }
             }
         });
-        until_refused(
-            ReceiverStream::new(tickets).then(|admitted| async move { admitted?.settle().await }),
-        )
+
+        let responses =
+            ReceiverStream::new(tickets).then(|admitted| async move { admitted?.settle().await });
+        until_refused(responses)
     }
 
     async fn admit_with_backpressure(&self, item: item::Item) -> Result<PendingSubmission, Status> {
@@ -278,7 +279,7 @@ impl NodeContext {
             CheckedSubmission::New(submission) => {
                 PendingSubmission::Waiting(self.inbox.admit_with_backpressure(*submission).await?)
             }
-            CheckedSubmission::Answered(answer) => PendingSubmission::Answered(answer),
+            CheckedSubmission::Answered(response) => PendingSubmission::Answered(response),
         })
     }
 
@@ -292,35 +293,40 @@ impl NodeContext {
     where
         S: Stream<Item = Result<item::Item, Status>> + Send + 'static,
     {
-        let (sender, requests) = mpsc::channel(1);
-        let (refuse, refused) = mpsc::channel(1);
+        let (request_sender, requests) = mpsc::channel(1);
+        let (refusal_sender, refusals) = mpsc::channel(1);
         let waiters = self.waiters.clone();
+        let batches = batches.inspect(move |_| waiters.note());
         tokio::spawn(self.forwarding.clone().forward_stream(
-            batches.inspect(move |_| waiters.note()),
-            sender,
-            refuse,
+            batches,
+            request_sender,
+            refusal_sender,
         ));
-        let answers: Streaming<ProposeResponse> = self
+
+        let responses: Streaming<ProposeResponse> = self
             .peers
             .propose_stream(leader, ReceiverStream::new(requests))
             .await
             .map_err(|status| self.forwarded_status(leader, status))?;
+
         let api = self.clone();
-        let settled = answers.then(move |answer| {
+        let verified = responses.then(move |response| {
             let api = api.clone();
             async move {
-                api.applied(
-                    leader,
-                    answer.map_err(|status| api.forwarded_status(leader, status))?,
-                    ForwardedRequest::Other,
-                )
-                .await
+                match response {
+                    Ok(response) => {
+                        api.verify_applied(leader, response, ForwardedRequest::Other)
+                            .await
+                    }
+                    Err(status) => Err(api.forwarded_status(leader, status)),
+                }
             }
         });
+
         // A refusal by this node follows the responses to all earlier batches.
-        let refused =
-            ReceiverStream::new(refused).map(|refused| refused.map(|never| match never {}));
-        Ok(until_refused(settled.chain(refused)))
+        let refusals =
+            ReceiverStream::new(refusals).map(|refusal| refusal.map(|never| match never {}));
+        Ok(until_refused(verified.chain(refusals)))
     }
 }
 
@@ -353,6 +359,7 @@ impl ParseCost {
         let item::Item::Batch(batch) = item else {
             return Self::Small;
         };
+
         let is_small = batch.events.len() <= INLINE_EVENTS_MAX
             && batch.events.iter().map(Bytes::len).sum::<usize>() <= INLINE_BYTES_MAX;
         if is_small { Self::Small } else { Self::Large }
@@ -361,12 +368,12 @@ impl ParseCost {
 
 /// Runs small work inline, and large work on a blocking thread.
 async fn run_by_cost<T: Send + 'static>(
-    work: ParseCost,
-    what: impl FnOnce() -> T + Send + 'static,
+    cost: ParseCost,
+    work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
-    match work {
-        ParseCost::Small => Ok(what()),
-        ParseCost::Large => tokio::task::spawn_blocking(what).await,
+    match cost {
+        ParseCost::Small => Ok(work()),
+        ParseCost::Large => tokio::task::spawn_blocking(work).await,
     }
 }
 
@@ -375,12 +382,12 @@ fn prepare(item: &item::Item, origin: &str) -> Result<PreparedItem, Status> {
         item::Item::Batch(_)
         | item::Item::OpenLane(_)
         | item::Item::Command(_)
-        | item::Item::Access(_) => Ok(PreparedItem::new(
-            Item {
+        | item::Item::Access(_) => {
+            let item = Item {
                 item: Some(item.clone()),
-            },
-            origin,
-        )),
+            };
+            Ok(PreparedItem::new(item, origin))
+        }
         item::Item::Genesis(_)
         | item::Item::Checkpoint(_)
         | item::Item::Delivery(_)
@@ -395,6 +402,7 @@ enum CheckedSubmission {
     Answered(ProposeResponse),
 }
 
+/// An admitted item, whose response may still be outstanding.
 enum PendingSubmission {
     Waiting(SubmissionTicket),
     Answered(ProposeResponse),
@@ -404,13 +412,15 @@ impl PendingSubmission {
     async fn settle(self) -> SubmitResult {
         match self {
             Self::Waiting(ticket) => settle(ticket).await,
-            Self::Answered(answer) => Ok(answer),
+            Self::Answered(response) => Ok(response),
         }
     }
 }
 
+/// Waits until a submission is applied, and converts its outcome to a response.
 async fn settle(ticket: SubmissionTicket) -> SubmitResult {
     let applied = ticket.result().await?;
+
     let outcome = match applied.outcome {
         Outcome::Appended(receipt) => propose_response::Outcome::Appended(receipt),
         Outcome::Opened(opened) => propose_response::Outcome::Opened(opened),
@@ -430,6 +440,7 @@ async fn settle(ticket: SubmissionTicket) -> SubmitResult {
             return Err(Status::internal("the outcome of another kind of item"));
         }
     };
+
     Ok(ProposeResponse {
         log_index: applied.log_index.0,
         outcome: Some(outcome),
@@ -443,9 +454,9 @@ where
 {
     stream::unfold(Some(Box::pin(responses)), |responses| async move {
         let mut responses = responses?;
-        let answer = responses.next().await?;
-        let rest = answer.is_ok().then_some(responses);
-        Some((answer, rest))
+        let response = responses.next().await?;
+        let rest = response.is_ok().then_some(responses);
+        Some((response, rest))
     })
 }
 

@@ -25,6 +25,7 @@ impl NodeContext {
         } else {
             Rpc::SubmitCommand
         };
+
         let tenant = match action.as_ref().map_or(Owner::NoTenant, owner_of) {
             Owner::Tenant(tenant) => {
                 return self.check_role(caller, rpc, TenantScope::Tenant(tenant));
@@ -39,6 +40,7 @@ impl NodeContext {
                     .await?
             }
         };
+
         self.check_role(caller, rpc, TenantScope::OwnerTenant(tenant.as_deref()))
     }
 }
@@ -64,14 +66,15 @@ fn tenant_of_containment(applied: &StateDb, id: u64) -> Result<Option<String>, S
         id.saturating_sub(1),
         1,
     )?;
-    let found = next.into_iter().find(|it| it.containment_id == id);
-    Ok(found
-        .and_then(|it| it.targets.into_iter().next())
-        .map(|target| target.tenant_id))
+
+    let found = next
+        .into_iter()
+        .find(|containment| containment.containment_id == id);
+    let target = found.and_then(|containment| containment.targets.into_iter().next());
+    Ok(target.map(|target| target.tenant_id))
 }
 
 fn tenant_of_hold(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {
-    Ok(listing::hold(applied, id)?
-        .and_then(|it| it.target)
-        .map(|target| target.tenant_id))
+    let target = listing::hold(applied, id)?.and_then(|hold| hold.target);
+    Ok(target.map(|target| target.tenant_id))
 }

@@ -52,6 +52,7 @@ impl OpenLog {
             ));
         }
         check_purpose(&request.purpose)?;
+
         self.check_role(
             &caller,
             Rpc::ReadTenantRecord,
@@ -59,15 +60,17 @@ impl OpenLog {
         )?;
         self.record_and_cover(&caller, &query, &request.purpose)
             .await?;
+
         let permit = self.router.lineage_limiter().admit(&caller.to_string())?;
-        let (log, (pages, taken)) = (self.clone(), mpsc::channel(PAGES_AHEAD));
+        let log = self.clone();
+        let (pages, receiver) = mpsc::channel(PAGES_AHEAD);
         tokio::task::spawn_blocking(move || {
             if let Err(status) = log.send_record(&caller, &request, &pages) {
                 send(&pages, Err(status));
             }
             drop(permit);
         });
-        Ok(Box::pin(ReceiverStream::new(taken)))
+        Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 
     /// Records the access, and waits until this node can prove it. Before apply version 3, and for
@@ -80,6 +83,7 @@ impl OpenLog {
     ) -> Result<(), Status> {
         let live = self.live();
         let mut covered = v1::LineageQuestion::default();
+
         if live.is_some_and(|api| Feature::EntryKinds.is_in(api.progress.borrow().apply_version)) {
             self.record(
                 caller,
@@ -109,6 +113,8 @@ impl OpenLog {
                 to_unix_ns,
                 ..Default::default()
             };
+
+            // With the prefix, the purpose may exceed its limit, so it is cut to fit.
             let mut purpose = format!(
                 "record of tenant {}{}{purpose}",
                 query.tenant_id,
@@ -117,6 +123,7 @@ impl OpenLog {
             while check_purpose(&purpose).is_err() {
                 purpose.pop();
             }
+
             self.record(
                 caller,
                 AccessKind::EvidenceExport,
@@ -125,6 +132,7 @@ impl OpenLog {
             )
             .await?;
         }
+
         if let Some(api) = live {
             let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
             api.covered(&covered).await?;
@@ -140,12 +148,14 @@ impl OpenLog {
         request: &ReadTenantRecordRequest,
         pages: &PageSender,
     ) -> Result<(), Status> {
-        let (deadline, view) = (Instant::now() + RESPONSE_TIMEOUT, self.view()?);
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
+        let view = self.view()?;
         let tenant = request.query.as_ref().map_or("", |query| &query.tenant_id);
         let check = || {
             self.check_role(caller, Rpc::ReadTenantRecord, TenantScope::Tenant(tenant))
                 .and_then(|()| check_deadline(deadline))
         };
+
         let ConsistentView {
             frozen,
             published,
@@ -161,6 +171,7 @@ impl OpenLog {
             !pages.is_closed() && check().is_ok()
         });
         let mut record = check().and(begun.map_err(lineage_status))?;
+
         while let Some(mut page) = record.next_page().map_err(fault)? {
             check()?;
             page.proof

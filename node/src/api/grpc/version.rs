@@ -19,6 +19,7 @@ impl NodeContext {
         let Some(Action::RaiseApplyVersion(raise)) = action else {
             return Ok(());
         };
+
         let nodes = self.cluster().await.nodes;
         let reasons = nodes.iter().filter_map(|node| match known(node) {
             _ if !node.error.is_empty() => {
@@ -34,6 +35,7 @@ impl NodeContext {
         if reasons.is_empty() {
             return Ok(());
         }
+
         let message = format!(
             "every member must know apply version {}, but {}",
             raise.to,

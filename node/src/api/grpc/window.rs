@@ -31,7 +31,10 @@ impl NodeContext {
         if question.to_index != 0 {
             return Ok(());
         }
-        let (mut size, mut covered) = (None, None);
+
+        // These record how far the wait got, for the error after a timeout.
+        let mut size = None;
+        let mut covered = None;
         let covering = async {
             let size = *size.insert(self.log_size().await.map_err(not_recorded)?);
             self.covered_at_last(question, size, &mut covered).await
@@ -55,6 +58,7 @@ impl NodeContext {
             self.published_over(size).await?;
             Ok::<_, Status>(size)
         };
+
         let late = || {
             let seconds = COVERAGE_TIMEOUT.as_secs();
             retryable_status(
@@ -68,8 +72,10 @@ impl NodeContext {
     }
 
     async fn published_over(&self, size: TreeSize) -> Result<(), Status> {
-        wait_until(&self.published, |it| {
-            it.as_ref().is_some_and(|published| published.size >= size)
+        wait_until(&self.published, |latest| {
+            latest
+                .as_ref()
+                .is_some_and(|published| published.size >= size)
         })
         .await
     }
@@ -81,11 +87,9 @@ impl NodeContext {
             Route::Here => here,
             Route::Node(leader) => {
                 let status = self.peers.status(leader).await?.status;
-                here.max(TreeSize(
-                    status
-                        .ok_or_else(|| no_leader("the leader did not report the log's size"))?
-                        .tree_size,
-                ))
+                let status =
+                    status.ok_or_else(|| no_leader("the leader did not report the log's size"))?;
+                here.max(TreeSize(status.tree_size))
             }
         })
     }
@@ -97,6 +101,8 @@ impl NodeContext {
         covered: &mut Option<TreeSize>,
     ) -> Result<(), Status> {
         wait_until(&self.progress, |progress| progress.tree_size >= size).await?;
+
+        // A query without keys needs only a checkpoint, not a state commitment.
         if question.starts.is_empty() {
             *covered = self
                 .published
@@ -105,14 +111,15 @@ impl NodeContext {
                 .map(|published| published.size);
             return self.published_over(size).await;
         }
-        let mut answers = self.index_updates.clone();
+
+        let mut index_updates = self.index_updates.clone();
         loop {
-            answers.mark_unchanged();
-            let of = question.clone();
-            match self
-                .read_applied(move |state| reach(&state.frozen(), &of, size))
-                .await?
-            {
+            index_updates.mark_unchanged();
+            let query = question.clone();
+            let coverage = self
+                .read_applied(move |state| reach(&state.frozen(), &query, size))
+                .await?;
+            match coverage {
                 QueryCoverage::Whole => return Ok(()),
                 QueryCoverage::Short(short) => *covered = Some(short),
                 // Fail fast: it could take long here, and another node may have a commitment.
@@ -120,7 +127,7 @@ impl NodeContext {
                     return Err(lineage_status(LineageFault::NothingCommitted));
                 }
             }
-            answers.changed().await.map_err(|_| ended())?;
+            index_updates.changed().await.map_err(|_| ended())?;
         }
     }
 }
@@ -129,6 +136,7 @@ fn behind(size: Option<TreeSize>, covered: Option<TreeSize>) -> Status {
     let Some(size) = size else {
         return not_recorded(no_leader("the leader did not report the log's size"));
     };
+
     let how_far = match covered {
         Some(covered) => format!(
             "only {covered} can be proven now: retry, or query a window that ends there \
@@ -144,11 +152,12 @@ fn behind(size: Option<TreeSize>, covered: Option<TreeSize>) -> Status {
 }
 
 async fn wait_until<T>(
-    what: &watch::Receiver<T>,
-    is_there: impl FnMut(&T) -> bool,
+    receiver: &watch::Receiver<T>,
+    condition: impl FnMut(&T) -> bool,
 ) -> Result<(), Status> {
-    what.clone()
-        .wait_for(is_there)
+    receiver
+        .clone()
+        .wait_for(condition)
         .await
         .map(drop)
         .map_err(|_| ended())

@@ -1,3 +1,5 @@
+//! The timeout until the response to a client's call begins.
+
 use std::time::Duration;
 
 use axum::{
@@ -18,6 +20,7 @@ pub(super) async fn enforce_deadline(timeout: Duration, request: Request, next: 
     if request.uri().path() == UNBOUNDED {
         return next.run(request).await;
     }
+
     match tokio::time::timeout(timeout, next.run(request)).await {
         Ok(response) => response,
         Err(_) => request_timed_out(timeout)

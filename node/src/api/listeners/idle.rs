@@ -1,3 +1,5 @@
+//! The idle timeout of an HTTP connection.
+
 use std::{
     io,
     pin::Pin,
@@ -40,6 +42,7 @@ impl<S> IdleTimeout<S> {
             self.deadline.as_mut().reset(Instant::now() + self.timeout);
             return polled;
         }
+
         ready!(self.deadline.as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }

@@ -1,3 +1,5 @@
+//! An HTTP server with resource limits, for clients that may be unauthenticated.
+
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{Extension, Router};
@@ -40,10 +42,9 @@ pub(super) async fn serve(
     shutdown: CancellationToken,
 ) {
     let mut connections = std::pin::pin!(connections);
-    let (open, permits) = (
-        TaskTracker::new(),
-        Arc::new(Semaphore::new(limits.connections)),
-    );
+    let tasks = TaskTracker::new();
+    let permits = Arc::new(Semaphore::new(limits.connections));
+
     loop {
         let connection = tokio::select! {
             () = shutdown.cancelled() => break,
@@ -52,18 +53,22 @@ pub(super) async fn serve(
         let Some(Ok(connection)) = connection else {
             break;
         };
+
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             tracing::debug!(address = %connection.caller().address, "too many connections are open: a new one was closed");
             continue;
         };
-        let (routes, shutdown) = (routes.clone(), shutdown.clone());
-        open.spawn(async move {
+
+        let routes = routes.clone();
+        let shutdown = shutdown.clone();
+        tasks.spawn(async move {
             serve_one(connection, routes, limits, shutdown).await;
             drop(permit);
         });
     }
-    open.close();
-    open.wait().await;
+
+    tasks.close();
+    tasks.wait().await;
 }
 
 async fn serve_one(
@@ -74,6 +79,7 @@ async fn serve_one(
 ) {
     let caller: Option<Caller> = Caller::of(connection.caller());
     let service = TowerToHyperService::new(routes.layer(Extension(caller)));
+
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
@@ -85,6 +91,7 @@ async fn serve_one(
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(HEAD_BYTES_MAX);
+
     let stream = TokioIo::new(IdleTimeout::new(connection, limits.idle));
     let mut serving = std::pin::pin!(builder.serve_connection(stream, service));
     tokio::select! {
@@ -92,6 +99,8 @@ async fn serve_one(
         () = shutdown.cancelled() => (),
         () = sleep(limits.age) => (),
     }
+
+    // Requests in flight may finish, but a slow client cannot keep the connection for ever.
     serving.as_mut().graceful_shutdown();
     drop(tokio::time::timeout(limits.idle, serving).await);
 }

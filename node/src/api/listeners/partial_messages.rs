@@ -1,3 +1,5 @@
+//! Bounds the memory that partially received gRPC messages take.
+
 use std::{
     pin::Pin,
     sync::Arc,
@@ -72,6 +74,7 @@ impl LimitedBody {
             );
             return Ok(());
         }
+
         let more = u32::try_from(bytes - held).map_err(|_| AdmissionError::Full)?;
         let more = Arc::clone(&self.permits)
             .try_acquire_many_owned(more)
@@ -95,6 +98,7 @@ impl Body for LimitedBody {
         let Some(frame) = ready!(Pin::new(&mut self.inner).poll_frame(cx)).transpose()? else {
             return Poll::Ready(None);
         };
+
         if let Some(data) = frame.data_ref() {
             self.messages.arrived(data);
             let claimed = self.messages.claimed();
@@ -134,6 +138,7 @@ impl FrameTracker {
                 self.unfinished += taken;
                 bytes = bytes.get(taken..).unwrap_or_default();
             }
+
             if self.unfinished >= PREFIX_BYTES && self.missing() == 0 {
                 *self = Self::default();
             }

@@ -9,17 +9,18 @@ use proofline_proto::logs;
 
 use crate::api::grpc::log_not_here;
 
-pub(super) async fn refuse(own: u32, request: Request, next: Next) -> Response {
-    let known = request
+pub(super) async fn refuse(own_log: u32, request: Request, next: Next) -> Response {
+    let callers_log = request
         .headers()
         .get(logs::NEWEST_LOG)
-        .and_then(|given| given.to_str().ok()?.parse::<u32>().ok());
-    match known
-        .filter(|known| *known > own && !request.uri().path().starts_with("/proofline.v1.Logs/"))
-    {
-        Some(known) => log_not_here(known)
-            .into_http::<axum::body::Body>()
-            .into_response(),
-        None => next.run(request).await,
+        .and_then(|header| header.to_str().ok()?.parse::<u32>().ok());
+
+    match callers_log {
+        Some(log) if log > own_log && !request.uri().path().starts_with("/proofline.v1.Logs/") => {
+            log_not_here(log)
+                .into_http::<axum::body::Body>()
+                .into_response()
+        }
+        _ => next.run(request).await,
     }
 }

@@ -30,30 +30,34 @@ const RESTORED: &str = "restored-from";
 /// Returns the key of the restored node. Refuses what any node before it had, before the long
 /// replay begins.
 pub(super) fn new_node(backup: &BackupReader, config: &Config) -> Result<v1::NodeKey, NodeError> {
-    let (node_id, public_key) = (
-        config.node_id,
-        config.node_key.verifying_key().to_bytes().to_vec(),
-    );
-    let Some(member) = config.members.iter().find(|it| it.node_id == node_id) else {
+    let node_id = config.node_id;
+    let public_key = config.node_key.verifying_key().to_bytes().to_vec();
+    let Some(member) = config
+        .members
+        .iter()
+        .find(|member| member.node_id == node_id)
+    else {
         return refuse(format!(
             "node {node_id} is not among the members of its configuration"
         ));
     };
+
     let before: Vec<_> = backup
         .heads
         .iter()
         .flat_map(v1::BackupHead::nodes)
         .collect();
     // A cosigner's name begins with the domain of its cluster.
-    let domain = before.last().and_then(|it| it.name.rsplit_once('/'));
+    let domain = before.last().and_then(|node| node.name.rsplit_once('/'));
     let name = domain.map_or_else(
         || member.name.clone(),
         |(domain, _)| format!("{domain}/{}", member.name),
     );
-    match before
+
+    let clash = before
         .iter()
-        .find(|it| it.node_id == node_id || it.public_key == public_key || it.name == name)
-    {
+        .find(|node| node.node_id == node_id || node.public_key == public_key || node.name == name);
+    match clash {
         Some(used) => refuse(format!(
             "a restored node needs a new id, name and key, and this one shares one with {}",
             used.name
@@ -73,17 +77,17 @@ pub(super) fn restore(
     config: &Config,
     payload_keys: Option<&Path>,
 ) -> Result<RestoredPayloads, NodeError> {
-    payload_keys
-        .map(|keys| backup.check_payload_keys(keys))
-        .transpose()?;
-    let (marker, newest) = (
-        config.data_dir.join(RESTORED),
-        backup
-            .heads
-            .last()
-            .map(|head| head.checkpoint.clone())
-            .unwrap_or_default(),
-    );
+    if let Some(keys) = payload_keys {
+        backup.check_payload_keys(keys)?;
+    }
+
+    let marker = config.data_dir.join(RESTORED);
+    let newest = backup
+        .heads
+        .last()
+        .map(|head| head.checkpoint.clone())
+        .unwrap_or_default();
+
     initialise(config, InitMode::Join)?;
     let dir = DataDir::open_any(&config.data_dir, &config.genesis.origin)?;
     if !StateStore::exists(&dir) {
@@ -97,6 +101,7 @@ pub(super) fn restore(
             dir.root().display()
         ));
     }
+
     payloads::restore(backup, &dir, payload_keys, config.payload_reserve)
 }
 
@@ -106,20 +111,18 @@ pub(super) fn restore(
 /// # Errors
 /// [`NodeError`] when the backup cannot be restored.
 pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
-    let (backup, began, keys) = (
-        BackupReader::open(&arguments.backup)?,
-        Instant::now(),
-        arguments.payload_keys.as_deref(),
-    );
-    keys.map(|keys| backup.check_payload_keys(keys))
-        .transpose()?;
-    let (genesis, parent) = (
-        backup.genesis()?,
-        arguments
-            .temp_dir
-            .clone()
-            .unwrap_or_else(std::env::temp_dir),
-    );
+    let backup = BackupReader::open(&arguments.backup)?;
+    let began = Instant::now();
+    let keys = arguments.payload_keys.as_deref();
+    if let Some(keys) = keys {
+        backup.check_payload_keys(keys)?;
+    }
+    let genesis = backup.genesis()?;
+
+    let parent = arguments
+        .temp_dir
+        .clone()
+        .unwrap_or_else(std::env::temp_dir);
     let path = parent.join(format!("proofline-rehearsal-{}", std::process::id()));
     if let Err(error) = fs::DirBuilder::new().mode(0o700).create(&path) {
         return refuse(format!(
@@ -128,19 +131,17 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
         ));
     }
     let scratch = ScratchDir(path);
-    let dir = DataDir::open(
-        &scratch.0,
-        NodeIdentity {
-            origin: genesis.origin.clone(),
-            node_id: 1,
-        },
-    )?;
+
+    let identity = NodeIdentity {
+        origin: genesis.origin.clone(),
+        node_id: 1,
+    };
+    let dir = DataDir::open(&scratch.0, identity)?;
     replay(&backup, &dir)?;
     crate::genesis::check(&*StateStore::open(&dir)?.0.view(), &genesis)?;
-    let (payloads, sizes) = (
-        payloads::restore(&backup, &dir, keys, DiskReserve::Bytes(0))?,
-        backup.sizes()?,
-    );
+    let payloads = payloads::restore(&backup, &dir, keys, DiskReserve::Bytes(0))?;
+
+    let sizes = backup.sizes()?;
     payloads.conclude(format!(
         "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature \
          and state commitment.\n\

@@ -72,6 +72,7 @@ impl KnownCheckpoints {
             agreed: committed,
             ..Self::default()
         };
+
         if let Some(note) = listing::checkpoint(state)? {
             known.add(state, "this node", note)?;
         }
@@ -92,24 +93,29 @@ impl KnownCheckpoints {
         for archive in options.archive.iter().chain(&of_backup) {
             known.add_archive(state, archive, committed)?;
         }
+
         let witnesses = Witnesses::new(config.witnesses.clone(), Arc::default())
             .map_err(NodeError::Witnesses)?;
-        for (name, answer) in witnesses.newest(&listing::origin(state)?).await {
+        for (name, response) in witnesses.newest(&listing::origin(state)?).await {
             let source = format!("witness {name}");
-            if let Err(problem) = answer.and_then(|note| {
+            let added = response.and_then(|note| {
                 known
                     .add(state, &source, note)
                     .map_err(|error| error.to_string())
-            }) {
+            });
+            if let Err(problem) = added {
                 known.silent.push((source, problem));
             }
         }
+
+        // A contradiction beyond the agreed entries only costs the rest of the journal. One within
+        // them means that there are two histories.
         let contradicting = known
             .found
             .iter()
-            .filter(|it| it.relation == CheckpointRelation::Contradicts)
-            .min_by_key(|it| it.size);
-        if let Some(found) = contradicting.filter(|it| it.size <= known.agreed) {
+            .filter(|found| found.relation == CheckpointRelation::Contradicts)
+            .min_by_key(|found| found.size);
+        if let Some(found) = contradicting.filter(|found| found.size <= known.agreed) {
             return two_histories(&found.source);
         }
         known.kept = if contradicting.is_some() {
@@ -129,11 +135,16 @@ impl KnownCheckpoints {
         let Ok(held) = serde_json::from_str(&text) else {
             return self.add(state, &source, format!("{}\n", text.trim()).into_bytes());
         };
-        let (mut values, own, before) = (vec![held], listing::origin(state)?, self.found.len());
+
+        let mut values = vec![held];
+        let own = listing::origin(state)?;
+        let before = self.found.len();
         let is_of_ledger = |note: &str| {
-            Checkpoint::parse_note(note.as_bytes())
-                .is_ok_and(|it| logs::split(&it.origin.to_string()).0 == logs::split(&own).0)
+            Checkpoint::parse_note(note.as_bytes()).is_ok_and(|checkpoint| {
+                logs::split(&checkpoint.origin.to_string()).0 == logs::split(&own).0
+            })
         };
+
         while let Some(value) = values.pop() {
             match value {
                 Value::String(note) if is_of_ledger(&note) => {
@@ -144,6 +155,7 @@ impl KnownCheckpoints {
                 _ => (),
             }
         }
+
         if self.found.len() == before {
             self.silent
                 .push((source, "it holds no checkpoint of this log".to_owned()));
@@ -157,11 +169,10 @@ impl KnownCheckpoints {
         else {
             return refuse(format!("{source} is not a checkpoint"));
         };
-        let (size, root, origin) = (
-            TreeSize(checkpoint.size.0),
-            Hash(*checkpoint.root.as_bytes()),
-            checkpoint.origin.to_string(),
-        );
+        let size = TreeSize(checkpoint.size.0);
+        let root = Hash(*checkpoint.root.as_bytes());
+        let origin = checkpoint.origin.to_string();
+
         let Some(log) = listing::genesis(state, size.log())?.filter(|log| log.origin == origin)
         else {
             return refuse(format!(
@@ -172,6 +183,7 @@ impl KnownCheckpoints {
         if size.log() < state.log() {
             return Ok(());
         }
+
         let is_of_log = |signature: &[u8]| {
             signed::check(&log.log_public_key, signed.text().as_bytes(), signature)
                 == signed::SignatureCheck::Authentic
@@ -185,6 +197,7 @@ impl KnownCheckpoints {
                 "the key of {origin} did not sign the checkpoint of {source}"
             ));
         }
+
         let relation = if size > listing::head(state)?.size {
             CheckpointRelation::IsLonger
         } else if LogTree::new(state, size).root()? == root {
@@ -215,6 +228,7 @@ impl KnownCheckpoints {
         if let Ok(later) = TileArchiveReader::open(path, state.log() + 1) {
             return self.add(state, &source, later.note);
         }
+
         let archived = match TileArchiveReader::open(path, state.log()) {
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound
@@ -226,10 +240,12 @@ impl KnownCheckpoints {
             }
             opened => opened?,
         };
+
         self.add(state, &source, archived.note.clone())?;
-        let Some(found) = self.found.last_mut().filter(|it| it.size > committed) else {
+        let Some(found) = self.found.last_mut().filter(|found| found.size > committed) else {
             return Ok(());
         };
+
         // The path of a last leaf is the frontier before it. So only the end of the archive is
         // read.
         let last = committed.0 - 1;
@@ -239,10 +255,9 @@ impl KnownCheckpoints {
             .into_iter()
             .rev()
             .collect();
-        let (mut tree, mut same_to) = (
-            Frontier::<LogHash>::restore(logs::within(last), peaks).unwrap_or_default(),
-            last,
-        );
+        let mut tree = Frontier::<LogHash>::restore(logs::within(last), peaks).unwrap_or_default();
+
+        let mut same_to = last;
         archived.each(last..archived.size, |index, exact| {
             tree.push(LogHash::leaf(&exact), |_, _| ());
             match listing::entry(state, EntryIndex(index))? {
@@ -254,6 +269,7 @@ impl KnownCheckpoints {
                 .extend(operator_command(&exact).map(|command| (index, command)));
             Ok::<_, NodeError>(())
         })?;
+
         if tree.root() != found.root || same_to < committed.0 {
             return two_histories(&source);
         }
@@ -264,8 +280,8 @@ impl KnownCheckpoints {
     pub(super) fn newest(&self) -> Vec<u8> {
         self.found
             .iter()
-            .max_by_key(|it| (it.size, it.note.len()))
-            .map(|it| it.note.clone())
+            .max_by_key(|found| (found.size, found.note.len()))
+            .map(|found| found.note.clone())
             .unwrap_or_default()
     }
 

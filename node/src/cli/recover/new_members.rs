@@ -34,31 +34,20 @@ pub(super) fn write(plan: &Path, name: &str, content: &[u8]) -> io::Result<()> {
 
 /// Writes what a registrar needs to admit nodes without a cluster.
 pub(super) fn write_inputs(plan: &Path, config: &Config, state: &StateDb) -> Result<(), NodeError> {
-    let (genesis, nodes, retired) = (
-        Some(config.genesis.clone()),
-        cosigners(state)?,
-        listing::retired_nodes(state)?,
-    );
-    write(
-        plan,
-        "nodes.binpb",
-        &v1::GetAdmissionInputsResponse {
-            genesis,
-            nodes,
-            retired,
-        }
-        .encode_to_vec(),
-    )?;
+    let inputs = v1::GetAdmissionInputsResponse {
+        genesis: Some(config.genesis.clone()),
+        nodes: cosigners(state)?,
+        retired: listing::retired_nodes(state)?,
+    };
+    write(plan, "nodes.binpb", &inputs.encode_to_vec())?;
+
     let own = config
         .members
         .iter()
         .filter(|member| member.node_id == config.node_id);
     let own: BTreeMap<u64, Member> = own.map(|member| (member.node_id, member.into())).collect();
-    Ok(write(
-        plan,
-        "survivor.json",
-        &serde_json::to_vec_pretty(&own).map_err(io::Error::from)?,
-    )?)
+    let own = serde_json::to_vec_pretty(&own).map_err(io::Error::from)?;
+    Ok(write(plan, "survivor.json", &own)?)
 }
 
 /// Returns the addresses of the new nodes in the order.
@@ -67,16 +56,16 @@ pub(super) fn read(
     loss: &v1::Loss,
     own: u64,
 ) -> Result<BTreeMap<u64, Member>, NodeError> {
-    let (path, new) = (
-        plan.join("members.json"),
-        loss.nodes
-            .iter()
-            .map(|node| node.node_id)
-            .filter(|node_id| *node_id != own),
-    );
+    let path = plan.join("members.json");
+    let new = loss
+        .nodes
+        .iter()
+        .map(|node| node.node_id)
+        .filter(|node_id| *node_id != own);
     if new.clone().next().is_none() {
         return Ok(BTreeMap::new());
     }
+
     match serde_json::from_slice::<BTreeMap<u64, Member>>(&archive::read(&path)?) {
         Ok(members) if members.keys().copied().eq(new) => Ok(members),
         _ => refuse(format!(
@@ -99,6 +88,7 @@ pub(super) fn install_peer_root(plan: &Path, config: &Config) -> Result<(), Node
     if !new.roots.exists() {
         return Ok(());
     }
+
     // Fails unless the certificate is for this node's key.
     Credentials::open(new.clone())?;
     for (from, to) in [

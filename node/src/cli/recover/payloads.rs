@@ -103,10 +103,8 @@ pub(super) fn restore(
         return Ok(RestoredPayloads::Skipped(reason));
     };
 
-    let ((store, _writer), vault) = (
-        StateStore::open(dir)?,
-        Vault::open(&dir.payloads(), reserve)?,
-    );
+    let (store, _writer) = StateStore::open(dir)?;
+    let vault = Vault::open(&dir.payloads(), reserve)?;
     vault
         .retention_clock()
         .start_at(listing::last_committed(&*store.view())?.0);

@@ -15,11 +15,13 @@ pub(super) fn planned(
     payloads: Option<String>,
     out: &Path,
 ) -> String {
-    let (entries, uncommitted) = (logs::within(loss.size), loss.size - committed.0);
+    let entries = logs::within(loss.size);
+    let uncommitted = loss.size - committed.0;
     let mut lines = vec![format!(
         "{origin} would end with {entries} entries. This node never saw {uncommitted} of them \
          committed.\n"
     )];
+
     lines.push("Compared with:".to_owned());
     lines.extend(known.found.iter().map(|found| {
         let relation = match found.relation {
@@ -39,18 +41,18 @@ pub(super) fn planned(
             .iter()
             .map(|(source, problem)| format!("  {source}: NOT COMPARED, {problem}")),
     );
+
     lines.push(String::new());
     lines.extend(losses(loss, known, out));
     lines.extend(payloads);
     let nodes: Vec<_> = loss.lost_nodes.iter().map(ToString::to_string).collect();
-    lines.push(format!(
-        "Nodes that are given up for good: {}.\n",
-        if nodes.is_empty() {
-            "none".to_owned()
-        } else {
-            nodes.join(", ")
-        }
-    ));
+    let nodes = if nodes.is_empty() {
+        "none".to_owned()
+    } else {
+        nodes.join(", ")
+    };
+    lines.push(format!("Nodes that are given up for good: {nodes}.\n"));
+
     lines.push(format!(
         "The log has not changed. Continue within 24 hours, with this node stopped. Run `proofline \
          access join node` on each new machine, and take the requests and {0} to the registrar who \
@@ -76,6 +78,7 @@ fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
                     and --archive that you have.";
         return vec![format!("No entry is known to be lost. {more}")];
     }
+
     let mut lines = vec![format!(
         "LOST: {} entries, {} to {}, and any after them. The new log denies every action until \
          two responders run `proofline cluster logs confirm`.",
@@ -83,6 +86,7 @@ fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
         lost.start,
         lost.end - 1
     )];
+
     if loss.set_aside > 0 {
         lines.push(format!(
             "{} entries of this node are set aside in {}/set-aside, and are not continued.",
@@ -125,5 +129,6 @@ pub(super) fn begun(successor: &str, loss: &Loss, plan: &Path) -> String {
         "readers and witnesses need a new trust policy.\n\n\
          next: proofline cluster trust-policy --install"
     };
+
     format!("This node is the only member of {successor}. {members}\nOnce the nodes run: {next}")
 }

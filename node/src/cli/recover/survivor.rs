@@ -85,6 +85,7 @@ impl Survivor {
                 config.data_dir.display()
             ));
         }
+
         let identity = NodeIdentity {
             origin: config.genesis.origin.clone(),
             node_id: config.node_id,
@@ -99,7 +100,7 @@ impl Survivor {
         let (store, writer) = StateStore::open(&dir)?;
         // Nothing is applied to this state, so all of it is on the disk.
         let (journal, writing) = RaftLog::open(&dir, Box::new(|_| Ok(())), failure::channel().0)?;
-        let mut it = Self {
+        let mut survivor = Self {
             raft_log: journal,
             _writing: JoinOnDrop(Some(writing)),
             last: LogId::default(),
@@ -107,17 +108,16 @@ impl Survivor {
             writer,
             dir,
         };
-        it.raft_log
-            .follow_state(it.store.view().position()?.applied)
-            .await?;
-        it.last = it
+
+        let applied = survivor.store.view().position()?.applied;
+        survivor.raft_log.follow_state(applied).await?;
+        let log_state = survivor
             .raft_log
             .get_log_state()
             .await
-            .map_err(read_error)?
-            .last_log_id
-            .unwrap_or_default();
-        Ok(it)
+            .map_err(read_error)?;
+        survivor.last = log_state.last_log_id.unwrap_or_default();
+        Ok(survivor)
     }
 
     /// Returns term and index of the last record.
@@ -135,6 +135,7 @@ impl Survivor {
         let scratch = ScratchDir(self.dir.state().join("recovery"));
         let dir = DataDir::open(&scratch.0, self.dir.identity().clone())?;
         self.store.copy_to(&dir)?;
+
         let (store, writer) = StateStore::open(&dir)?;
         let mut next = store.view().position()?.applied.next_index();
         let (machine, applying) = StateMachine::start(
@@ -144,7 +145,7 @@ impl Survivor {
             failure::channel().0,
         )?;
         let size = machine.progress().borrow().tree_size;
-        let mut it = RebuiltState {
+        let mut rebuilt = RebuiltState {
             machine,
             _applying: JoinOnDrop(Some(applying)),
             store,
@@ -152,15 +153,11 @@ impl Survivor {
             sizes: vec![(next, size)],
             _scratch: scratch,
         };
-        let end = end.min(
-            self.raft_log
-                .get_log_state()
-                .await
-                .map_err(read_error)?
-                .last_log_id
-                .next_index(),
-        );
+
+        let log_state = self.raft_log.get_log_state().await.map_err(read_error)?;
+        let end = end.min(log_state.last_log_id.next_index());
         tracing::info!(records = end.saturating_sub(next), "applying the journal");
+
         while next < end {
             let entries = self
                 .raft_log
@@ -170,25 +167,29 @@ impl Survivor {
             if entries.is_empty() {
                 return refuse(format!("the journal lacks record {next}"));
             }
+
+            // Entries are applied one by one, to learn the size of the log after each.
             for entry in entries {
-                it.machine.apply_entries(vec![entry]).await?;
-                let size = it.machine.progress().borrow().tree_size;
+                rebuilt.machine.apply_entries(vec![entry]).await?;
+                let size = rebuilt.machine.progress().borrow().tree_size;
                 next += 1;
+
                 // A majority cosigned everything before a successor, and the successor's first
                 // entries follow from that.
-                if next <= self.raft_log.committed().next_index() || size.log() > it.committed.log()
+                if next <= self.raft_log.committed().next_index()
+                    || size.log() > rebuilt.committed.log()
                 {
-                    it.committed = size;
-                    it.sizes.clear();
+                    rebuilt.committed = size;
+                    rebuilt.sizes.clear();
                 }
-                it.sizes.push((next, size));
+                rebuilt.sizes.push((next, size));
             }
         }
-        if it.committed == TreeSize(0) {
-            refuse("this node has no committed entry: there is no log to continue")
-        } else {
-            Ok(it)
+
+        if rebuilt.committed == TreeSize(0) {
+            return refuse("this node has no committed entry: there is no log to continue");
         }
+        Ok(rebuilt)
     }
 
     /// As [`Self::rebuild`], in the directory of an earlier copy.
@@ -226,6 +227,7 @@ impl Survivor {
                 "node {own} is not among the members of its configuration"
             ));
         };
+
         let vault = Vault::open(&self.dir.payloads(), config.payload_reserve)?;
         while vault.backfill(&kept.store)? {}
         kept.machine
@@ -238,14 +240,10 @@ impl Survivor {
                 other => other.into(),
             })?;
 
-        let term = self
-            .raft_log
-            .read_vote()
-            .await
-            .map_err(read_error)?
-            .map_or(0, |vote| vote.leader_id.term)
-            .max(self.last.leader_id.term)
-            + 1;
+        let vote = self.raft_log.read_vote().await.map_err(read_error)?;
+        let voted_term = vote.map_or(0, |vote| vote.leader_id.term);
+        let term = voted_term.max(self.last.leader_id.term) + 1;
+
         let alone = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, member)]));
         let log_id = LogId::new(CommittedLeaderId::new(term, own), self.last.index + 1);
         kept.machine
@@ -297,7 +295,9 @@ impl RebuiltState {
     /// Computes the root of the map over all entries.
     pub(super) fn map_root(&self) -> Result<Hash, NodeError> {
         let state = self.state();
-        let (size, mut keys) = (listing::head(&*state)?.size, KeyIndex::open(&*state)?);
+        let size = listing::head(&*state)?.size;
+        let mut keys = KeyIndex::open(&*state)?;
+
         while keys.size() < size {
             keys.advance(&*state, size)?;
             state.write_own(keys.take_changes(None))?;

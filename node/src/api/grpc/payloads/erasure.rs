@@ -46,6 +46,7 @@ impl NodeContext {
             Rpc::GetErasure,
             TenantScope::Tenant(&request.tenant_id),
         )?;
+
         let target = self.target(&request).await?;
         let command = if request.with_command {
             self.command(caller, &target).await?
@@ -55,32 +56,35 @@ impl NodeContext {
         let erasures = self
             .read_applied(move |state| target.erasures(state))
             .await?;
+
         let members = self.peers.members();
-        let answers = members.iter().map(|(node, member)| {
+        let reports = members.iter().map(|(node, member)| {
             let request = request.clone();
             async move {
-                let answer = if *node == self.peers.node_id() {
+                let report = if *node == self.peers.node_id() {
                     self.own_erasure(&request).await
                 } else {
                     with_peer_timeout(self.peers.node_erasure(*node, request)).await
                 };
-                let silent = |status: Status| NodeErasure {
+
+                let failed = |status: Status| NodeErasure {
                     error: status.message().to_owned(),
                     ..NodeErasure::default()
                 };
                 NodeErasure {
                     node_id: *node,
                     name: member.name.clone(),
-                    ..answer.unwrap_or_else(silent)
+                    ..report.unwrap_or_else(failed)
                 }
             }
         });
-        // Whoever prepares an erasure need not wait for a node that is down.
+        // A caller who prepares an erasure need not wait for a node that is down.
         let nodes = if request.with_command {
             Vec::new()
         } else {
-            futures::future::join_all(answers).await
+            futures::future::join_all(reports).await
         };
+
         let (erased_by, erased_unix_ns) = erasures
             .iter()
             .map(|erasure| (erasure.index.0, erasure.committed.0))
@@ -101,6 +105,7 @@ impl NodeContext {
         request: &GetErasureRequest,
     ) -> Result<NodeErasure, Status> {
         let target = self.target(request).await?;
+
         self.read_vault(move |vault, store| {
             let mut status = match &target {
                 Target::Subject(subject) => vault.destroyed(subject)?,
@@ -109,6 +114,7 @@ impl NodeContext {
                     ..ErasureStatus::default()
                 },
             };
+
             for erasure in target.erasures(&store.view())? {
                 let part = vault.erasure_status(&erasure.scope)?;
                 if part.by < erasure.index.0 {
@@ -117,10 +123,12 @@ impl NodeContext {
                         ..NodeErasure::default()
                     });
                 }
+
                 status.by = status.by.max(erasure.index.0);
                 status.unix_ns = status.unix_ns.max(part.unix_ns);
                 status.is_rewritten &= part.is_rewritten;
             }
+
             let ErasureStatus {
                 by,
                 unix_ns,
@@ -147,15 +155,18 @@ impl NodeContext {
             entry_index,
             ..
         } = request.clone();
+
         let target = match (subject.is_empty(), session.is_empty(), entry_index) {
             (false, true, 0) => Subject::new(&tenant, &issuer, &subject).map(Target::Subject),
             (true, false, 0) if is_tenant(&tenant) => {
-                let (of_tenant, id) = (tenant.clone(), session.clone());
-                if !self
-                    .read_applied(move |state| listing::session_binding(state, &of_tenant, &id))
-                    .await?
-                    .known
-                {
+                let tenant_id = tenant.clone();
+                let session_id = session.clone();
+                let binding = self
+                    .read_applied(move |state| {
+                        listing::session_binding(state, &tenant_id, &session_id)
+                    })
+                    .await?;
+                if !binding.known {
                     return Err(unknown(
                         Reason::UnknownSession,
                         format!("tenant {tenant:?} has no session {session:?}"),
@@ -172,18 +183,19 @@ impl NodeContext {
                 let payloads = entry.map(|entry| {
                     CommittedPayload::all_of(&entry, |event, _| event.tenant_id == tenant)
                 });
+
                 let message = format!(
                     "this node has no entry {entry_index} that commits to a payload of tenant \
                      {tenant:?}"
                 );
-                Some(Target::Entry(
-                    payloads
-                        .filter(|all| !all.is_empty())
-                        .ok_or_else(|| unknown(Reason::UnknownCommitment, message))?,
-                ))
+                let payloads = payloads
+                    .filter(|payloads| !payloads.is_empty())
+                    .ok_or_else(|| unknown(Reason::UnknownCommitment, message))?;
+                Some(Target::Entry(payloads))
             }
             _ => None,
         };
+
         target.ok_or_else(|| {
             malformed(
                 Reason::Malformed,
@@ -207,6 +219,7 @@ impl NodeContext {
             Target::Session { tenant, session } => (tenant.clone(), session.clone()),
         };
         let _permit = self.lineage_limiter.admit(&caller.to_string())?;
+
         // Keys are indexed up to a second after their entries.
         let key = v1::Key {
             dimension: v1::Dimension::Session.into(),
@@ -218,6 +231,7 @@ impl NodeContext {
             ..Default::default()
         })
         .await?;
+
         let tenant = tenant_id.clone();
         let sessions = self
             .read_applied(move |state| {
@@ -232,6 +246,7 @@ impl NodeContext {
             .ok_or_else(|| malformed(Reason::TooLarge, message))?
             .into_iter()
             .collect();
+
         Ok(Some(v1::ErasePayloads {
             tenant_id,
             session_ids,
@@ -270,6 +285,7 @@ impl Target {
                 return Ok(found);
             }
         };
+
         scopes
             .into_iter()
             .filter_map(|scope| payloads::scope_erasure(state, scope).transpose())

@@ -41,20 +41,15 @@ impl Matcher {
         let folded = fold(content, self.case);
         // Folding keeps the number of characters, but not of bytes.
         let start = folded.get(..folded.find(&self.text)?)?.chars().count();
-        let (from, to) = (
-            start.saturating_sub(CONTEXT_CHARS),
-            start + self.text.chars().count() + CONTEXT_CHARS,
-        );
+
+        let from = start.saturating_sub(CONTEXT_CHARS);
+        let to = start + self.text.chars().count() + CONTEXT_CHARS;
         let mut rest = content.chars().skip(from);
         let excerpt: String = rest.by_ref().take(to - from).collect();
-        Some(
-            [
-                if from > 0 { "…" } else { "" },
-                &excerpt,
-                rest.next().map_or("", |_| "…"),
-            ]
-            .concat(),
-        )
+
+        let prefix = if from > 0 { "…" } else { "" };
+        let suffix = rest.next().map_or("", |_| "…");
+        Some([prefix, excerpt.as_str(), suffix].concat())
     }
 }
 
@@ -73,7 +68,8 @@ fn fold(text: &str, case: Case) -> Cow<'_, str> {
 
 /// Decodes JSON's escape sequences. An invalid or cut one stays as it is.
 fn unescape(json: &str) -> String {
-    let (mut decoded, mut rest) = (String::with_capacity(json.len()), json);
+    let mut decoded = String::with_capacity(json.len());
+    let mut rest = json;
     while let Some((plain, escape)) = rest.split_once('\\') {
         let (letter, after) = decode_escape(escape).unwrap_or(('\\', escape));
         decoded.push_str(plain);
@@ -98,6 +94,8 @@ fn decode_escape(escape: &str) -> Option<(char, &str)> {
             if let Some(letter) = char::from_u32(first.into()) {
                 return Some((letter, rest));
             }
+
+            // A surrogate is a character only together with the next escape.
             let (second, rest) = code_unit(rest.strip_prefix("\\u")?)?;
             return Some((char::decode_utf16([first, second]).next()?.ok()?, rest));
         }

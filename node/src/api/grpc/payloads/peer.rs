@@ -74,15 +74,15 @@ impl NodeContext {
         &self,
         request: ListPayloadsRequest,
     ) -> Result<ListPayloadsResponse, Status> {
-        let (limit, vault) = (
-            request.limit.min(LISTED_MAX) as usize,
-            self.payloads.vault(),
-        );
+        let limit = request.limit.min(LISTED_MAX) as usize;
+        let vault = self.payloads.vault();
+
         // Read before the list: what is written meanwhile is left for the next page.
         let through = vault.last_number();
         let taken = self
             .read_vault(move |vault, _| vault.list_after(request.after, limit))
             .await?;
+
         let place = |(number, index, digest): (u64, EntryIndex, Vec<u8>)| TakenPayload {
             number,
             place: Some(PayloadPlace {
@@ -106,14 +106,12 @@ impl NodeContext {
         &self,
         payloads: Vec<HeldPayload>,
     ) -> Result<Vec<Result<(), Status>>, Status> {
-        let _permit = self
-            .admit_peer_batch(
-                payloads
-                    .iter()
-                    .map(|it| it.place.as_ref().map_or(0, |place| place.index))
-                    .collect(),
-            )
-            .await?;
+        let indexes = payloads
+            .iter()
+            .map(|payload| payload.place.as_ref().map_or(0, |place| place.index))
+            .collect();
+        let _permit = self.admit_peer_batch(indexes).await?;
+
         let checked = self.read_vault(move |vault, store| {
             let check = |HeldPayload {
                              place,
@@ -123,18 +121,21 @@ impl NodeContext {
                          }| {
                 let PayloadPlace { index, digest } = place.unwrap_or_default();
                 check_form(&digest, &content)?;
-                let is_of_ended = logs::log_of(index) < store.view().log();
-                let given = || {
+
+                // The peer's copy of the entry is used only for an ended log, which this node may
+                // not have.
+                let is_in_ended_log = logs::log_of(index) < store.view().log();
+                let from_peer = || {
                     CommittedPayload::of(&entry, &digest)
-                        .filter(|of| is_of_ended && of.index.0 == index)
+                        .filter(|payload| is_in_ended_log && payload.index.0 == index)
                 };
                 let found =
                     find(vault, store, index, &digest).map_err(|error| vault_status(&error))?;
-                verify(
-                    found.or_else(given).ok_or_else(|| no_commitment(index))?,
-                    salt,
-                    content,
-                )
+                let committed = found
+                    .or_else(from_peer)
+                    .ok_or_else(|| no_commitment(index))?;
+
+                verify(committed, salt, content)
             };
             Ok(payloads.into_iter().map(check).collect())
         });
@@ -148,6 +149,7 @@ impl NodeContext {
         let _permit = self
             .admit_peer_batch(places.iter().map(|place| place.index).collect())
             .await?;
+
         self.read_vault(move |vault, store| {
             let mut keys = KeyCache::default();
             let read = |PayloadPlace { index, digest }| {
@@ -160,6 +162,7 @@ impl NodeContext {
                 {
                     return Err(erased(erasure.index.0));
                 }
+
                 let plain = vault
                     .get_with(&mut keys, &committed)
                     .map_err(|error| vault_status(&error))?;
@@ -190,6 +193,7 @@ impl NodeContext {
                 ),
             ));
         }
+
         let permit = self.payloads.admit_node().ok_or_else(full)?;
         self.applied_through(indexes.into_iter().max().unwrap_or(0))
             .await

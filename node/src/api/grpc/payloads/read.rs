@@ -41,7 +41,7 @@ const SESSIONS_MAX: usize = 16;
 const NAMES_MAX: usize = 8;
 
 /// The nodes that failed to answer during one read, and how. They are not asked again.
-type SilentNodes = BTreeMap<u64, String>;
+type FailedNodes = BTreeMap<u64, String>;
 
 /// A payload that is being read.
 enum Lookup {
@@ -61,7 +61,7 @@ struct BatchRead {
     status_only: bool,
     wanted: VecDeque<PayloadRef>,
     found: VecDeque<Result<CommittedPayload, Status>>,
-    silent: SilentNodes,
+    failed_nodes: FailedNodes,
 }
 
 impl NodeContext {
@@ -71,46 +71,50 @@ impl NodeContext {
         request: v1::GetPayloadRequest,
     ) -> Result<v1::GetPayloadResponse, Status> {
         self.check_begun()?;
-        let (index, size) = (EntryIndex(request.index), self.progress.borrow().tree_size);
-        let entry = match self
+        let index = EntryIndex(request.index);
+        let size = self.progress.borrow().tree_size;
+
+        let local = self
             .read_vault(move |vault, store| vault.entry_in_any_log(store, index))
-            .await?
-        {
+            .await?;
+        let entry = match local {
+            // The tenant is not known yet, but a caller without any role must not make this node
+            // query the others.
             None if logs::log_of(index.0) < size.log() => {
                 self.check_role(caller, Rpc::GetEntry, TenantScope::AnyTenant)?;
-                Some(
-                    self.entry_elsewhere(
-                        PayloadPlace {
-                            index: index.0,
-                            digest: request.digest.clone(),
-                        },
-                        &mut SilentNodes::new(),
-                    )
-                    .await?,
-                )
+                let place = PayloadPlace {
+                    index: index.0,
+                    digest: request.digest.clone(),
+                };
+                Some(self.entry_elsewhere(place, &mut FailedNodes::new()).await?)
             }
             entry => entry,
         };
+
+        // A caller who may approve an action may read its payload.
         let tenant = entry.as_deref().and_then(tenant);
         let scope = TenantScope::OwnerTenant(tenant.as_deref());
-        // A caller who may approve an action may read its payload.
-        let is_asked = entry.as_deref().is_some_and(asks_for_approval)
+        let is_approver = entry.as_deref().is_some_and(asks_for_approval)
             && self
                 .check_role(caller, Rpc::GetApprovalPayload, scope)
                 .is_ok();
-        if !is_asked {
+        if !is_approver {
             self.check_role(caller, Rpc::GetPayload, scope)?;
         }
+
         let entry = entry.ok_or_else(|| beyond_log(size.0))?;
         let payload = CommittedPayload::of(&entry, &request.digest)
             .ok_or_else(|| no_commitment(request.index))?;
-        let (commitment, known) = (payload.commitment.clone(), payload.clone());
-        if let Some(erasure) = self
-            .read_applied(move |state| known.erased_by(state))
-            .await?
-        {
+        let commitment = payload.commitment.clone();
+
+        let to_check = payload.clone();
+        let erasure = self
+            .read_applied(move |state| to_check.erased_by(state))
+            .await?;
+        if let Some(erasure) = erasure {
             return Err(erased(erasure.index.0));
         }
+
         let access = self.access(caller, AccessKind::PayloadRead, &request.purpose)?;
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
         self.record(AccessRecorded {
@@ -118,8 +122,9 @@ impl NodeContext {
             ..access
         })
         .await?;
+
         let plain = self
-            .resolve(vec![payload], &mut SilentNodes::new())
+            .resolve(vec![payload], &mut FailedNodes::new())
             .await?
             .pop()
             .unwrap_or_else(|| Err(no_commitment(index.0)))?;
@@ -144,10 +149,11 @@ impl NodeContext {
         } = request;
         self.check_role(&caller, Rpc::ReadPayloads, TenantScope::Tenant(&tenant))?;
         check_purpose(&purpose)?;
-        let last = wanted.last().filter(|_| {
-            wanted.len() <= PAYLOAD_READ_MAX && wanted.is_sorted_by_key(|payload| payload.index)
-        });
-        let Some(last) = last.filter(|_| is_tenant(&tenant)) else {
+
+        let is_valid = wanted.len() <= PAYLOAD_READ_MAX
+            && wanted.is_sorted_by_key(|payload| payload.index)
+            && is_tenant(&tenant);
+        let (true, Some(last)) = (is_valid, wanted.last()) else {
             return Err(malformed(
                 Reason::Malformed,
                 format!(
@@ -156,8 +162,10 @@ impl NodeContext {
                 ),
             ));
         };
+
         let permit = self.read_limiter.admit(&caller.to_string())?;
         self.applied_through(last.index).await?;
+
         let read = |wanted: Vec<_>, tenant, caller| BatchRead {
             node: self.clone(),
             caller,
@@ -165,28 +173,28 @@ impl NodeContext {
             status_only,
             wanted: wanted.into(),
             found: VecDeque::new(),
-            silent: SilentNodes::new(),
+            failed_nodes: FailedNodes::new(),
         };
+
+        // Statuses disclose no content, so no access is recorded for them.
         if status_only {
-            return Ok(paced(
-                stream::try_unfold(read(wanted, tenant, caller), BatchRead::next),
-                permit,
-            ));
+            let responses = stream::try_unfold(read(wanted, tenant, caller), BatchRead::next);
+            return Ok(paced(responses, permit));
         }
-        let of_tenant = tenant.clone();
+
+        let tenant_id = tenant.clone();
         let (selection, wanted) = self
             .read_vault(move |vault, store| {
                 let found = wanted
                     .iter()
                     .map(|payload| find(vault, store, payload.index, &payload.digest));
-                Ok((selection(of_tenant, &wanted, found)?, wanted))
+                Ok((selection(tenant_id, &wanted, found)?, wanted))
             })
             .await?;
         self.record_selection(&caller, &purpose, selection).await?;
-        Ok(paced(
-            stream::try_unfold(read(wanted, tenant, caller), BatchRead::next),
-            permit,
-        ))
+
+        let responses = stream::try_unfold(read(wanted, tenant, caller), BatchRead::next);
+        Ok(paced(responses, permit))
     }
 
     /// Before apply version 3, it is recorded as an export of the same sessions and entries, and
@@ -206,6 +214,7 @@ impl NodeContext {
                 })
                 .await;
         }
+
         let PayloadSelection {
             tenant_id,
             session_ids,
@@ -226,6 +235,7 @@ impl NodeContext {
             to_index: last_index.saturating_add(1),
             ..Default::default()
         };
+
         let heading = format!("{payloads} payloads of tenant {tenant_id}");
         self.record_under(
             caller,
@@ -242,7 +252,7 @@ impl NodeContext {
     async fn resolve(
         &self,
         payloads: Vec<CommittedPayload>,
-        silent: &mut SilentNodes,
+        failed_nodes: &mut FailedNodes,
     ) -> Result<Vec<Result<DecryptedPayload, Status>>, Status> {
         let local = self.read_vault(move |vault, store| {
             let mut keys = KeyCache::default();
@@ -274,23 +284,26 @@ impl NodeContext {
                 .collect::<Result<Vec<_>, _>>()
         });
         let mut lookups = local.await?;
+
         let missing: Vec<_> = lookups
             .iter_mut()
             .filter(|(_, lookup)| matches!(lookup, Lookup::Missing { .. }))
             .collect();
         let has_waited = !missing.is_empty();
         if has_waited {
-            self.fetch_missing(missing, silent).await?;
+            self.fetch_missing(missing, failed_nodes).await?;
         }
+
         self.read_vault(move |vault, store| {
             let result = |(payload, lookup): (CommittedPayload, Lookup)| {
-                // An erasure may have come meanwhile.
-                let late = if has_waited {
+                // An erasure may have been applied while the other nodes were queried.
+                let withheld_since = if has_waited {
                     withheld(vault, &store.view(), &payload)?
                 } else {
                     None
                 };
-                Ok(match (late, lookup) {
+
+                Ok(match (withheld_since, lookup) {
                     (None, Lookup::Done(result)) => result,
                     (
                         None,
@@ -325,12 +338,14 @@ impl NodeContext {
     async fn fetch_missing(
         &self,
         mut missing: Vec<&mut (CommittedPayload, Lookup)>,
-        silent: &mut SilentNodes,
+        failed_nodes: &mut FailedNodes,
     ) -> Result<(), Status> {
         let wanted: Vec<_> = missing.iter().map(|(payload, _)| payload.clone()).collect();
-        let (known, wanted) = (silent.clone(), &wanted);
+        let wanted = &wanted;
+        let earlier_failures = failed_nodes.clone();
+
         let fetch = |node: u64| {
-            let earlier = known.get(&node).cloned();
+            let earlier = earlier_failures.get(&node).cloned();
             async move {
                 match earlier {
                     Some(failure) => (
@@ -351,12 +366,16 @@ impl NodeContext {
             .filter(|node| *node != self.peers.node_id())
             .map(fetch)
             .collect();
+
         let mut arrived = Vec::new();
         while arrived.len() < wanted.len() {
             let Some((node, results)) = fetching.next().await else {
                 break;
             };
-            for ((payload, lookup), result) in missing.iter_mut().map(|it| &mut **it).zip(results) {
+
+            for ((payload, lookup), result) in
+                missing.iter_mut().map(|pair| &mut **pair).zip(results)
+            {
                 let Lookup::Missing { failure, .. } = lookup else {
                     continue;
                 };
@@ -376,12 +395,13 @@ impl NodeContext {
                     Err(status) => {
                         *failure = Some(format!("node {node}: {}", status.message()));
                         if status.code() == Code::DeadlineExceeded {
-                            silent.insert(node, status.message().to_owned());
+                            failed_nodes.insert(node, status.message().to_owned());
                         }
                     }
                 }
             }
         }
+
         self.payloads
             .put_all(arrived)
             .await
@@ -393,7 +413,7 @@ impl NodeContext {
     async fn entry_elsewhere(
         &self,
         place: PayloadPlace,
-        silent: &mut SilentNodes,
+        failed_nodes: &mut FailedNodes,
     ) -> Result<Vec<u8>, Status> {
         for node in self
             .peers
@@ -401,16 +421,18 @@ impl NodeContext {
             .into_keys()
             .filter(|node| *node != self.peers.node_id())
         {
-            if silent.contains_key(&node) {
+            if failed_nodes.contains_key(&node) {
                 continue;
             }
+
             match fetch_entry(&self.peers, node, &place).await {
                 Ok(None) => (),
                 Ok(Some(entry)) => return Ok(entry),
-                Err(status) => drop(silent.insert(node, status.message().to_owned())),
+                Err(status) => drop(failed_nodes.insert(node, status.message().to_owned())),
             }
         }
-        Err(match silent.last_key_value() {
+
+        Err(match failed_nodes.last_key_value() {
             Some((node, failure)) => retryable_status(
                 Reason::PayloadNotAtHand,
                 format!("node {node} may have the payload: {failure}"),
@@ -434,6 +456,7 @@ impl BatchRead {
         if self.found.is_empty() {
             self.find_more().await?;
         }
+
         if self.status_only && !self.found.is_empty() {
             let found = std::mem::take(&mut self.found);
             let statuses = self.node.read_vault(move |vault, store| {
@@ -443,17 +466,15 @@ impl BatchRead {
                 };
                 found.into_iter().map(status).collect::<Result<Vec<_>, _>>()
             });
+
             let result = |status: Option<Status>| v1::PayloadResult {
                 status: status.as_ref().map(encode_status),
                 ..Default::default()
             };
-            return Ok(Some((
-                v1::ReadPayloadsResponse {
-                    results: statuses.await?.into_iter().map(result).collect(),
-                },
-                self,
-            )));
+            let results = statuses.await?.into_iter().map(result).collect();
+            return Ok(Some((v1::ReadPayloadsResponse { results }, self)));
         }
+
         let size = |found: &Result<CommittedPayload, Status>| {
             found
                 .as_ref()
@@ -466,9 +487,11 @@ impl BatchRead {
         if batch.is_empty() {
             return Ok(None);
         }
+
+        let payloads: Vec<_> = batch.iter().flatten().cloned().collect();
         let mut resolved = self
             .node
-            .resolve(batch.iter().flatten().cloned().collect(), &mut self.silent)
+            .resolve(payloads, &mut self.failed_nodes)
             .await?
             .into_iter();
         self.node.check_role(
@@ -476,11 +499,13 @@ impl BatchRead {
             Rpc::ReadPayloads,
             TenantScope::Tenant(&self.tenant),
         )?;
+
+        // Only payloads that were found have a result in `resolved`.
         let results = batch.into_iter().map(|found| {
-            found.and_then(|it| {
+            found.and_then(|payload| {
                 resolved
                     .next()
-                    .unwrap_or_else(|| Err(no_commitment(it.index.0)))
+                    .unwrap_or_else(|| Err(no_commitment(payload.index.0)))
             })
         });
         Ok(Some((read_response(results), self)))
@@ -494,24 +519,30 @@ impl BatchRead {
         let entries = self.node.read_vault(move |vault, store| {
             wanted
                 .into_iter()
-                .map(|it| Ok((vault.entry_in_any_log(store, EntryIndex(it.index))?, it)))
+                .map(|payload| {
+                    Ok((
+                        vault.entry_in_any_log(store, EntryIndex(payload.index))?,
+                        payload,
+                    ))
+                })
                 .collect::<Result<Vec<_>, _>>()
         });
+
         for (entry, PayloadRef { index, digest }) in entries.await? {
             let entry = match entry {
                 Some(entry) => Ok(entry),
                 None => {
+                    let place = PayloadPlace {
+                        index,
+                        digest: digest.clone(),
+                    };
                     self.node
-                        .entry_elsewhere(
-                            PayloadPlace {
-                                index,
-                                digest: digest.clone(),
-                            },
-                            &mut self.silent,
-                        )
+                        .entry_elsewhere(place, &mut self.failed_nodes)
                         .await
                 }
             };
+
+            // Another tenant's payload gets the same error as one that does not exist.
             let payload = |entry: Vec<u8>| {
                 CommittedPayload::of(&entry, &digest)
                     .filter(|payload| payload.tenant == self.tenant)
@@ -529,17 +560,17 @@ fn selection(
     wanted: &[PayloadRef],
     found: impl Iterator<Item = Result<Option<CommittedPayload>, VaultError>>,
 ) -> Result<PayloadSelection, VaultError> {
-    let (mut sessions, mut names) = (BTreeSet::new(), BTreeSet::new());
+    let mut sessions = BTreeSet::new();
+    let mut names = BTreeSet::new();
     for payload in found {
         let payload = payload?.filter(|payload| payload.tenant == tenant_id);
-        sessions.insert(
-            payload
-                .as_ref()
-                .and_then(|it| it.event().session.as_ref())
-                .map(|session| session.session_id.clone()),
-        );
-        names.insert(payload.map(|it| it.commitment.name));
+        let session = payload
+            .as_ref()
+            .and_then(|payload| payload.event().session.as_ref());
+        sessions.insert(session.map(|session| session.session_id.clone()));
+        names.insert(payload.map(|payload| payload.commitment.name));
     }
+
     let listed = |values: BTreeSet<Option<String>>, most: usize| {
         let is_short =
             |value: &String| (1..=proofline_ledger::limits::ID_BYTES_MAX).contains(&value.len());
@@ -549,12 +580,14 @@ fn selection(
             .filter(|all| all.len() <= most && all.iter().all(is_short))
             .unwrap_or_default()
     };
+
     let mut indexes: Vec<_> = wanted.iter().map(|payload| payload.index).collect();
     indexes.dedup();
     let gaps = indexes
         .iter()
         .zip(indexes.iter().skip(1))
         .map(|(one, next)| u32::try_from(next - one).ok());
+
     let mut selection = PayloadSelection {
         tenant_id,
         session_ids: listed(sessions, SESSIONS_MAX),
@@ -584,10 +617,9 @@ fn withheld(
     if let Some(erasure) = payload.erased_by(state)? {
         return Ok(Some(erased(erasure.index.0)));
     }
-    Ok(
-        (!payload.is_abandoned() && vault.is_expired(state, payload)?)
-            .then(|| expired(payload.index)),
-    )
+
+    let is_expired = !payload.is_abandoned() && vault.is_expired(state, payload)?;
+    Ok(is_expired.then(|| expired(payload.index)))
 }
 
 /// Clients before release 0.3.0 know no other reason for a dropped payload.

@@ -63,6 +63,7 @@ impl NodeContext {
             TenantScope::Tenant(&scope.tenant_id),
         )?;
         check_request(&request, &scope).map_err(|problem| malformed(Reason::Malformed, problem))?;
+
         let in_force = self.progress.borrow().apply_version;
         if in_force < 3 {
             return Err(refusal_status(&Refusal::LaterVersion {
@@ -70,6 +71,7 @@ impl NodeContext {
                 in_force,
             }));
         }
+
         let access = self.access(&caller, AccessKind::PayloadSearch, &request.purpose)?;
         let permit = self.lineage_limiter.admit(&caller.to_string())?;
         self.record(AccessRecorded {
@@ -77,18 +79,17 @@ impl NodeContext {
             ..access
         })
         .await?;
+
         let period = scope.clone();
         let (log, progress) = self
             .read_applied(move |state| Ok((state.log(), start(state, &period)?)))
             .await?;
-        let matcher = Matcher::new(
-            &request.text,
-            if request.case_sensitive {
-                Case::Sensitive
-            } else {
-                Case::Insensitive
-            },
-        );
+        let case = if request.case_sensitive {
+            Case::Sensitive
+        } else {
+            Case::Insensitive
+        };
+        let matcher = Matcher::new(&request.text, case);
         let search = Search {
             scope,
             matcher,
@@ -96,13 +97,17 @@ impl NodeContext {
             deadline: Instant::now() + SEARCH_TIMEOUT,
             progress,
         };
+
         let node = self.clone();
         let step = move |mut search: Search| {
-            let (node, caller) = (node.clone(), caller.clone());
+            let node = node.clone();
+            let caller = caller.clone();
             async move {
                 if search.progress.end() != SearchEnd::Unspecified {
                     return Ok(None);
                 }
+
+                // Between two steps, the role may have been revoked or the log may have ended.
                 node.check_role(
                     &caller,
                     Rpc::SearchPayloads,
@@ -112,6 +117,7 @@ impl NodeContext {
                 if state.log() != log {
                     return Err(log_ended(&node.newest_origin()));
                 }
+
                 node.read_vault(move |vault, _| Ok(Some((search.step(vault, &state)?, search))))
                     .await
             }
@@ -122,6 +128,7 @@ impl NodeContext {
 
 fn check_request(request: &v1::SearchPayloadsRequest, scope: &SearchScope) -> Result<(), String> {
     let kinds = [content::PROMPT, content::ARGUMENTS, content::RESULT];
+
     if !is_tenant(&scope.tenant_id) {
         Err(format!("{:?} is not one tenant", scope.tenant_id))
     } else if !(1..=TEXT_BYTES_MAX).contains(&request.text.len()) {
@@ -169,10 +176,12 @@ fn start(
         end.min(scope.before_index)
     }
     .max(first_index);
+
     let ended_logs_skipped = size.log() > 0 && first_index == size.start().0;
     Ok(SearchPayloadsResponse {
         first_index,
         end_index,
+        // The search runs backwards, so it begins at the end.
         reached_index: end_index,
         ended_logs_skipped,
         ..Default::default()
@@ -186,8 +195,10 @@ impl Search {
         vault: &Vault,
         state: &StateDb,
     ) -> Result<SearchPayloadsResponse, VaultError> {
-        let (until, mut keys) = (Instant::now() + STEP_TIME, KeyCache::default());
+        let until = Instant::now() + STEP_TIME;
+        let mut keys = KeyCache::default();
         let is_due = |search: &Self| search.matches_left == 0 || Instant::now() >= until;
+
         while self.progress.reached_index > self.progress.first_index && !is_due(self) {
             let to = self.progress.reached_index;
             let from = to
@@ -201,18 +212,22 @@ impl Search {
                     reason: format!("some of the entries {from} to {to} are missing"),
                 });
             }
+
             for entry in entries.iter().rev() {
-                for payload in CommittedPayload::all_of(entry, |event, commitment| {
+                let payloads = CommittedPayload::all_of(entry, |event, commitment| {
                     self.is_in_scope(event, commitment)
-                }) {
+                });
+                for payload in payloads {
                     self.visit(vault, state, &mut keys, &payload)?;
                 }
+
                 self.progress.reached_index -= 1;
                 if is_due(self) {
                     break;
                 }
             }
         }
+
         self.progress.counts.get_or_insert_default();
         if self.progress.reached_index == self.progress.first_index {
             self.progress.set_end(SearchEnd::PeriodSearched);
@@ -221,6 +236,7 @@ impl Search {
         } else if Instant::now() >= self.deadline {
             self.progress.set_end(SearchEnd::TimedOut);
         }
+
         Ok(SearchPayloadsResponse {
             matches: std::mem::take(&mut self.progress.matches),
             ..self.progress.clone()
@@ -245,6 +261,7 @@ impl Search {
             Err(error) if error.is_damage() => None,
             other => other?,
         };
+
         let count = match &plain {
             None if DroppedPayload::of(&payload.commitment).is_some()
                 && payload.erased_by(state)?.is_none() =>
@@ -285,6 +302,7 @@ fn found(
             format!("{}/{}", tool.server_id, tool.name)
         }
     };
+
     Ok(v1::SearchMatch {
         index: payload.index.0,
         committed_unix_ns: payload.committed.0,

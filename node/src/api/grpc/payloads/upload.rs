@@ -63,17 +63,15 @@ impl NodeContext {
         let collector = self.active_collector(caller, &collector_id)?;
         check_form(&digest, &content)?;
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
+
+        let payload = UploadedPayload {
+            index,
+            digest,
+            salt,
+            content,
+        };
         let mut results = self
-            .upload(
-                collector,
-                vec![UploadedPayload {
-                    index,
-                    digest,
-                    salt,
-                    content,
-                }],
-                STRAGGLER_TIMEOUT,
-            )
+            .upload(collector, vec![payload], STRAGGLER_TIMEOUT)
             .await?;
         results.pop().unwrap_or_else(|| Err(no_commitment(index)))
     }
@@ -84,14 +82,13 @@ impl NodeContext {
         request: v1::PutPayloadsRequest,
     ) -> Result<v1::PutPayloadsResponse, Status> {
         let collector = self.active_collector(caller, &request.collector_id)?;
-        let (count, bytes) = (
-            request.payloads.len(),
-            request
-                .payloads
-                .iter()
-                .map(|payload| payload.content.len())
-                .sum::<usize>(),
-        );
+
+        let count = request.payloads.len();
+        let bytes: usize = request
+            .payloads
+            .iter()
+            .map(|payload| payload.content.len())
+            .sum();
         if count > PAYLOAD_BATCH_MAX || bytes > PAYLOAD_BATCH_BYTES_MAX {
             let limits =
                 format!("the limits are {PAYLOAD_BATCH_MAX} and {PAYLOAD_BATCH_BYTES_MAX}");
@@ -101,22 +98,15 @@ impl NodeContext {
             ));
         }
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
+
         // After a timeout, the payloads of the entries that are still missing fail by themselves.
-        drop(
-            self.applied_through(
-                request
-                    .payloads
-                    .iter()
-                    .map(|payload| payload.index)
-                    .max()
-                    .unwrap_or(0),
-            )
-            .await,
-        );
-        Ok(batch_response(
-            self.upload(collector, request.payloads, Duration::ZERO)
-                .await?,
-        ))
+        let last_index = request.payloads.iter().map(|payload| payload.index).max();
+        drop(self.applied_through(last_index.unwrap_or(0)).await);
+
+        let results = self
+            .upload(collector, request.payloads, Duration::ZERO)
+            .await?;
+        Ok(batch_response(results))
     }
 
     /// Returns the registration of the calling collector, unless it is revoked.
@@ -142,7 +132,8 @@ impl NodeContext {
         uploads: Vec<UploadedPayload>,
         straggler_timeout: Duration,
     ) -> Result<Vec<Result<v1::PutPayloadResponse, Status>>, Status> {
-        let (size, payloads) = (self.progress.borrow().tree_size, self.payloads.clone());
+        let size = self.progress.borrow().tree_size;
+        let payloads = self.payloads.clone();
         let checked = self.read_vault(move |vault, store| {
             let check = |UploadedPayload {
                              index,
@@ -154,12 +145,16 @@ impl NodeContext {
                 if size <= TreeSize(index) {
                     return Err(not_applied(index));
                 }
+
                 let found =
                     find(vault, store, index, &digest).map_err(|error| vault_status(&error))?;
                 let committed = found
-                    .filter(|it| it.collector == collector.collector_id)
+                    .filter(|payload| payload.collector == collector.collector_id)
                     .ok_or_else(|| no_commitment(index))?;
                 let payload = verify(committed, salt, content)?;
+
+                // A dropped payload passes `verify` only if its action requires approval, and those
+                // have a quota of their own. A retry is not charged again.
                 let is_dropped = DroppedPayload::of(&payload.committed.commitment).is_some();
                 if is_dropped
                     && !vault
@@ -182,8 +177,10 @@ impl NodeContext {
             .iter()
             .map(|payload| payload.as_ref().ok().map(held))
             .collect();
+
+        // A learner's own copy does not count towards the majority.
         let own = usize::from(self.peers.voters().contains(&self.peers.node_id()));
-        let here = |stored: Result<(), Status>| match stored {
+        let local_copies = |stored: Result<(), Status>| match stored {
             Ok(()) => Copies {
                 voters: own,
                 ..Copies::default()
@@ -201,8 +198,9 @@ impl NodeContext {
             .store_locally(checked)
             .await?
             .into_iter()
-            .map(here)
+            .map(local_copies)
             .collect();
+
         let accepted = copies
             .iter_mut()
             .zip(outgoing)
@@ -211,6 +209,7 @@ impl NodeContext {
             .filter_map(|(copies, payload)| Some((copies, payload?)))
             .unzip();
         let voters = self.replicate(outgoing, pending, straggler_timeout).await;
+
         Ok(copies
             .into_iter()
             .map(|copies| copies.result(voters))
@@ -228,7 +227,7 @@ impl NodeContext {
             .map(|payload| {
                 payload
                     .as_ref()
-                    .map(|it| it.committed.index)
+                    .map(|payload| payload.committed.index)
                     .map_err(Status::clone)
             })
             .collect();
@@ -237,6 +236,8 @@ impl NodeContext {
             .put_all(checked.into_iter().flatten().collect())
             .await
             .map_err(|error| vault_status(&error))?;
+
+        // Only payloads that passed have an outcome, so `index?` must come before `next`.
         let mut outcomes = outcomes.into_iter();
         let result = |index: Result<EntryIndex, Status>| match (index?, outcomes.next()) {
             (_, Some(PutOutcome::Kept)) => Ok(()),
@@ -277,11 +278,10 @@ impl NodeContext {
             .into_keys()
             .filter(|node| *node != self.peers.node_id() && !payloads.is_empty());
         let send = |node: u64| {
-            let (peers, payloads, permit) = (
-                self.peers.clone(),
-                payloads.clone(),
-                self.replication_limiter.admit(&node.to_string()),
-            );
+            let peers = self.peers.clone();
+            let payloads = payloads.clone();
+            let permit = self.replication_limiter.admit(&node.to_string());
+
             tokio::spawn(async move {
                 match permit {
                     Ok(_permit) => (node, store_on(&peers, node, payloads).await),
@@ -296,13 +296,12 @@ impl NodeContext {
             })
         };
         let mut sending: FuturesUnordered<_> = others.map(send).collect();
+
         loop {
-            let next = match (
-                copies
-                    .iter()
-                    .all(|it| it.refusal.is_some() || it.voters * 2 > voters.len()),
-                straggler_timeout,
-            ) {
+            let is_settled = copies
+                .iter()
+                .all(|copies| copies.refusal.is_some() || copies.voters * 2 > voters.len());
+            let next = match (is_settled, straggler_timeout) {
                 (false, _) => sending.next().await,
                 (true, Duration::ZERO) => None,
                 (true, timeout) => tokio::time::timeout(timeout, sending.next())
@@ -313,6 +312,7 @@ impl NodeContext {
             let Some(Ok((node, results))) = next else {
                 return voters.len();
             };
+
             for (copies, result) in copies.iter_mut().zip(results) {
                 match result {
                     Ok(()) => copies.voters += usize::from(voters.contains(&node)),
@@ -328,7 +328,7 @@ impl NodeContext {
 
 impl Copies {
     fn result(self, voters: usize) -> Result<v1::PutPayloadResponse, Status> {
-        let count = |of: usize| u32::try_from(of).unwrap_or(u32::MAX);
+        let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
         match (self.refusal, self.full) {
             (None, _) if self.voters * 2 > voters => Ok(v1::PutPayloadResponse {
                 voters_holding: count(self.voters),
@@ -374,6 +374,7 @@ pub(super) fn verify(
         );
         return Err(refused(Reason::PayloadDropped, message));
     }
+
     committed
         .check(&salt, &content)
         .map_err(|wrong| malformed(Reason::WrongPayload, wrong.to_string()))?;

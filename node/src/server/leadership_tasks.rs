@@ -1,0 +1,113 @@
+//! Starts the tasks that determine whether this node leads.
+
+use proofline_daemon::Supervisor;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    config::Config,
+    context::NodeContext,
+    raft::{
+        clock_guard::{self, ClockStatus},
+        elections::{self, LeaderLiveness, LeaderSilence},
+        leadership::{self, Leadership},
+        peer_monitor::{self, ProbeRound},
+    },
+};
+
+/// The channels that publish leadership, and the inputs that determine it.
+pub(super) struct LeadershipChannels {
+    pub(super) leadership: watch::Sender<Leadership>,
+    pub(super) clock: watch::Sender<ClockStatus>,
+    pub(super) rounds: watch::Sender<ProbeRound>,
+    pub(super) silence: LeaderSilence,
+}
+
+impl LeadershipChannels {
+    /// Starts the tasks that poll peers, compare clocks, track the leader, and run elections.
+    /// Returns the flag for a handover.
+    pub(super) fn start(
+        self,
+        config: &Config,
+        context: &NodeContext,
+        raft_leads: LeaderLiveness,
+        tasks: &Supervisor,
+        core: &CancellationToken,
+    ) -> watch::Sender<bool> {
+        let Self {
+            leadership,
+            clock,
+            rounds,
+            silence,
+        } = self;
+
+        let (handover, is_handing_over) = watch::channel(false);
+        tasks.spawn_graceful(
+            "leadership",
+            leadership::follow(
+                context.raft.clone(),
+                config.node_id,
+                (silence.clone(), is_handing_over),
+                leadership,
+                core.clone(),
+            ),
+        );
+
+        tasks.spawn_graceful(
+            "peer monitor",
+            peer_monitor::probe_peers(
+                context.peers.clone(),
+                context.directories.clone(),
+                context.progress.clone(),
+                context.history.clone(),
+                rounds,
+                core.clone(),
+            ),
+        );
+        tasks.spawn_graceful(
+            "clock guard",
+            clock_guard::guard(
+                context.peers.clone(),
+                context.neighbours.clone(),
+                context.progress.clone(),
+                clock,
+                core.clone(),
+            ),
+        );
+
+        // A node with a skewed clock neither leads nor campaigns.
+        let (step_down_sender, is_stepping_down) = watch::channel(false);
+        tasks.spawn_graceful(
+            "clock skew",
+            clock_guard::step_down_on_skew(
+                context.raft.clone(),
+                step_down_sender,
+                context.clock.clone(),
+                core.clone(),
+            ),
+        );
+        tasks.spawn_graceful(
+            "leader liveness",
+            raft_leads.poll_raft(
+                context.raft.clone(),
+                config.node_id,
+                is_stepping_down.clone(),
+                core.clone(),
+            ),
+        );
+        tasks.spawn_graceful(
+            "election timer",
+            elections::run_election_timer(
+                context.raft.clone(),
+                context.peers.clone(),
+                config.election_slice(),
+                elections::random_jitter,
+                is_stepping_down,
+                silence,
+                core.clone(),
+            ),
+        );
+
+        handover
+    }
+}
