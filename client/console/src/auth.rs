@@ -88,7 +88,7 @@ impl AuthGate {
         signing_origin: Option<String>,
     ) -> Result<Self> {
         let signing = signing_origin
-            .map(|it| format!(" {it}"))
+            .map(|origin| format!(" {origin}"))
             .unwrap_or_default();
         let content_policy = format!(
             "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src \
@@ -113,7 +113,10 @@ impl AuthGate {
         let is_embedded = header(request, "sec-fetch-site")
             .is_some_and(|site| site != "same-origin")
             && header(request, "sec-fetch-dest") != Some("document");
-        let host = header(request, "host").or(request.uri().authority().map(|it| it.as_str()));
+        let host = header(request, "host").or(request
+            .uri()
+            .authority()
+            .map(|authority| authority.as_str()));
         if is_personal && !personal::is_own_account(request) {
             Some("This console belongs to another account of this machine.".to_owned())
         } else if host != self.origin.split_once("://").map(|(_, own)| own) {

@@ -36,27 +36,27 @@ pub(crate) struct Series {
 pub(crate) const ACTIONS: Series = Series {
     label: "Actions",
     class: "actions-series",
-    count: |it| it.actions,
+    count: |counts| counts.actions,
 };
 pub(crate) const DENIED: Series = Series {
     label: "Denied",
     class: "denied-series",
-    count: |it| it.denied,
+    count: |counts| counts.denied,
 };
 pub(crate) const HELD: Series = Series {
     label: "Held for approval",
     class: "held-series",
-    count: |it| it.held,
+    count: |counts| counts.held,
 };
 pub(crate) const INCIDENTS: Series = Series {
     label: "Incidents opened",
     class: "incidents-series",
-    count: |it| it.incidents,
+    count: |counts| counts.incidents,
 };
 /// Allowed actions, and imported history, which gets no verdict.
 const NOT_BLOCKED: Series = Series {
     label: "Not blocked",
-    count: |it| it.actions.saturating_sub(it.denied + it.held),
+    count: |counts| counts.actions.saturating_sub(counts.denied + counts.held),
     ..ACTIONS
 };
 /// From the bottom up.
@@ -84,15 +84,16 @@ pub(crate) fn minute(unix_ns: u64) -> String {
 /// Draws the actions of a period by verdict. Each bar leads to its sessions among those of
 /// `filter`.
 pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryParams) -> Markup {
-    let (bars, bucket_ns) = (activity.buckets.len(), activity.period.bucket_ns());
-    let top = axis_top(
-        activity
-            .buckets
-            .iter()
-            .map(|(_, it)| it.actions)
-            .max()
-            .unwrap_or(0),
-    );
+    let bars = activity.buckets.len();
+    let bucket_ns = activity.period.bucket_ns();
+    let highest = activity
+        .buckets
+        .iter()
+        .map(|(_, counts)| counts.actions)
+        .max()
+        .unwrap_or(0);
+    let top = axis_top(highest);
+
     let across =
         |bar: usize, part: f64| format!("{:.2}%", (bar as f64 + part) * 100.0 / bars as f64);
     let (exact, short) = match bucket_ns / HOUR_NS {
@@ -101,63 +102,115 @@ pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryPa
         _ => ("%b %-d, %H:%M", "%b %-d"),
     };
     let sessions = |from: u64| {
-        at.address(
-            "/sessions",
-            &filter
-                .clone()
-                .and("from", minute(from))
-                .and("to", minute(from + bucket_ns)),
-        )
+        let query = filter
+            .clone()
+            .and("from", minute(from))
+            .and("to", minute(from + bucket_ns));
+        at.address("/sessions", &query)
     };
     let used = || {
         activity
             .buckets
             .iter()
             .enumerate()
-            .filter(|(_, (_, it))| it.actions > 0)
+            .filter(|(_, (_, counts))| counts.actions > 0)
     };
+
     let rows = html! {
         @for (_, (from, counts)) in used().rev() {
-            tr data-key=(from) { td { a href=(sessions(*from)) { (formatted(*from, exact)) } } @for series in STACKED { td { (number((series.count)(counts))) } } }
+            tr data-key=(from) {
+                td { a href=(sessions(*from)) { (formatted(*from, exact)) } }
+                @for series in STACKED {
+                    td { (number((series.count)(counts))) }
+                }
+            }
         }
     };
+
     // A label that names a day is on the first bar of that day.
-    let per_day = usize::try_from(24 * HOUR_NS / bucket_ns)
-        .ok()
-        .filter(|_| bucket_ns > HOUR_NS)
-        .unwrap_or(1)
-        .max(1);
+    let per_day = if bucket_ns > HOUR_NS {
+        usize::try_from(24 * HOUR_NS / bucket_ns)
+            .unwrap_or(1)
+            .max(1)
+    } else {
+        1
+    };
     let step = bars.div_ceil(TIME_LABELS).max(1).next_multiple_of(per_day);
     let first = activity
         .buckets
         .iter()
         .skip(1)
         .position(|(from, _)| per_day > 1 && from % (24 * HOUR_NS) == 0)
-        .map_or(step / 2, |it| it + 1);
+        .map_or(step / 2, |position| position + 1);
+
     html! {
-        ul.legend { @for series in STACKED.iter().rev() { li class=(series.class) { (series.label) " " strong { (number((series.count)(&activity.total))) } } } }
+        ul.legend {
+            @for series in STACKED.iter().rev() {
+                li class=(series.class) {
+                    (series.label) " "
+                    strong { (number((series.count)(&activity.total))) }
+                }
+            }
+        }
         // The table below has the same numbers and links.
         div.chart {
             svg width="100%" height=(PLOT_HEIGHT + 22) aria-hidden="true" {
                 @for (value, y) in [(top, 0), (top / 2, PLOT_HEIGHT / 2), (0, PLOT_HEIGHT)] {
-                    line x1="0" x2="100%" y1=(y) y2=(y) {} text.value x="-8" y=(y + 4) { (compact(value)) }
+                    line x1="0" x2="100%" y1=(y) y2=(y) {}
+                    text.value x="-8" y=(y + 4) { (compact(value)) }
                 }
-                @for (bar, (from, _)) in activity.buckets.iter().enumerate().skip(first).step_by(step) {
+                @for (bar, (from, _)) in activity
+                    .buckets
+                    .iter()
+                    .enumerate()
+                    .skip(first)
+                    .step_by(step)
+                {
                     text x=(across(bar, 0.5)) y=(PLOT_HEIGHT + 18) { (formatted(*from, short)) }
                 }
-                @if activity.total.actions == 0 { text.none x="50%" y=(PLOT_HEIGHT / 2 - 14) { "No actions indexed in this period" } }
+                @if activity.total.actions == 0 {
+                    text.none x="50%" y=(PLOT_HEIGHT / 2 - 14) {
+                        "No actions indexed in this period"
+                    }
+                }
                 @for (bar, (from, counts)) in used() {
                     a href=(sessions(*from)) tabindex="-1" data-key=(from) {
-                        title { (formatted(*from, exact)) " UTC" @for series in STACKED.iter().rev() { "\n" (series.label) ": " (number((series.count)(counts))) } }
-                        rect.slot x=(across(bar, 0.0)) y="0" width=(across(0, 1.0)) height=(PLOT_HEIGHT) {}
+                        title {
+                            (formatted(*from, exact)) " UTC"
+                            @for series in STACKED.iter().rev() {
+                                "\n" (series.label) ": " (number((series.count)(counts)))
+                            }
+                        }
+                        rect.slot
+                            x=(across(bar, 0.0))
+                            y="0"
+                            width=(across(0, 1.0))
+                            height=(PLOT_HEIGHT)
+                        {
+
+                        }
                         @for (series, y, height) in stack(counts, top) {
-                            rect class=(series.class) x=(across(bar, 0.14)) y=(y) width=(across(0, 0.72)) height=(height) rx="1.5" {}
+                            rect
+                                class=(series.class)
+                                x=(across(bar, 0.14))
+                                y=(y)
+                                width=(across(0, 0.72))
+                                height=(height)
+                                rx="1.5"
+                            {
+
+                            }
                         }
                     }
                 }
             }
         }
-        @if !rows.0.is_empty() { details { summary { "As a table" } (table(&["From (UTC)", DENIED.label, HELD.label, NOT_BLOCKED.label], "", rows)) } }
+        @if !rows.0.is_empty() {
+            details {
+                summary { "As a table" }
+                (table(&["From (UTC)", DENIED.label, HELD.label, NOT_BLOCKED.label], "", rows))
+            }
+        }
     }
 }
 
@@ -167,16 +220,32 @@ pub(crate) fn tile(activity: &Activity, series: Series, address: &str, detail: &
     let top = activity
         .buckets
         .iter()
-        .map(|(_, it)| (series.count)(it))
+        .map(|(_, counts)| (series.count)(counts))
         .max()
         .unwrap_or(0);
+
     html! {
         a class={ "tile " (series.class) } href=(address) data-key=(series.label) {
-            span.label { (series.label) } " " strong { (number((series.count)(&activity.total))) } " " small.muted { (detail) }
-            svg viewBox={ "0 0 " (activity.buckets.len() * 10) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
+            span.label { (series.label) }
+            " "
+            strong { (number((series.count)(&activity.total))) }
+            " "
+            small.muted { (detail) }
+            svg
+                viewBox={ "0 0 " (activity.buckets.len() * 10) " " (HEIGHT) }
+                preserveAspectRatio="none"
+                aria-hidden="true"
+            {
                 @for (bar, (_, counts)) in activity.buckets.iter().enumerate() {
                     @let height = scaled((series.count)(counts), top, HEIGHT);
-                    rect.zero[height == 0] x=(bar * 10 + 1) y=(HEIGHT - height.max(1)) width="8" height=(height.max(1)) {}
+                    rect.zero[height == 0]
+                        x=(bar * 10 + 1)
+                        y=(HEIGHT - height.max(1))
+                        width="8"
+                        height=(height.max(1))
+                    {
+
+                    }
                 }
             }
         }
@@ -187,7 +256,8 @@ pub(crate) fn tile(activity: &Activity, series: Series, address: &str, detail: &
 pub(crate) fn meter(value: u64, denied: u64, top: u64) -> Markup {
     html! {
         svg.meter viewBox="0 0 200 6" preserveAspectRatio="none" aria-hidden="true" {
-            rect class=(ACTIONS.class) width=(scaled(value, top, 200)) height="6" {} rect class=(DENIED.class) width=(scaled(denied, top, 200)) height="6" {}
+            rect class=(ACTIONS.class) width=(scaled(value, top, 200)) height="6" {}
+            rect class=(DENIED.class) width=(scaled(denied, top, 200)) height="6" {}
         }
     }
 }

@@ -126,7 +126,9 @@ impl SharedConfig {
     fn parse(text: &str, directory: &Path) -> Result<Self> {
         let mut config: Self = toml::from_str(text)?;
         config.check()?;
-        let (tls, sign_in) = (&mut config.tls, &mut config.sign_in);
+
+        let tls = &mut config.tls;
+        let sign_in = &mut config.sign_in;
         for file in [
             &mut tls.certificate,
             &mut tls.key,
@@ -148,30 +150,30 @@ impl SharedConfig {
             is_origin,
             "address must be https://HOST or https://HOST:PORT, without a path"
         );
-        check_secure(
-            &self
-                .sign_in
-                .issuer
-                .parse()
-                .context("sign_in.issuer is not an address")?,
-        )
-        .context("sign_in.issuer")?;
+
+        let issuer: Url = self
+            .sign_in
+            .issuer
+            .parse()
+            .context("sign_in.issuer is not an address")?;
+        check_secure(&issuer).context("sign_in.issuer")?;
+
         if let Some(page) = &self.signing_page {
             check_secure(page).context("signing_page")?;
-            let (ours, theirs) = (
-                self.address.host_str().unwrap_or_default(),
-                page.host_str().unwrap_or_default(),
-            );
+            let ours = self.address.host_str().unwrap_or_default();
+            let theirs = page.host_str().unwrap_or_default();
             // A browser lets a page use the passkeys of its own host, and of the domains above it.
             ensure!(
                 !format!(".{ours}").ends_with(&format!(".{theirs}")),
                 "signing_page must be on another host, and not on one above {ours}"
             );
         }
+
         ensure!(
             (1..=SESSION_MAX_S).contains(&self.sign_in.session_s),
             "sign_in.session_s must be 1 to {SESSION_MAX_S}"
         );
+
         ensure!(
             !self.groups.is_empty(),
             "there is no [[group]], so nobody could sign in"

@@ -52,9 +52,10 @@ impl<S: Screen> View<S> {
             let (containment, lineage) = parts(screen);
             containment.add(entries);
             containment.get().map_or_else(Vec::new, |known| {
-                known.stale_subjects(lineage.map(|it| &**it))
+                known.stale_subjects(lineage.map(|trace| &**trace))
             })
         });
+
         let min_size = entries.last().map_or(0, |entry| entry.index.0 + 1);
         let states = ContainmentState::of(
             &subjects,
@@ -63,6 +64,7 @@ impl<S: Screen> View<S> {
             &self.connection().with_short_timeout(),
         )
         .await;
+
         self.update(|screen| {
             parts(screen).0.grow(0, |known| match states {
                 Ok(states) => known.set_states(&subjects, states),
@@ -75,9 +77,9 @@ impl<S: Screen> View<S> {
 
 impl Loadable<ContainmentIndex> {
     pub(crate) fn add(&mut self, entries: &[LogEntry]) {
-        entries
-            .iter()
-            .for_each(|entry| self.grow(entry.index.0, |it| it.apply(entry)));
+        for entry in entries {
+            self.grow(entry.index.0, |known| known.apply(entry));
+        }
     }
 
     /// Renders a subject's containment state. `otherwise` is the tone if it is not contained.
@@ -91,6 +93,9 @@ impl Loadable<ContainmentIndex> {
         let is_contained = self
             .get()
             .is_some_and(|known| known.state_of(subject).is_contained() == Some(true));
+
+        // Before the ledger stops sessions that only reported a credential themselves, the
+        // containment of that credential can leave some running.
         let may_act = |(id, run): &(&String, &SessionNode)| {
             let state = self.get().and_then(|known| {
                 known
@@ -101,53 +106,90 @@ impl Loadable<ContainmentIndex> {
                 || run.observed_credentials.contains(&subject.id);
             run.credentials.contains(&subject.id) && !run.has_ended && !state.unwrap_or(is_covered)
         };
-        let open: Vec<_> = lineage
+        let still_running: Vec<_> = lineage
             .sessions
             .iter()
             .filter(may_act)
             .map(|(id, _)| id.as_str())
             .collect();
+
         if subject.kind() == TargetKind::Credential
-            && !open.is_empty()
+            && !still_running.is_empty()
             && (is_contained || verified_containment(subject, lineage).is_some())
         {
-            let stopped = html! { strong { "Partly stopped. " } "The ledger denies only the events that name " (at.named_target(subject)) "." };
-            return html! { (note(Tone::Open, stopped)) (continuing(at, "continue", &open)) };
+            let stopped = html! {
+                strong { "Partly stopped. " }
+                "The ledger denies only the events that name " (at.named_target(subject)) "."
+            };
+            return html! {
+                (note(Tone::Open, stopped))
+                (continuing(at, "continue", &still_running))
+            };
         }
-        let containment = |id: u64| html! { a href=(at.link("/incident", "containment", id)) { "Containment " (id) } };
+
+        let containment = |id: u64| {
+            let address = at.link("/incident", "containment", id);
+            html! { a href=(address) { "Containment " (id) } }
+        };
         if let Some(WithBasis {
             value: VerifiedContainment { index, change },
             basis,
         }) = verified_containment(subject, lineage)
         {
-            return note(
-                Tone::Proven,
-                html! {
-                    strong { "Stopped. " } (containment(change.containment_id)) " covers " (at.named_target(subject)) " since entry " (at.entry(index))
-                    " (" (words(change.action())) ": " (text(&change.reason)) "). " (html::basis(&basis))
-                },
-            );
+            let message = html! {
+                strong { "Stopped. " }
+                (containment(change.containment_id)) " covers " (at.named_target(subject))
+                " since entry " (at.entry(index)) " (" (words(change.action())) ": "
+                (text(&change.reason)) "). " (html::basis(&basis))
+            };
+            return note(Tone::Proven, message);
         }
+
         self.show(|known| {
-            let (state, named) = (known.state_of(subject), at.named_target(subject));
-            let (tone, text) = match (state, state.main()) {
+            let state = known.state_of(subject);
+            let named = at.named_target(subject);
+
+            let (tone, message) = match (state, state.main()) {
                 (_, Some(main)) => {
-                    let by = known.get(main.containment_id).and_then(|by| Some((by.subject()?, &by.reason)));
-                    let text = html! {
-                        strong { "Stopped (unverified). " } (containment(main.containment_id))
-                        @if let Some((target, reason)) = by { " covers " (at.named_target(target)) " (" (words(main.action())) ": " (text(reason)) ")" } ". "
+                    let covered = known
+                        .get(main.containment_id)
+                        .and_then(|covering| Some((covering.subject()?, &covering.reason)));
+                    let message = html! {
+                        strong { "Stopped (unverified). " }
+                        (containment(main.containment_id))
+                        @if let Some((target, reason)) = covered {
+                            " covers " (at.named_target(target))
+                            " (" (words(main.action())) ": " (text(reason)) ")"
+                        }
+                        ". "
                     };
-                    (Tone::Open, text)
+                    (Tone::Open, message)
                 }
-                (ContainmentState::NotContained, None) => (otherwise, html! { strong { "Not stopped. " } "No containment covers " (named) ". " }),
+                (ContainmentState::NotContained, None) => {
+                    let message = html! {
+                        strong { "Not stopped. " }
+                        "No containment covers " (named) ". "
+                    };
+                    (otherwise, message)
+                }
                 (ContainmentState::TooWide, None) => {
-                    (Tone::Open, html! { strong { "Blocked. " } "The ledger denies every event of " (named) ": it has too many ancestors to check. " })
+                    let message = html! {
+                        strong { "Blocked. " }
+                        "The ledger denies every event of " (named)
+                        ": it has too many ancestors to check. "
+                    };
+                    (Tone::Open, message)
                 }
                 (ContainmentState::Unknown | ContainmentState::Contained(_), None) => {
-                    (Tone::Open, html! { strong { "Unknown. " } "No node has reported whether a containment covers " (named) ". Nodes before 0.3.0 cannot. " })
+                    let message = html! {
+                        strong { "Unknown. " }
+                        "No node has reported whether a containment covers " (named)
+                        ". Nodes before 0.3.0 cannot. "
+                    };
+                    (Tone::Open, message)
                 }
             };
-            note(tone, html! { (text) (self.basis()) })
+            note(tone, html! { (message) (self.basis()) })
         })
     }
 
@@ -162,25 +204,54 @@ impl Loadable<ContainmentIndex> {
         let rows = html! {
             @for (depth, id, run) in tree.iter().take(SESSIONS_SHOWN) {
                 tr data-key=(id) {
-                    td { @if *depth > 0 { span.muted { ("\u{2003}".repeat(depth - 1)) "↳\u{a0}" } } (at.name(Dimension::Session, id)) }
-                    td { (at.name(Dimension::Agent, &run.agent)) " for " (at.person(run.initiator.as_ref())) }
-                    td { @if run.last.0 > 0 { (html::time(run.last.1)) } @else { span.muted { "none yet" } } }
                     td {
-                        @let state = self.get().map_or(&ContainmentState::Unknown, |it| it.state_of(&at.target(TargetKind::Session, id)));
+                        @if *depth > 0 {
+                            span.muted { ("\u{2003}".repeat(depth - 1)) "↳\u{a0}" }
+                        }
+                        (at.name(Dimension::Session, id))
+                    }
+                    td {
+                        (at.name(Dimension::Agent, &run.agent)) " for "
+                        (at.person(run.initiator.as_ref()))
+                    }
+                    td {
+                        @if run.last.0 > 0 {
+                            (html::time(run.last.1))
+                        } @else {
+                            span.muted { "none yet" }
+                        }
+                    }
+                    td {
+                        @let state = self.get().map_or(&ContainmentState::Unknown, |known| {
+                            known.state_of(&at.target(TargetKind::Session, id))
+                        });
                         @match (state, state.main()) {
                             (_, Some(main)) => { "containment " (main.containment_id) }
                             _ if run.has_ended => "ended",
-                            (ContainmentState::NotContained, None) => (badge(Tone::Open, "may still act")),
+                            (ContainmentState::NotContained, None) => {
+                                (badge(Tone::Open, "may still act"))
+                            }
                             (ContainmentState::TooWide, None) => "blocked",
-                            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => span.muted { "unknown" },
+                            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => {
+                                span.muted { "unknown" }
+                            }
                         }
                     }
                 }
             }
         };
+
         html! {
-            (html::table(&["Session", "Actor", "Last event", "Status (unverified)"], lineage.none(none), rows))
-            @if tree.len() > SESSIONS_SHOWN { p.muted { "The first " (SESSIONS_SHOWN) " of " (lineage.total(tree.len(), "session")) "." } }
+            (html::table(
+                &["Session", "Actor", "Last event", "Status (unverified)"],
+                lineage.none(none),
+                rows,
+            ))
+            @if tree.len() > SESSIONS_SHOWN {
+                p.muted {
+                    "The first " (SESSIONS_SHOWN) " of " (lineage.total(tree.len(), "session")) "."
+                }
+            }
         }
     }
 }
@@ -189,11 +260,24 @@ impl Loadable<ContainmentIndex> {
 pub(crate) fn continuing(at: &RequestContext, verb: &str, sessions: &[&str]) -> Markup {
     html! {
         @if !sessions.is_empty() {
-            (note(Tone::Bad, html! {
-                strong { "These sessions " (verb) ". " } "Only the agent itself reported that they use the credential, which stops a session from apply version 3 on."
-            }))
-            ul { @for id in sessions.iter().take(SESSIONS_SHOWN) { li data-key=(id) { (at.name(Dimension::Session, id)) " " (decide(at, "revoke", id, "Revoke session")) } } }
-            @if sessions.len() > SESSIONS_SHOWN { p.muted { "And " (sessions.len() - SESSIONS_SHOWN) " more." } }
+            (note(
+                Tone::Bad,
+                html! {
+                    strong { "These sessions " (verb) ". " }
+                    "Only the agent itself reported that they use the credential, which stops a session from apply version 3 on."
+                },
+            ))
+            ul {
+                @for id in sessions.iter().take(SESSIONS_SHOWN) {
+                    li data-key=(id) {
+                        (at.name(Dimension::Session, id)) " "
+                        (decide(at, "revoke", id, "Revoke session"))
+                    }
+                }
+            }
+            @if sessions.len() > SESSIONS_SHOWN {
+                p.muted { "And " (sessions.len() - SESSIONS_SHOWN) " more." }
+            }
         }
     }
 }
@@ -210,11 +294,11 @@ pub(crate) fn decide(
     } else {
         ""
     };
-    let address = at.address(
-        "/decide",
-        &QueryParams::of("do", operation)
-            .and("id", id)
-            .and("incident", incident),
-    );
-    html! { a.button.grave[matches!(operation, "revoke" | "agent" | "credential")] data-key=(address) href=(address) { (label) } }
+    let query = QueryParams::of("do", operation)
+        .and("id", id)
+        .and("incident", incident);
+    let address = at.address("/decide", &query);
+
+    let is_grave = matches!(operation, "revoke" | "agent" | "credential");
+    html! { a.button.grave[is_grave] data-key=(address) href=(address) { (label) } }
 }

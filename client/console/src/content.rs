@@ -76,12 +76,20 @@ impl ContentState {
             .into_iter()
             .any(|entry| has_content(entry) && self.of(entry.index.0).is_none());
         let back = at.part("page", at.query.text("page").parse().unwrap_or(0));
+
         html! {
-            @if let Self::Failed(error) = self { (error) }
+            @if let Self::Failed(error) = self {
+                (error)
+            }
             @if is_unread && at.roles.reads_payloads(&at.tenant) {
                 form.actions method="post" action="/content" data-key=(back) {
-                    (html::hidden(&QueryParams::of("view", &at.view).and("tenant", &at.tenant).and("back", &back)))
-                    button { (label) } span.muted { "The log records that you read it." }
+                    (html::hidden(
+                        &QueryParams::of("view", &at.view)
+                            .and("tenant", &at.tenant)
+                            .and("back", &back),
+                    ))
+                    button { (label) }
+                    span.muted { "The log records that you read it." }
                 }
             }
         }
@@ -99,7 +107,14 @@ impl ContentState {
             .collect();
         html! {
             @if let Some(first) = found.first() {
-                tr.content data-key={ "content" (first.index) } { td {} td colspan="4" { @for it in &found { (excerpt(at, it)) } } }
+                tr.content data-key={ "content" (first.index) } {
+                    td {}
+                    td colspan="4" {
+                        @for content in &found {
+                            (excerpt(at, content))
+                        }
+                    }
+                }
             }
         }
     }
@@ -116,7 +131,12 @@ pub(crate) fn excerpt(at: &RequestContext, content: &Content) -> Markup {
 
 /// Renders how a text differs from the original.
 pub(crate) fn caveats(content: &ContentText) -> Markup {
-    html! { @for caveat in content.caveats() { " " (badge(if caveat.starts_with("incomplete") { Tone::Bad } else { Tone::Open }, caveat)) } }
+    html! {
+        @for caveat in content.caveats() {
+            @let tone = if caveat.starts_with("incomplete") { Tone::Bad } else { Tone::Open };
+            " " (badge(tone, caveat))
+        }
+    }
 }
 
 /// Renders untrusted text with its line breaks.
@@ -128,15 +148,39 @@ fn render(at: &RequestContext, content: &Content, lines: usize, characters: usiz
     let label = html::sentence(content.label());
     html! {
         div data-key=(content.index) {
-            small.muted { (label.trim_end_matches('.')) @if content.is_prompt() { " in entry " (at.entry(content.index.0)) } }
+            small.muted {
+                (label.trim_end_matches('.'))
+                @if content.is_prompt() {
+                    " in entry " (at.entry(content.index.0))
+                }
+            }
             @match &content.shown {
-                Err(why) => { " " span.muted { (text(why)) } }
+                Err(why) => {
+                    " "
+                    span.muted { (text(why)) }
+                }
                 Ok(shown) => {
                     @let (beginning, left_out) = shown.excerpt(lines, characters);
                     (caveats(shown))
-                    @if beginning.is_empty() { " " span.muted { "empty" } } @else { (preformatted(beginning)) }
-                    @if let Some(json) = &shown.other_arguments { div { small.muted { "Other arguments " } code { (escape_json(json)) } } }
-                    @if left_out > 0 { small { a href=(at.link("/entry", "index", content.index)) { (html::count(left_out, "more character")) } } }
+                    @if beginning.is_empty() {
+                        " "
+                        span.muted { "empty" }
+                    } @else {
+                        (preformatted(beginning))
+                    }
+                    @if let Some(json) = &shown.other_arguments {
+                        div {
+                            small.muted { "Other arguments " }
+                            code { (escape_json(json)) }
+                        }
+                    }
+                    @if left_out > 0 {
+                        small {
+                            a href=(at.link("/entry", "index", content.index)) {
+                                (html::count(left_out, "more character"))
+                            }
+                        }
+                    }
                 }
             }
         }

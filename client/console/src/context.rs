@@ -71,7 +71,7 @@ impl RequestContext {
             .get("tenant")
             .into_iter()
             .chain(console.tenant.as_deref())
-            .find(|it| *it != "*")
+            .find(|tenant| *tenant != "*")
             .unwrap_or_default()
             .to_owned();
         Self {
@@ -199,11 +199,11 @@ impl RequestContext {
             .signer
             .as_ref()
             .filter(|_| self.reader.person.is_none());
-        let signer = signer.and_then(|it| {
+        let signer = signer.and_then(|key| {
             Some(format!(
                 "{}={}",
-                it.operator_id,
-                std::path::absolute(&it.file).ok()?.display()
+                key.operator_id,
+                std::path::absolute(&key.file).ok()?.display()
             ))
         });
         self.line(command)

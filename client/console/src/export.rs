@@ -20,7 +20,12 @@ pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> M
     let fields = QueryParams::of("query", query)
         .and("tenant", &at.tenant)
         .and("back", at.part("page", 0));
-    html! { form method="post" action="/export" data-key=(query) { (html::hidden(&fields)) button { (label) } } }
+    html! {
+        form method="post" action="/export" data-key=(query) {
+            (html::hidden(&fields))
+            button { (label) }
+        }
+    }
 }
 
 pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
@@ -29,40 +34,35 @@ pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
 
 /// Returns the name and the content of the file.
 pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
-    let (params, directory) = (
-        QueryParams::parse(at.query.text("query").as_bytes()),
-        private_directory()?,
-    );
-    let (path, operations) = (directory.path().join("evidence"), &at.console.operations);
+    let params = QueryParams::parse(at.query.text("query").as_bytes());
+    let directory = private_directory()?;
+    let path = directory.path().join("evidence");
+    let operations = &at.console.operations;
     let connection = at.connection().clone();
+
     let (name, status) = if let Some(index) = params.number("index")? {
-        (
-            format!("{index}.tlog-proof"),
-            operations
-                .export_proof(connection, index, path.clone())
-                .await?,
-        )
+        let status = operations
+            .export_proof(connection, index, path.clone())
+            .await?;
+        (format!("{index}.tlog-proof"), status)
     } else if at.query.get("audit").is_some() {
         let name = format!("{}-{}.audit.zip", at.tenant, at.query.text("period").trim());
-        (
-            name,
-            operations
-                .export_audit(connection, audit_choices(at)?, path.clone())
-                .await?,
-        )
+        let status = operations
+            .export_audit(connection, audit_choices(at)?, path.clone())
+            .await?;
+        (name, status)
     } else {
         let (query, purpose) = trace::parse_query(&at.tenant, &params)?;
         let name = match query.starts.as_slice() {
             [one] => one.value.chars().take(80).collect(),
             _ => "selection".to_owned(),
         };
-        (
-            format!("{name}.evidence.zip"),
-            operations
-                .export_evidence(connection, query, purpose, path.clone())
-                .await?,
-        )
+        let status = operations
+            .export_evidence(connection, query, purpose, path.clone())
+            .await?;
+        (format!("{name}.evidence.zip"), status)
     };
+
     // A file that does not verify is evidence against the ledger, so the user gets it too.
     let warning = match status {
         ExportStatus::Verified => "",
@@ -87,6 +87,7 @@ fn audit_choices(at: &RequestContext) -> Result<AuditChoices> {
         size.is_some() || at.query.get("seed").is_none(),
         "a seed needs a sample size"
     );
+
     Ok(AuditChoices {
         period: Window::from(period).of_tenant(&at.tenant),
         frameworks: at.query.all("framework"),

@@ -60,8 +60,15 @@ impl Choices {
                 datalist id={ (name) "-choices" } data-key=(name) {
                     // A browser shows a value as it is, so one with hidden characters is not
                     // offered.
-                    @for v1::Principal { issuer, subject, .. } in values.iter().filter(|it| escape(&it.subject) == it.subject) {
-                        @let label = at.display_name(issuer, subject).filter(|_| matches!(*name, "person" | "approver"));
+                    @for v1::Principal {
+                        issuer, subject, ..
+                    } in values
+                        .iter()
+                        .filter(|choice| escape(&choice.subject) == choice.subject)
+                    {
+                        @let label = at
+                            .display_name(issuer, subject)
+                            .filter(|_| matches!(*name, "person" | "approver"));
                         option value=(subject) label=[label.as_deref().map(escape)] {}
                     }
                 }
@@ -73,18 +80,34 @@ impl Choices {
 impl RequestContext {
     /// A field that takes any id, and offers those of [`Choices`].
     pub(crate) fn choice_field(&self, label: &str, name: &str) -> Markup {
-        html! { label { (label) input name=(name) value=(self.query.text(name)) list={ (name) "-choices" } placeholder="Any" autocomplete="off"; } }
+        html! {
+            label {
+                (label)
+                input
+                    name=(name)
+                    value=(self.query.text(name))
+                    list={ (name) "-choices" }
+                    placeholder="Any"
+                    autocomplete="off";
+            }
+        }
     }
 
     /// A field for a time. It shows what a relative time in the address, such as `24h`, stands for.
     pub(crate) fn time_field(&self, label: &str, name: &str) -> Markup {
-        html! { label { (label) input type="datetime-local" name=(name) value=[self.query.time(name).ok().flatten().map(chart::minute)]; } }
+        let value = self.query.time(name).ok().flatten().map(chart::minute);
+        html! { label { (label) input type="datetime-local" name=(name) value=[value]; } }
     }
 
     /// The buttons of a filter. `kept` is what remains of the address without it.
     pub(crate) fn filter_buttons(&self, kept: &QueryParams) -> Markup {
         let cleared = self.address(&self.path, kept);
-        html! { button.primary { "Filter" } @if cleared != self.refresh_address() { a.button href=(cleared) { "Clear" } } }
+        html! {
+            button.primary { "Filter" }
+            @if cleared != self.refresh_address() {
+                a.button href=(cleared) { "Clear" }
+            }
+        }
     }
 }
 
@@ -103,7 +126,8 @@ impl TypedPerson {
         typed: &str,
         is_named: fn(&str, &str) -> bool,
     ) -> Result<Self> {
-        let (names, lower) = (at.display_names()?, typed.to_lowercase());
+        let names = at.display_names()?;
+        let lower = typed.to_lowercase();
         let named = names.matching(|name| is_named(&name.to_lowercase(), &lower));
         Ok(Self {
             typed: typed.to_owned(),
@@ -115,10 +139,7 @@ impl TypedPerson {
     /// Returns the keys under which the index has the person: in clear, and as a pseudonym under
     /// each known key.
     pub(crate) fn find(&self, reader: &TenantReader) -> Result<Vec<Name>, IndexError> {
-        let (issuers, mut keys) = (
-            [reader.issuers()?, vec![String::new()]].concat(),
-            BTreeSet::new(),
-        );
+        let issuers = [reader.issuers()?, vec![String::new()]].concat();
         let key = |issuer: &str, subject: &str| {
             principal_key(&v1::Principal {
                 issuer: issuer.to_owned(),
@@ -126,6 +147,8 @@ impl TypedPerson {
                 ..Default::default()
             })
         };
+
+        let mut keys = BTreeSet::new();
         let with_issuer = self.typed.split_once(' ');
         for (issuer, id) in issuers
             .iter()
@@ -136,14 +159,16 @@ impl TypedPerson {
                 .with_imported(&self.keys, issuer);
             keys.extend(spellings.all().map(|subject| key(issuer, subject)));
         }
-        for (of, subject) in &self.named {
+
+        for (named_issuer, subject) in &self.named {
             keys.extend(
                 issuers
                     .iter()
-                    .filter(|issuer| of.is_empty() || of == *issuer)
+                    .filter(|issuer| named_issuer.is_empty() || named_issuer == *issuer)
                     .map(|issuer| key(issuer, subject)),
             );
         }
+
         keys.iter()
             .filter_map(|key| reader.name(Dimension::Principal, key).transpose())
             .collect()

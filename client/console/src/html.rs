@@ -53,27 +53,26 @@ pub(crate) fn text_or(value: &str, absent: &str) -> Markup {
 /// Capitalizes a CLI message and ends it with a full stop.
 pub(crate) fn sentence(message: &str) -> String {
     let mut sentence = message.trim().trim_end_matches('.').to_owned() + ".";
-    let is_word = message.split([' ', ':']).next().is_some_and(|first| {
-        !message
-            .get(first.len()..)
-            .unwrap_or_default()
-            .starts_with("://")
+    let is_word = message.split([' ', ':']).next().is_some_and(|first_word| {
+        let rest = message.get(first_word.len()..).unwrap_or_default();
+        !rest.starts_with("://")
     });
-    sentence
-        .get_mut(..1)
-        .filter(|_| is_word)
-        .into_iter()
-        .for_each(str::make_ascii_uppercase);
+
+    // A message that begins with a URL keeps its case.
+    if is_word && let Some(initial) = sentence.get_mut(..1) {
+        initial.make_ascii_uppercase();
+    }
     sentence
 }
 
 /// Turns the name of an enum value into words: `TimedOut` becomes "timed out".
 pub(crate) fn words(value: impl std::fmt::Debug) -> String {
-    let spaced = |it: char| {
-        it.is_uppercase()
+    let spaced = |letter: char| {
+        letter
+            .is_uppercase()
             .then_some(' ')
             .into_iter()
-            .chain([it.to_ascii_lowercase()])
+            .chain([letter.to_ascii_lowercase()])
     };
     format!("{value:?}")
         .chars()
@@ -111,7 +110,8 @@ pub(crate) fn time(unix_ns: u64) -> Markup {
 /// A shorter form of a time, which has the whole as its title.
 fn short_time(unix_ns: u64, shown: impl FnOnce(Timestamp) -> String) -> Markup {
     let at = Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default();
-    html! { time datetime=(format!("{at:.3}")) title=(at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()) { (shown(at)) } }
+    let whole = at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string();
+    html! { time datetime=(format!("{at:.3}")) title=(whole) { (shown(at)) } }
 }
 
 pub(crate) fn clock(unix_ns: u64) -> Markup {
@@ -152,7 +152,13 @@ pub(crate) fn duration(ns: u64) -> String {
 
 pub(crate) fn due(unix_ns: u64) -> Markup {
     let now = now_ns();
-    html! { @if unix_ns >= now { (duration(unix_ns - now)) " left" } @else { (badge(Tone::Bad, format!("{} overdue", duration(now - unix_ns)))) } }
+    html! {
+        @if unix_ns >= now {
+            (duration(unix_ns - now)) " left"
+        } @else {
+            (badge(Tone::Bad, format!("{} overdue", duration(now - unix_ns))))
+        }
+    }
 }
 
 pub(crate) fn badge(tone: Tone, content: impl Render) -> Markup {
@@ -182,23 +188,24 @@ pub(crate) fn target(target: &v1::Target) -> Markup {
 }
 
 pub(crate) fn severity(level: Severity) -> Markup {
-    badge(
-        if level >= Severity::High {
-            Tone::Bad
-        } else if level == Severity::Medium {
-            Tone::Open
-        } else {
-            Tone::Plain
-        },
-        words(level),
-    )
+    let tone = if level >= Severity::High {
+        Tone::Bad
+    } else if level == Severity::Medium {
+        Tone::Open
+    } else {
+        Tone::Plain
+    };
+    badge(tone, words(level))
 }
 
 /// A titled panel, with a label that says whether its content is verified.
 pub(crate) fn panel(title: &str, basis: Markup, body: Markup) -> Markup {
     html! {
         section.panel data-key=(title) aria-label=(title) {
-            header { h2 { (title) } (basis) }
+            header {
+                h2 { (title) }
+                (basis)
+            }
             div.body tabindex="0" { (body) }
         }
     }
@@ -209,11 +216,27 @@ pub(crate) fn table(headings: &[&str], none: &str, rows: Markup) -> Markup {
     if rows.0.is_empty() {
         return empty(none);
     }
-    html! { table.wide[headings.len() > 3] { thead { tr { @for heading in headings { th scope="col" { (heading) } } } } tbody { (rows) } } }
+
+    html! {
+        table.wide[headings.len() > 3] {
+            thead {
+                tr {
+                    @for heading in headings {
+                        th scope="col" { (heading) }
+                    }
+                }
+            }
+            tbody { (rows) }
+        }
+    }
 }
 
 pub(crate) fn hidden(fields: &QueryParams) -> Markup {
-    html! { @for (name, value) in &fields.0 { input type="hidden" name=(name) value=(value); } }
+    html! {
+        @for (name, value) in &fields.0 {
+            input type="hidden" name=(name) value=(value);
+        }
+    }
 }
 
 impl RequestContext {
@@ -260,15 +283,16 @@ impl RequestContext {
     pub(crate) fn person_name(&self, principal: Option<&v1::Principal>) -> Markup {
         principal.map_or_else(
             || self.named_subject("", ""),
-            |it| self.named_subject(&it.issuer, &it.subject),
+            |principal| self.named_subject(&principal.issuer, &principal.subject),
         )
     }
 
     /// Links to the sessions of a person.
     pub(crate) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
-        match principal.filter(|it| !it.subject.is_empty()) {
-            Some(it) => {
-                html! { a href=(self.link("/sessions", "person", principal_key(it))) { (self.person_name(principal)) } }
+        match principal.filter(|principal| !principal.subject.is_empty()) {
+            Some(person) => {
+                let sessions = self.link("/sessions", "person", principal_key(person));
+                html! { a href=(sessions) { (self.person_name(principal)) } }
             }
             None => self.person_name(None),
         }
@@ -277,7 +301,10 @@ impl RequestContext {
     pub(crate) fn named_target(&self, named: &v1::Target) -> Markup {
         match target_key(named) {
             Some((dimension, value)) => {
-                html! { (words(named.kind())) " " a href=(self.address_of(dimension, value)) { (text(&named.id)) } }
+                html! {
+                    (words(named.kind())) " "
+                    a href=(self.address_of(dimension, value)) { (text(&named.id)) }
+                }
             }
             None => target(named),
         }
@@ -288,6 +315,7 @@ impl RequestContext {
         let Some(decision) = &entry.decision else {
             return html! {};
         };
+
         html! {
             @match decision.verdict() {
                 Verdict::Allow => span.muted { "allowed" },
@@ -296,18 +324,43 @@ impl RequestContext {
                 Verdict::RequireApproval => (badge(Tone::Open, "approval required")),
                 Verdict::StepUp => (badge(Tone::Open, "sign-in required")),
             }
-            @for finding in &decision.findings { " " small { (self.name(Dimension::Rule, &finding.rule_id)) } }
-            @if let Some(first) = entry.same_call_as() { " " small { "same call as entry " (self.entry(first.0)) } }
+            @for finding in &decision.findings {
+                " "
+                small { (self.name(Dimension::Rule, &finding.rule_id)) }
+            }
+            @if let Some(first) = entry.same_call_as() {
+                " "
+                small { "same call as entry " (self.entry(first.0)) }
+            }
         }
     }
 
     pub(crate) fn field(&self, label: &str, name: &str, kind: &str, hint: &str) -> Markup {
-        html! { label { (label) input type=(kind) name=(name) value=(self.query.text(name)) placeholder=[Some(hint).filter(|it| !it.is_empty())]; } }
+        let placeholder = (!hint.is_empty()).then_some(hint);
+        html! {
+            label {
+                (label)
+                input
+                    type=(kind)
+                    name=(name)
+                    value=(self.query.text(name))
+                    placeholder=[placeholder];
+            }
+        }
     }
 
     pub(crate) fn select(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Markup {
         let chosen = self.query.text(name);
-        html! { label { (label) select name=(name) { @for (value, shown) in choices { option value=(value) selected[*value == chosen] { (shown) } } } } }
+        html! {
+            label {
+                (label)
+                select name=(name) {
+                    @for (value, shown) in choices {
+                        option value=(value) selected[*value == chosen] { (shown) }
+                    }
+                }
+            }
+        }
     }
 
     /// Links that choose the value of one parameter. The first is the default.
@@ -316,10 +369,16 @@ impl RequestContext {
         let kept = self
             .query
             .without(&[name, "view", "flash", "page", "keys", "before"]);
+
         html! {
             nav.tabs aria-label=(label) {
                 @for (value, shown) in choices {
-                    a href=(self.address(&self.path, &kept.clone().and(name, value))) aria-current=[(chosen == Some(value)).then_some("true")] { (shown) }
+                    a
+                        href=(self.address(&self.path, &kept.clone().and(name, value)))
+                        aria-current=[(chosen == Some(value)).then_some("true")]
+                    {
+                        (shown)
+                    }
                 }
             }
         }
@@ -327,14 +386,23 @@ impl RequestContext {
 
     /// Links to the rows of this list that precede an entry.
     pub(crate) fn older(&self, label: &str, before: u64) -> Markup {
-        html! { a.button.older href=(self.address(&self.path, &self.query.without(&["before", "view", "flash"]).and("before", before))) { (label) } }
+        let kept = self.query.without(&["before", "view", "flash"]);
+        let address = self.address(&self.path, &kept.and("before", before));
+        html! { a.button.older href=(address) { (label) } }
     }
 
     /// A form that uploads a file to this page.
     pub(crate) fn upload(&self, label: &str, button: &str) -> Markup {
         html! {
-            form.fields method="post" enctype="multipart/form-data" action=(self.link("/file", "back", self.refresh_address())) {
-                label.long { (label) input type="file" name="file" required; }
+            form.fields
+                method="post"
+                enctype="multipart/form-data"
+                action=(self.link("/file", "back", self.refresh_address()))
+            {
+                label.long {
+                    (label)
+                    input type="file" name="file" required;
+                }
                 button { (button) }
             }
         }
@@ -346,16 +414,30 @@ impl RequestContext {
         let last = total.saturating_sub(1) / PAGE_ROWS;
         let page = self.query.text(name).parse().unwrap_or(0).min(last);
         let rows = page * PAGE_ROWS..total.min((page + 1) * PAGE_ROWS);
+
         let links = html! {
             @if last > 0 {
                 p.pages {
-                    @for (label, to) in [("First", 0), ("Previous", page.saturating_sub(1)), ("Next", last.min(page + 1)), ("Last", last)] {
-                        @if to == page { span.muted { (label) } } @else { a href=(self.part(name, to)) { (label) } }
+                    @for (label, to) in [
+                        ("First", 0),
+                        ("Previous", page.saturating_sub(1)),
+                        ("Next", last.min(page + 1)),
+                        ("Last", last),
+                    ] {
+                        @if to == page {
+                            span.muted { (label) }
+                        } @else {
+                            a href=(self.part(name, to)) { (label) }
+                        }
                     }
-                    span { "Rows " (number(rows.start + 1)) " to " (number(rows.end)) " of " (number(total)) }
+                    span {
+                        "Rows " (number(rows.start + 1)) " to " (number(rows.end)) " of "
+                        (number(total))
+                    }
                 }
             }
         };
+
         (rows, links)
     }
 }
@@ -363,13 +445,12 @@ impl RequestContext {
 /// A short description of an entry.
 pub(crate) fn what(entry: &LogEntry) -> Markup {
     let described = DecodedEntry::of(entry);
-    text(
-        &if matches!(entry.body, v1::entry_core::Body::Containment(_)) {
-            described.what()
-        } else {
-            described.action()
-        },
-    )
+    let description = if matches!(entry.body, v1::entry_core::Body::Containment(_)) {
+        described.what()
+    } else {
+        described.action()
+    };
+    text(&description)
 }
 
 /// Says whether a value is verified, or which node reported it.
@@ -383,7 +464,11 @@ pub(crate) fn basis(basis: &Basis) -> Markup {
             node: endpoint,
             size,
         } => html! {
-            "Unverified (" (node(endpoint)) @if let Some(size) = size { ", entry " (size.saturating_sub(1)) } ")"
+            "Unverified (" (node(endpoint))
+            @if let Some(size) = size {
+                ", entry " (size.saturating_sub(1))
+            }
+            ")"
         },
     }
 }

@@ -57,7 +57,7 @@ impl<T> IndexPart<T> {
     /// Returns whether reading again may give more.
     pub(crate) fn is_behind(&self) -> bool {
         self.coverage()
-            .is_none_or(|it| it.behind > 0 || it.problem.is_some())
+            .is_none_or(|coverage| coverage.behind > 0 || coverage.problem.is_some())
     }
 
     /// The text of an empty list. An index that lacks entries does not show that there is nothing.
@@ -70,7 +70,13 @@ impl<T> IndexPart<T> {
     }
 
     pub(crate) fn basis(&self) -> Markup {
-        html! { @if let Self::Ready(result) = self { span.basis { "Unverified (index, entry " (result.coverage.size.saturating_sub(1)) ")" } } }
+        html! {
+            @if let Self::Ready(result) = self {
+                span.basis {
+                    "Unverified (index, entry " (result.coverage.size.saturating_sub(1)) ")"
+                }
+            }
+        }
     }
 
     /// Says what the index lacks. A page shows this once, above its results.
@@ -78,20 +84,37 @@ impl<T> IndexPart<T> {
         let Self::Ready(Indexed { coverage, .. }) = self else {
             return html! {};
         };
-        let (read, all) = (coverage.read, coverage.read + coverage.behind);
+
+        let read = coverage.read;
+        let all = coverage.read + coverage.behind;
+
         html! {
             @if coverage.behind > 0 {
                 p.note.open.behind data-key="behind" {
-                    strong { "The index is catching up. " } "It has read " (number(read)) " of " (html::count(all, "entry")) ", so the newest are missing here. "
+                    strong { "The index is catching up. " }
+                    "It has read " (number(read)) " of " (html::count(all, "entry"))
+                    ", so the newest are missing here. "
                     progress value=(read) max=(all) aria-label="Entries read" {}
                 }
             }
             @if let Some((kind, problem)) = &coverage.problem {
                 @let tone = if *kind == ErrorKind::ProvenWrong { Tone::Bad } else { Tone::Open };
-                (note(tone, html! { strong { "The index is not advancing. " } (text(&html::sentence(problem))) }))
+                (note(
+                    tone,
+                    html! {
+                        strong { "The index is not advancing. " }
+                        (text(&html::sentence(problem)))
+                    },
+                ))
             }
             @for log in &coverage.missing_logs {
-                (note(Tone::Open, html! { strong { "Log " (log) " is not indexed in full. " } "No node serves it, so its entries are missing here." }))
+                (note(
+                    Tone::Open,
+                    html! {
+                        strong { "Log " (log) " is not indexed in full. " }
+                        "No node serves it, so its entries are missing here."
+                    },
+                ))
             }
         }
     }

@@ -70,7 +70,11 @@ impl LaunchFile {
         let page = html! {
             (DOCTYPE)
             html lang="en" {
-                head { meta charset="utf-8"; meta name="color-scheme" content="light dark"; title { "Proofline console" } }
+                head {
+                    meta charset="utf-8";
+                    meta name="color-scheme" content="light dark";
+                    title { "Proofline console" }
+                }
                 body {
                     form method="post" action={ "http://127.0.0.1:" (self.port) "/open" } {
                         input type="hidden" name="token" value=(token);
@@ -80,6 +84,7 @@ impl LaunchFile {
                 }
             }
         };
+
         let mut new =
             NamedTempFile::new_in(self.file.parent().context("the file has no directory")?)?;
         new.write_all(page.0.as_bytes())?;

@@ -82,21 +82,28 @@ fn document(title: &str, body: Markup) -> Markup {
 
 /// The page of a personal console for a browser without a session.
 pub(crate) fn closed(port: u16) -> Markup {
-    let line = CommandLine::new("console").option(
-        "port",
-        if port == proofline_proto::console::PORT {
-            String::new()
-        } else {
-            port.to_string()
-        },
-    );
+    let port = if port == proofline_proto::console::PORT {
+        String::new()
+    } else {
+        port.to_string()
+    };
+    let line = CommandLine::new("console").option("port", port);
+
     let body = html! {
         body {
             main.closed {
                 img src="/static/icon.svg" alt="" width="48" height="48";
                 h1 { "Open a session" }
-                p.lead { "Choose " strong { "Proofline Console" } " in the menu of your desktop. It opens the page that you requested." }
-                p.muted { "Without a menu, run " code { (line) } "." }
+                p.lead {
+                    "Choose "
+                    strong { "Proofline Console" }
+                    " in the menu of your desktop. It opens the page that you requested."
+                }
+                p.muted {
+                    "Without a menu, run "
+                    code { (line) }
+                    "."
+                }
             }
         }
     };
@@ -124,20 +131,19 @@ pub(crate) fn failure(at: &RequestContext, title: &str, problem: PageError) -> M
         body: html::note(Tone::Open, text(&problem.text)),
         lines: Vec::new(),
     };
-    page(
-        at,
-        &shown,
-        &ViewStatus {
-            is_loaded: true,
-            ..ViewStatus::default()
-        },
-    )
+    let status = ViewStatus {
+        is_loaded: true,
+        ..ViewStatus::default()
+    };
+    page(at, &shown, &status)
 }
 
 pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus) -> Markup {
-    let same = at.query.without(&["view"]).and("view", &at.view);
+    let this_view = at.query.without(&["view"]).and("view", &at.view);
+    let updates = (!at.view.is_empty()).then(|| at.address("/live", &this_view));
+
     let body = html! {
-        body.console data-updates=[(!at.view.is_empty()).then(|| at.address("/live", &same))] {
+        body.console data-updates=[updates] {
             (top(at, status))
             main id="main" aria-busy=(!status.is_loaded) {
                 h1 { (text(&page.title)) }
@@ -150,39 +156,78 @@ pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus)
                     }
                 }
                 @if !status.is_loaded {
-                    noscript { (html::note(Tone::Open, html! { "This page is still loading. " a href=(at.address(&at.path, &same)) { "Show the rest" } })) }
+                    noscript {
+                        (html::note(
+                            Tone::Open,
+                            html! {
+                                "This page is still loading. "
+                                a href=(at.address(&at.path, &this_view)) { "Show the rest" }
+                            },
+                        ))
+                    }
                 }
-                @if let Some(Err(problem)) = &status.checkpoint { div role="alert" data-key="checkpoint" { (problem) } }
+                @if let Some(Err(problem)) = &status.checkpoint {
+                    div role="alert" data-key="checkpoint" { (problem) }
+                }
                 @if let Some(Err(error)) = (!at.tenant.is_empty()).then(|| at.display_names()) {
-                    (html::note(Tone::Open, html! { strong { "Display names are not shown. " } (text(&at.error(&error).text)) }))
+                    (html::note(
+                        Tone::Open,
+                        html! {
+                            strong { "Display names are not shown. " }
+                            (text(&at.error(&error).text))
+                        },
+                    ))
                 }
-                @if let Some(problem) = &status.problem { (problem) } @else { (page.body) }
+                @if let Some(problem) = &status.problem {
+                    (problem)
+                } @else {
+                    (page.body)
+                }
             }
             (foot(at, &page.lines))
         }
     };
+
     document(&page.title, body)
 }
 
 fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
+    // A command file needs a signing key.
+    let menu = MENU
+        .into_iter()
+        .filter(|(path, ..)| *path != "/command" || at.reader.person.is_none());
+
     html! {
         header.top {
             a.skip href="#main" { "Skip to content" }
             div.side {
-                span.brand { img src="/static/icon.svg" alt="" width="24" height="24"; "Proofline" }
+                span.brand {
+                    img src="/static/icon.svg" alt="" width="24" height="24";
+                    "Proofline"
+                }
                 (account(at))
                 nav aria-label="Screens" {
-                    // A command file needs a signing key.
-                    @for (path, name, icon, below) in MENU.into_iter().filter(|it| it.0 != "/command" || at.reader.person.is_none()) {
-                        @let current = (at.path == path).then_some("page").or_else(|| below.contains(&at.path.as_str()).then_some("true"));
-                        a href=(at.address(path, &QueryParams::default())) aria-current=[current] { (icon) (name) }
+                    @for (path, name, icon, below) in menu {
+                        @let current = (at.path == path)
+                            .then_some("page")
+                            .or_else(|| below.contains(&at.path.as_str()).then_some("true"));
+                        a href=(at.address(path, &QueryParams::default())) aria-current=[current] {
+                            (icon)
+                            (name)
+                        }
                     }
                 }
             }
             div.bar {
                 form role="search" action="/search" {
                     (html::hidden(&QueryParams::of("tenant", &at.tenant)))
-                    input type="search" name="q" value=(at.query.text("q")) required aria-label="Search" placeholder="Part of an id, a name or a command";
+                    input
+                        type="search"
+                        name="q"
+                        value=(at.query.text("q"))
+                        required
+                        aria-label="Search"
+                        placeholder="Part of an id, a name or a command";
                     button { "Search" }
                 }
                 (corner(at, status))
@@ -195,15 +240,31 @@ fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
 fn account(at: &RequestContext) -> Markup {
     html! {
         div.account {
-            @if !at.tenant.is_empty() { div { span.muted { "Tenant " } strong { (text(&at.tenant)) } } }
+            @if !at.tenant.is_empty() {
+                div {
+                    span.muted { "Tenant " }
+                    strong { (text(&at.tenant)) }
+                }
+            }
             small.muted.origin { (text(&at.connection().profile.origin)) }
             @if let Some(person) = &at.reader.person {
-                form.person method="post" action="/sign-out" { span { (text(&person.name)) } button { "Sign out" } }
+                form.person method="post" action="/sign-out" {
+                    span { (text(&person.name)) }
+                    button { "Sign out" }
+                }
             }
-            @if at.roles.tenants.iter().any(|it| *it != at.tenant) {
+            @if at.roles.tenants.iter().any(|tenant| *tenant != at.tenant) {
                 details {
                     summary { "Other tenants" }
-                    ul { @for tenant in &at.roles.tenants { li { a href={ "/?" (QueryParams::of("tenant", tenant)) } { (text(tenant)) } } } }
+                    ul {
+                        @for tenant in &at.roles.tenants {
+                            li {
+                                a href={ "/?" (QueryParams::of("tenant", tenant)) } {
+                                    (text(tenant))
+                                }
+                            }
+                        }
+                    }
                 }
             }
         }
@@ -211,34 +272,61 @@ fn account(at: &RequestContext) -> Markup {
 }
 
 fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
-    // With the ledger, so that a console of another one refuses it.
+    // The link names the ledger, so that the console of another ledger refuses it.
     let shared = at
         .query
         .without(&["view", "flash", "ledger"])
         .and("ledger", &at.connection().profile.origin);
+
     html! {
         span.live {
             span.connected {
                 @match &status.live {
-                    StreamStatus::From(node) => span.streaming title={ "From " (html::node(node)) } { "Live" },
-                    StreamStatus::Broken(problem) => span title=(escape(&problem.text)) { (badge(Tone::Open, "Not live: reconnecting")) },
+                    StreamStatus::From(node) => span.streaming
+                        title={ "From " (html::node(node)) }
+                    {
+                        "Live"
+                    },
+                    StreamStatus::Broken(problem) => span title=(escape(&problem.text)) {
+                        (badge(Tone::Open, "Not live: reconnecting"))
+                    },
                     StreamStatus::Never => (badge(Tone::Open, "Not live")),
-                    StreamStatus::Off => { @if !status.is_loaded { "Loading…" } }
+                    StreamStatus::Off => {
+                        @if !status.is_loaded { "Loading…" }
+                    }
                 }
             }
             span.disconnected { (badge(Tone::Open, "Not live")) }
-            label.pause { input id="pause" type="checkbox"; "Pause" }
+            label.pause {
+                input id="pause" type="checkbox";
+                "Pause"
+            }
             a href=(at.refresh_address()) { "Refresh and verify" }
             a.share href=(at.address(&at.path, &shared)) { "Link to this view" }
         }
         span.checkpoint {
             @match &status.checkpoint {
                 Some(Ok(checkpoint)) => {
-                    @let signed = checkpoint.cosigners.iter().map(|it| it.unix_s.saturating_mul(SECOND_NS)).min();
-                    span title=[signed.map(|it| format!("Cosigned at {}", proofline_views::describe::time(it)))] {
-                        (badge(Tone::Proven, format!("Log verified through entry {}", checkpoint.size.0.saturating_sub(1))))
+                    @let signed = checkpoint
+                        .cosigners
+                        .iter()
+                        .map(|cosigner| cosigner.unix_s.saturating_mul(SECOND_NS))
+                        .min();
+                    @let title = signed.map(|unix_ns| {
+                        format!("Cosigned at {}", proofline_views::describe::time(unix_ns))
+                    });
+                    span title=[title] {
+                        (badge(
+                            Tone::Proven,
+                            format!(
+                                "Log verified through entry {}",
+                                checkpoint.size.0.saturating_sub(1)
+                            ),
+                        ))
                     }
-                    @if let Some(signed) = signed { " " (html::ago(signed)) }
+                    @if let Some(signed) = signed {
+                        " " (html::ago(signed))
+                    }
                 }
                 Some(Err(_)) => (badge(Tone::Bad, "No verified checkpoint")),
                 None => {}
@@ -250,15 +338,19 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
 fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
     let path = &at.connection().profile.path;
     let is_named = at.reader.person.is_none() && at.console.default_profile.as_ref() != Some(path);
-    let profile = std::path::absolute(path)
-        .ok()
-        .filter(|_| is_named)
-        .unwrap_or_default();
+    let profile = if is_named {
+        std::path::absolute(path).unwrap_or_default()
+    } else {
+        std::path::PathBuf::new()
+    };
+
     html! {
         footer {
             @if !lines.is_empty() {
                 h2 { "Equivalent commands" }
-                @for line in lines { pre.command { (line.clone().option("profile", profile.display())) } }
+                @for line in lines {
+                    pre.command { (line.clone().option("profile", profile.display())) }
+                }
             }
             p.muted {
                 "Green means that this console verified a proof against its trust policy. \

@@ -92,6 +92,7 @@ pub async fn serve(
         params::local(&start_page) == start_page,
         "the start page {start_page:?} is no page of the console, such as /approvals"
     );
+
     let taken = || {
         format!(
             "cannot listen on 127.0.0.1:{port}. Do not type your passphrase into a page there; \
@@ -102,6 +103,7 @@ pub async fn serve(
         .await
         .with_context(taken)?;
     let port = listener.local_addr()?.port();
+
     let launch = LaunchFile::begin(&directory, port, &options.connection.profile.path)?;
     let file = launch.file.clone();
     let entrance = Entrance::Personal(Box::new(LaunchGate::new(
@@ -114,6 +116,7 @@ pub async fn serve(
         format!("http://127.0.0.1:{port}"),
         None,
     )?);
+
     let routes = server::routes(Arc::clone(&gate), ConsoleState::new(options, None));
     run(&gate, async {
         launch::show(&file, port, starts_browser);
@@ -128,7 +131,9 @@ pub async fn serve(
 
 /// Like [`serve`], over TLS and for everybody who signs in. It never uses a signing key.
 pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Result<()> {
-    let (acceptor, origin) = (tls::acceptor(&config.tls)?, config.origin());
+    let acceptor = tls::acceptor(&config.tls)?;
+    let origin = config.origin();
+
     let entrance = Entrance::Shared(Box::new(
         SignInGate::new(&config, options.connection.clone()).await?,
     ));
@@ -136,25 +141,22 @@ pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Resu
     let gate = Arc::new(AuthGate::new(
         entrance,
         origin.clone(),
-        page.map(|it| it.origin().ascii_serialization()),
+        page.map(|page| page.origin().ascii_serialization()),
     )?);
-    let passkeys = page.map(|it| PasskeySigning {
-        page_url: it.to_string(),
+    let passkeys = page.map(|page| PasskeySigning {
+        page_url: page.to_string(),
         console_origin: origin.clone(),
     });
+
     let listener = TcpListener::bind(config.listen)
         .await
         .with_context(|| format!("cannot listen on {}", config.listen))?;
-    let routes = server::routes(
-        Arc::clone(&gate),
-        ConsoleState::new(
-            ConsoleOptions {
-                signer: None,
-                ..options
-            },
-            passkeys,
-        ),
-    );
+    let options = ConsoleOptions {
+        signer: None,
+        ..options
+    };
+    let routes = server::routes(Arc::clone(&gate), ConsoleState::new(options, passkeys));
+
     run(&gate, async {
         anstream::eprintln!("the console listens on {} for {origin}", config.listen);
         match tls::serve(listener, acceptor, &config.tls, routes).await? {}
@@ -163,16 +165,15 @@ pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Resu
 }
 
 async fn run(gate: &AuthGate, serving: impl Future<Output = Result<()>>) -> Result<()> {
-    let (mut interrupted, mut terminated) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let mut interrupted = signal(SignalKind::interrupt())?;
+    let mut terminated = signal(SignalKind::terminate())?;
     let sweeping = async {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             gate.sessions.sweep();
         }
     };
+
     tokio::select! {
         served = serving => served,
         _ = interrupted.recv() => Ok(()),

@@ -26,7 +26,13 @@ impl Render for PageError {
                 (Tone::Open, "Could not load. ")
             }
         };
-        html::note(tone, html! { strong { (lead) } (text(&self.text)) })
+        html::note(
+            tone,
+            html! {
+                strong { (lead) }
+                (text(&self.text))
+            },
+        )
     }
 }
 
@@ -57,7 +63,11 @@ impl<T> Loadable<T> {
     }
 
     pub(crate) fn basis(&self) -> Markup {
-        html! { @if let Self::Ready(result) = self { span.basis { (html::basis(&result.basis)) } } }
+        html! {
+            @if let Self::Ready(result) = self {
+                span.basis { (html::basis(&result.basis)) }
+            }
+        }
     }
 
     pub(crate) fn show(&self, body: impl FnOnce(&T) -> Markup) -> Markup {

@@ -116,8 +116,8 @@ pub(crate) fn local(address: &str) -> &str {
         .split('?')
         .next()
         .and_then(|path| path.strip_prefix('/'));
-    let stays = page.is_some_and(|name| name.bytes().all(|it| it.is_ascii_lowercase()))
-        && address.bytes().all(|it| it.is_ascii_graphic());
+    let stays = page.is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_lowercase()))
+        && address.bytes().all(|byte| byte.is_ascii_graphic());
     if stays { address } else { "/" }
 }
 

@@ -14,13 +14,12 @@ pub(crate) struct PeerAccount {
 impl Connected<IncomingStream<'_, TcpListener>> for PeerAccount {
     fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
         let owners = || {
-            let (ours, theirs) = (
-                listed(stream.io().local_addr().ok()?)?,
-                listed(*stream.remote_addr())?,
-            );
+            let ours = listed(stream.io().local_addr().ok()?)?;
+            let theirs = listed(*stream.remote_addr())?;
             let table = fs::read_to_string("/proc/net/tcp").ok()?;
             Some(owner(&table, &ours, &theirs)? == owner(&table, &theirs, &ours)?)
         };
+
         // The table is not a snapshot: a read may skip a row while other sockets open and close, so
         // retry. Other systems have no such table.
         Self {

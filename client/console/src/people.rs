@@ -64,6 +64,7 @@ impl People {
         if self.people.is_empty() {
             return Ok(Arc::default());
         }
+
         let mut cache = self
             .by_tenant
             .lock()
@@ -72,6 +73,7 @@ impl People {
         if let Some((_, names)) = cache.get(tenant) {
             return Ok(Arc::clone(names));
         }
+
         let names = Arc::new(DisplayNames::new(
             &self.people,
             &keys.pseudonym_keys(tenant)?,
@@ -83,7 +85,8 @@ impl People {
 
 impl DisplayNames {
     fn new(people: &[Person], keys: &[PseudonymKey]) -> Self {
-        let (mut names, redactor) = (Self::default(), Redactor::default());
+        let redactor = Redactor::default();
+        let mut names = Self::default();
         for person in people {
             for id in &person.ids {
                 for subject in Spellings::of_id(&redactor, keys, id)
@@ -106,7 +109,7 @@ impl DisplayNames {
         let rows = self.0.get(subject)?;
         [issuer, ""]
             .into_iter()
-            .find_map(|wanted| rows.iter().find(|(of, _)| of == wanted))
+            .find_map(|wanted| rows.iter().find(|(row_issuer, _)| row_issuer == wanted))
             .map(|(_, name)| name.as_str())
     }
 
@@ -129,25 +132,27 @@ fn parse(text: &str) -> Result<Vec<Person>> {
         .split_once('\n')
         .filter(|(first, _)| first.starts_with("sep="))
         .map_or((0, text), |(_, rest)| (1, rest));
+
     let first = text.lines().next().unwrap_or_default();
     let delimiter = DELIMITERS
         .into_iter()
-        .max_by_key(|it| first.bytes().filter(|byte| byte == it).count())
+        .max_by_key(|delimiter| first.bytes().filter(|byte| byte == delimiter).count())
         .unwrap_or(b',');
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(delimiter)
         .flexible(true)
         .trim(csv::Trim::All)
         .from_reader(text.as_bytes());
+
     let plain = |heading: &str| {
         heading
             .to_lowercase()
             .chars()
-            .filter(|it| it.is_alphanumeric())
+            .filter(|character| character.is_alphanumeric())
             .collect::<String>()
     };
     let headings: Vec<_> = reader.headers()?.iter().map(plain).collect();
-    let column = |wanted: &str| headings.iter().position(|it| it == wanted);
+    let column = |wanted: &str| headings.iter().position(|heading| heading == wanted);
     let id_columns: Vec<_> = ID_HEADINGS.into_iter().filter_map(column).collect();
     let Some(name_column) = NAME_HEADINGS
         .into_iter()
@@ -159,17 +164,20 @@ fn parse(text: &str) -> Result<Vec<Person>> {
              it is {first:?}"
         );
     };
-    let (mut people, mut seen) = (Vec::new(), HashMap::new());
+
+    let mut people = Vec::new();
+    let mut seen = HashMap::new();
     for record in reader.records() {
         let record = record?;
         if record.iter().all(str::is_empty) {
             continue;
         }
+
         let line = record.position().map_or(0, csv::Position::line) + skipped;
         let cell = |column: usize| record.get(column).unwrap_or_default().to_owned();
         let ids: Vec<_> = id_columns
             .iter()
-            .map(|it| cell(*it))
+            .map(|position| cell(*position))
             .filter(|id| !id.is_empty())
             .collect();
         let person = Person {
@@ -177,6 +185,7 @@ fn parse(text: &str) -> Result<Vec<Person>> {
             issuer: column("issuer").map(cell).unwrap_or_default(),
             ids,
         };
+
         ensure!(
             record.iter().skip(headings.len()).all(str::is_empty),
             "line {line} has more cells than the first row: put quotes around a name with a comma"
@@ -188,9 +197,10 @@ fn parse(text: &str) -> Result<Vec<Person>> {
                 .ids
                 .iter()
                 .chain([&person.name])
-                .any(|it| it.contains('\n')),
+                .any(|value| value.contains('\n')),
             "line {line} has a quote that is not closed"
         );
+
         for id in &person.ids {
             let (earlier, name) = seen
                 .entry((person.issuer.clone(), id.clone()))
@@ -202,6 +212,7 @@ fn parse(text: &str) -> Result<Vec<Person>> {
         }
         people.push(person);
     }
+
     Ok(people)
 }
 

@@ -94,7 +94,8 @@ impl Reader {
 
     /// Stores a flash, and returns its id.
     pub(crate) fn keep(&self, flash: Flash) -> Result<String> {
-        let (id, mut flashes) = (random_id()?, locked(&self.flashes));
+        let id = random_id()?;
+        let mut flashes = locked(&self.flashes);
         flashes.push_front((id.clone(), flash));
         flashes.truncate(FLASHES_MAX);
         Ok(id)
@@ -103,7 +104,7 @@ impl Reader {
     pub(crate) fn flash(&self, id: &str) -> Flash {
         locked(&self.flashes)
             .iter()
-            .find(|(of, _)| of == id)
+            .find(|(flash_id, _)| flash_id == id)
             .map(|(_, flash)| flash.clone())
             .unwrap_or_default()
     }

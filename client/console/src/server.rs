@@ -121,7 +121,8 @@ fn failed(at: &RequestContext, status: StatusCode, title: &str, error: anyhow::E
 }
 
 async fn page(site: Site, uri: Uri) -> Response {
-    let (mut at, ours) = (site.visit(&uri), &site.console.connection.profile.origin);
+    let mut at = site.visit(&uri);
+    let ours = &site.console.connection.profile.origin;
     if let Some(theirs) = at.query.get("ledger").filter(|theirs| theirs != ours) {
         let error = anyhow!(
             "the link is for the ledger {theirs}, and this console shows {ours}. Use a console \
@@ -134,6 +135,7 @@ async fn page(site: Site, uri: Uri) -> Response {
             error,
         );
     }
+
     let Some(open) = screens::at(&at.path) else {
         return failed(
             &at,
@@ -142,9 +144,11 @@ async fn page(site: Site, uri: Uri) -> Response {
             anyhow!("the console has no page at this address"),
         );
     };
-    let (found, id) = (at.find_tenant().await, random_id());
+
+    let found = at.find_tenant().await;
+    let id = random_id();
     if found.is_ok() && at.is_forbidden(&at.roles) {
-        // The same for a tenant that does not exist.
+        // A tenant that does not exist gets the same response.
         let own = RequestContext {
             roles: at.roles,
             ..site.visit(&Uri::default())
@@ -156,12 +160,16 @@ async fn page(site: Site, uri: Uri) -> Response {
             anyhow!("none of your groups may read that tenant"),
         );
     }
+
     // These two pages are of use without a tenant.
-    match if matches!(at.path.as_str(), "/cluster" | "/command") && at.reader.person.is_none() {
+    let is_tenant_optional =
+        matches!(at.path.as_str(), "/cluster" | "/command") && at.reader.person.is_none();
+    let id = if is_tenant_optional {
         id
     } else {
         found.and(id)
-    } {
+    };
+    match id {
         Ok(id) => at.view = id,
         Err(error) => {
             return failed(
@@ -172,15 +180,24 @@ async fn page(site: Site, uri: Uri) -> Response {
             );
         }
     }
-    let (view, within) = match site
+
+    let existing = site
         .view(&at)
-        .filter(|view| view.visit.refresh_address() == at.refresh_address())
-    {
+        .filter(|view| view.visit.refresh_address() == at.refresh_address());
+    let (view, within) = match existing {
         Some(view) => (view, REST_WITHIN),
         None => (site.session.keep(open(at.clone())), FIRST_VIEW_AFTER),
     };
     at.view.clone_from(&view.visit.view);
-    drop(timeout(within, view.status.clone().wait_for(|it| it.is_loaded)).await);
+
+    // After the timeout the page is sent as far as it has loaded.
+    drop(
+        timeout(
+            within,
+            view.status.clone().wait_for(|status| status.is_loaded),
+        )
+        .await,
+    );
     Html(view.render(&at).0).into_response()
 }
 
@@ -190,25 +207,25 @@ async fn live(site: Site, uri: Uri) -> Response {
     let Some(view) = site.view(&request) else {
         return StatusCode::GONE.into_response();
     };
-    let (at, mut status) = (
-        RequestContext {
-            query: request.query,
-            flash: request.flash,
-            ..view.visit.clone()
-        },
-        view.status.clone(),
-    );
+
+    let at = RequestContext {
+        query: request.query,
+        flash: request.flash,
+        ..view.visit.clone()
+    };
+    let mut status = view.status.clone();
     status.mark_changed();
+
     let updates = stream::unfold(
         (view.watch(), at, status, String::new()),
         |(watcher, at, mut status, sent)| async move {
             loop {
-                sleep(if sent.is_empty() {
+                let pause = if sent.is_empty() {
                     Duration::ZERO
                 } else {
                     UPDATE_EVERY
-                })
-                .await;
+                };
+                sleep(pause).await;
                 status.changed().await.ok()?;
                 let page = watcher.0.render(&at).0;
                 if page != sent {
@@ -219,6 +236,7 @@ async fn live(site: Site, uri: Uri) -> Response {
             }
         },
     );
+
     Sse::new(updates.take_until(async move { site.session.ended().await }))
         .keep_alive(KeepAlive::default())
         .into_response()
@@ -227,25 +245,23 @@ async fn live(site: Site, uri: Uri) -> Response {
 fn attachment(name: &str, bytes: Bytes) -> Response {
     let name: String = name
         .chars()
-        .map(|it| {
-            if it.is_ascii_alphanumeric() || it == '.' {
-                it
+        .map(|character| {
+            if character.is_ascii_alphanumeric() || character == '.' {
+                character
             } else {
                 '-'
             }
         })
         .collect();
-    (
-        [
-            (CONTENT_TYPE, "application/octet-stream".to_owned()),
-            (
-                CONTENT_DISPOSITION,
-                format!("attachment; filename=\"{name}\""),
-            ),
-        ],
-        bytes,
-    )
-        .into_response()
+
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (
+            CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{name}\""),
+        ),
+    ];
+    (headers, bytes).into_response()
 }
 
 async fn file(site: Site, uri: Uri) -> Response {
@@ -275,15 +291,13 @@ fn onward(at: &RequestContext, done: Result<(String, Flash)>) -> Response {
             },
         )
     });
+
     let (path, query) = address.split_once('?').unwrap_or((&address, ""));
     match at.reader.keep(flash) {
-        Ok(id) => Redirect::to(&format!(
-            "{path}?{}",
-            QueryParams::parse(query.as_bytes())
-                .without(&["flash"])
-                .and("flash", id)
-        ))
-        .into_response(),
+        Ok(id) => {
+            let kept = QueryParams::parse(query.as_bytes()).without(&["flash"]);
+            Redirect::to(&format!("{path}?{}", kept.and("flash", id))).into_response()
+        }
         Err(error) => failed(
             at,
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -326,6 +340,7 @@ async fn content(site: Site, form: Bytes) -> Response {
             )),
         );
     };
+
     // A slow read arrives as an update of the page.
     match timeout(REST_WITHIN, view.read_content()).await {
         Ok(Err(error)) => onward(&at, Err(error.context("nothing was read"))),
@@ -343,15 +358,15 @@ async fn exported(site: Site, form: Bytes) -> Response {
 
 /// Stores an uploaded file for the page that sent it.
 async fn upload(site: Site, request: Request) -> Response {
-    let (at, (parts, body)) = (site.visit(request.uri()), request.into_parts());
+    let at = site.visit(request.uri());
+    let (parts, body) = request.into_parts();
+
     let read = async {
-        let boundary = multer::parse_boundary(
-            parts
-                .headers
-                .get(CONTENT_TYPE)
-                .context("the form has no type")?
-                .to_str()?,
-        )?;
+        let content_type = parts
+            .headers
+            .get(CONTENT_TYPE)
+            .context("the form has no type")?;
+        let boundary = multer::parse_boundary(content_type.to_str()?)?;
         let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(UPLOAD_BYTES_MAX));
         let mut form = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
         let file = form
@@ -360,6 +375,7 @@ async fn upload(site: Site, request: Request) -> Response {
             .context("the form has no file")?
             .bytes()
             .await?;
+
         anyhow::Ok((
             local(at.query.text("back")).to_owned(),
             Flash {
@@ -368,6 +384,7 @@ async fn upload(site: Site, request: Request) -> Response {
             },
         ))
     };
+
     onward(
         &at,
         read.await

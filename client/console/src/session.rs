@@ -45,9 +45,12 @@ impl Session {
     }
 
     pub(crate) fn keep(&self, view: ViewHandle) -> Arc<ViewHandle> {
-        let (view, mut views) = (Arc::new(view), locked(&self.views));
-        views.retain(|it| it.status.borrow().is_loaded || it.unwatched_for() < ABANDONED_AFTER);
-        views.sort_by_cached_key(|it| it.unwatched_for());
+        let view = Arc::new(view);
+        let mut views = locked(&self.views);
+        views.retain(|kept| {
+            kept.status.borrow().is_loaded || kept.unwatched_for() < ABANDONED_AFTER
+        });
+        views.sort_by_cached_key(|kept| kept.unwatched_for());
         views.truncate(VIEWS_MAX - 1);
         views.push(Arc::clone(&view));
         view
@@ -60,7 +63,7 @@ impl Session {
             .expires
             .duration_since(SystemTime::now())
             .unwrap_or_default();
-        drop(tokio::time::timeout(left, has_ended.wait_for(|it| *it)).await);
+        drop(tokio::time::timeout(left, has_ended.wait_for(|has_ended| *has_ended)).await);
     }
 
     fn is_open(&self) -> bool {
@@ -86,27 +89,28 @@ pub(crate) struct Sessions(Mutex<HashMap<blake3::Hash, Arc<Session>>>);
 impl Sessions {
     /// Opens a session, and returns the value of its cookie.
     pub(crate) fn open(&self, reader: Reader, lifetime: Duration) -> Result<String> {
-        let (cookie, expires) = (random_id()?, SystemTime::now() + lifetime);
+        let cookie = random_id()?;
+        let expires = SystemTime::now() + lifetime;
         let session = Session {
             reader: Arc::new(reader),
             expires,
             views: Mutex::default(),
             has_ended: watch::Sender::new(false),
         };
+
         let mut all = locked(&self.0);
         let own: Vec<_> = all
             .values()
-            .filter(|it| {
-                it.is_open() && it.subject().is_some() && it.subject() == session.subject()
+            .filter(|other| {
+                other.is_open() && other.subject().is_some() && other.subject() == session.subject()
             })
             .collect();
-        if let Some(oldest) = own
-            .iter()
-            .min_by_key(|it| it.expires)
-            .filter(|_| own.len() >= SESSIONS_PER_PERSON_MAX)
+        if own.len() >= SESSIONS_PER_PERSON_MAX
+            && let Some(oldest) = own.iter().min_by_key(|other| other.expires)
         {
             oldest.end();
         }
+
         all.insert(blake3::hash(cookie.as_bytes()), Arc::new(session));
         Ok(cookie)
     }
@@ -114,7 +118,7 @@ impl Sessions {
     pub(crate) fn find(&self, cookie: &str) -> Option<Arc<Session>> {
         locked(&self.0)
             .get(&blake3::hash(cookie.as_bytes()))
-            .filter(|it| it.is_open())
+            .filter(|session| session.is_open())
             .cloned()
     }
 
@@ -123,22 +127,23 @@ impl Sessions {
     pub(crate) fn sweep(&self) {
         let mut sessions = locked(&self.0);
         sessions.retain(|_, session| session.is_open());
+
         let mut idle = Vec::new();
         for session in sessions.values() {
             let views = locked(&session.views);
             for (age, view) in views.iter().rev().enumerate() {
                 let unwatched = view.unwatched_for();
-                if unwatched
-                    > if age == 0 {
-                        CONNECT_WITHIN
-                    } else {
-                        Duration::ZERO
-                    }
-                {
+                let grace = if age == 0 {
+                    CONNECT_WITHIN
+                } else {
+                    Duration::ZERO
+                };
+                if unwatched > grace {
                     idle.push((unwatched, session, Arc::clone(view)));
                 }
             }
         }
+
         idle.sort_by_key(|(unwatched, ..)| *unwatched);
         let mut kept = 0;
         for (unwatched, session, view) in idle {
@@ -146,7 +151,7 @@ impl Sessions {
             if unwatched < FORGOTTEN_AFTER && kept + entries <= IDLE_ENTRIES_MAX {
                 kept += entries;
             } else {
-                locked(&session.views).retain(|it| !Arc::ptr_eq(it, &view));
+                locked(&session.views).retain(|other| !Arc::ptr_eq(other, &view));
             }
         }
     }

@@ -61,9 +61,9 @@ impl fmt::Display for CommandLine {
         } = self;
         let quoted: String = operands
             .iter()
-            .map(|it| format!(" {}", quote_printable(it)))
+            .map(|operand| format!(" {}", quote_printable(operand)))
             .collect();
-        if operands.iter().any(|it| it.starts_with('-')) {
+        if operands.iter().any(|operand| operand.starts_with('-')) {
             write!(out, "{command}{options} --{quoted}")
         } else {
             write!(out, "{command}{quoted}{options}")

@@ -56,6 +56,7 @@ fn signer(at: &RequestContext) -> Result<&SignerKey> {
         fs::read_to_string(&signer.file)
             .with_context(|| format!("cannot read {}", signer.file.display()))?,
     );
+
     let lock = CommandLine::new("access keys lock").operand(signer.file.display());
     ensure!(
         is_locked(&pem),
@@ -81,72 +82,85 @@ pub(crate) fn form(
     let signer = match signer {
         Ok(signer) => signer,
         Err(error) => {
-            return html! { (html::note(Tone::Open, html! { strong { "This console cannot sign. " } (text(&sentence(&format!("{error:#}")))) })) };
+            let problem = html! {
+                strong { "This console cannot sign. " }
+                (text(&sentence(&format!("{error:#}"))))
+            };
+            return html! { (html::note(Tone::Open, problem)) };
         }
     };
+
     let subject = match action {
-        Some(action) => QueryParams::of(
-            "command",
-            hex::encode(
-                v1::Command {
-                    action: Some(action.clone()),
-                }
-                .encode_to_vec(),
-            ),
-        ),
+        Some(action) => {
+            let command = v1::Command {
+                action: Some(action.clone()),
+            };
+            QueryParams::of("command", hex::encode(command.encode_to_vec()))
+        }
         None => QueryParams::of("flash", at.query.text("flash")),
     };
+
     html! {
         form.sign method="post" action="/sign" {
             (html::hidden(&subject.and("tenant", &at.tenant).and("back", at.part("page", 0))))
             @if let Some(action) = action {
                 label {
-                    @match action { Action::OpenIncident(_) => "Title", Action::AdvanceIncident(_) => "Note", _ => "Reason" } ", recorded in the log"
-                    input name="reason" required maxlength="250" autocomplete="off" value=(at.flash.typed.text("reason"));
+                    @match action {
+                        Action::OpenIncident(_) => "Title",
+                        Action::AdvanceIncident(_) => "Note",
+                        _ => "Reason"
+                    }
+                    ", recorded in the log"
+                    input
+                        name="reason"
+                        required
+                        maxlength="250"
+                        autocomplete="off"
+                        value=(at.flash.typed.text("reason"));
                 }
             }
             @if let Some(signer) = signer {
-                label { span { "Passphrase of " (text(&signer.operator_id)) "'s key" } input type="password" name="passphrase" required autocomplete="off"; }
+                label {
+                    span { "Passphrase of " (text(&signer.operator_id)) "'s key" }
+                    input type="password" name="passphrase" required autocomplete="off";
+                }
             }
             (extra)
             button.primary { (button) }
-            @if signer.is_none() { p.muted { "The signing page shows the command again, and asks for your passkey." } }
+            @if signer.is_none() {
+                p.muted { "The signing page shows the command again, and asks for your passkey." }
+            }
         }
     }
 }
 
 /// Returns the link to the signing page for a form's command.
 pub(crate) async fn passkey_link(at: &RequestContext) -> Result<String> {
-    passkey::link(
-        at,
-        &names::private_action(action(&at.query, now_ns())?, at.connection()).await?,
-    )
-    .await
-    .context("nothing was signed")
+    let action = action(&at.query, now_ns())?;
+    let action = names::private_action(action, at.connection()).await?;
+    passkey::link(at, &action)
+        .await
+        .context("nothing was signed")
 }
 
 /// Submits the command that the signing page has sent back. Returns the page that shows the result.
 pub(crate) async fn submit_returned(at: &RequestContext) -> Result<(String, Flash)> {
     let (signed, action) = passkey::returned(at)?;
-    check_approvers(
-        at,
-        &action,
-        signed
-            .signatures
-            .iter()
-            .map(|it| it.operator_id.clone())
-            .collect(),
-    )
-    .await?;
+    let signers = signed
+        .signatures
+        .iter()
+        .map(|signature| signature.operator_id.clone())
+        .collect();
+    check_approvers(at, &action, signers).await?;
     send(at, signed, action).await
 }
 
 async fn check_approvers(at: &RequestContext, action: &Action, signers: Vec<String>) -> Result<()> {
-    if let Action::ResolveApproval(it) = action
-        && it.verdict() == v1::Verdict::Allow
+    if let Action::ResolveApproval(resolve) = action
+        && resolve.verdict() == v1::Verdict::Allow
         && let Some(request) = approval::find(
-            it.intent_index,
-            &it.tenant_id,
+            resolve.intent_index,
+            &resolve.tenant_id,
             Listing::All,
             at.connection(),
         )
@@ -173,6 +187,7 @@ pub(crate) async fn submit(at: &RequestContext) -> Result<(String, Flash)> {
             },
         ));
     }
+
     let action = command.action().clone();
     send(at, command.into_signed(), action).await
 }
@@ -191,69 +206,71 @@ async fn send(
         .operations
         .submit(at.connection().clone(), signed)
         .await?;
+
     let message = [describe::action_detail(&action).as_str()]
         .into_iter()
         .chain(message.lines())
         .map(sentence)
         .collect::<Vec<_>>()
         .join(" ");
+
     let next = match action {
-        Action::Contain(it) if !it.incident_id.is_empty() => {
-            at.link("/incident", "id", it.incident_id)
+        Action::Contain(command) if !command.incident_id.is_empty() => {
+            at.link("/incident", "id", command.incident_id)
         }
         Action::Contain(_) => at.link("/incident", "entry", index),
-        Action::Release(it) => at.link("/incident", "containment", it.containment_id),
-        Action::OpenIncident(it) => at.link("/incident", "id", it.incident_id),
-        Action::AdvanceIncident(it) => at.link("/incident", "id", it.incident_id),
-        Action::SealSession(it) => at.link("/session", "id", it.session_id),
+        Action::Release(command) => at.link("/incident", "containment", command.containment_id),
+        Action::OpenIncident(command) => at.link("/incident", "id", command.incident_id),
+        Action::AdvanceIncident(command) => at.link("/incident", "id", command.incident_id),
+        Action::SealSession(command) => at.link("/session", "id", command.session_id),
         Action::ResolveApproval(_) => at.address("/approvals", &QueryParams::default()),
         _ => at.address("/command", &QueryParams::default()),
     };
-    Ok((
-        next,
-        Flash {
-            message: Some(if is_verified {
-                Ok(message)
-            } else {
-                Err(message)
-            }),
-            ..Flash::default()
-        },
-    ))
+
+    let message = if is_verified {
+        Ok(message)
+    } else {
+        Err(message)
+    };
+    let flash = Flash {
+        message: Some(message),
+        ..Flash::default()
+    };
+    Ok((next, flash))
 }
 
 async fn signed(at: &RequestContext) -> Result<CommandFile> {
     if at.query.get("flash").is_some() {
-        let mut command = CommandFile::parse(
-            at.flash
-                .file
-                .as_ref()
-                .context("the console no longer has the file: open it again")?,
-        )?;
+        let file = at
+            .flash
+            .file
+            .as_ref()
+            .context("the console no longer has the file: open it again")?;
+        let mut command = CommandFile::parse(file)?;
         command.check_ledger(&at.connection().profile.origin)?;
         if !command.is_signed_by_enough() {
             command.sign(&signatory(at).await?)?;
         }
         return Ok(command);
     }
+
     let now = at.connection().ledger_time().await;
-    let (action, by) = (
-        names::private_action(action(&at.query, clock::to_unix_ns(now))?, at.connection()).await?,
-        signatory(at).await?,
-    );
-    check_approvers(at, &action, vec![by.operator_id.clone()]).await?;
-    let life = if command_authority(&action).1 > 1 {
+    let action = action(&at.query, clock::to_unix_ns(now))?;
+    let action = names::private_action(action, at.connection()).await?;
+    let signatory = signatory(at).await?;
+    check_approvers(at, &action, vec![signatory.operator_id.clone()]).await?;
+
+    // A command that needs a second signature travels as a file, which takes longer.
+    let (_, signatures_needed) = command_authority(&action);
+    let life = if signatures_needed > 1 {
         FILE_LIFE
     } else {
         COMMAND_LIFETIME
     };
+
     let logs = at.connection().client.learn_logs().await?;
-    CommandFile::new(sign_command(
-        logs.newest_origin(),
-        action,
-        now + life,
-        &[by],
-    )?)
+    let signed = sign_command(logs.newest_origin(), action, now + life, &[signatory])?;
+    CommandFile::new(signed)
 }
 
 /// Completes a form's command with the user's input.
@@ -261,24 +278,27 @@ fn action(form: &QueryParams, now_unix_ns: u64) -> Result<Action> {
     let command: v1::Command = decode_canonical("Command", &hex::decode(form.needed("command")?)?)?;
     let reason = form.text("reason").trim().to_owned();
     ensure!(!reason.is_empty(), "give a reason");
+
     Ok(match command.action {
-        Some(Action::Contain(it)) => Action::Contain(v1::Contain { reason, ..it }),
-        Some(Action::Release(it)) => Action::Release(v1::Release { reason, ..it }),
-        Some(Action::SealSession(it)) => Action::SealSession(v1::SealSession { reason, ..it }),
-        Some(Action::OpenIncident(it)) => Action::OpenIncident(v1::OpenIncident {
+        Some(Action::Contain(command)) => Action::Contain(v1::Contain { reason, ..command }),
+        Some(Action::Release(command)) => Action::Release(v1::Release { reason, ..command }),
+        Some(Action::SealSession(command)) => {
+            Action::SealSession(v1::SealSession { reason, ..command })
+        }
+        Some(Action::OpenIncident(command)) => Action::OpenIncident(v1::OpenIncident {
             title: reason,
-            ..it
+            ..command
         }),
-        Some(Action::AdvanceIncident(it)) => {
+        Some(Action::AdvanceIncident(command)) => {
             let cause = form.choice("cause", &CAUSES)?.unwrap_or_default().into();
             Action::AdvanceIncident(v1::AdvanceIncident {
                 note: reason,
                 cause,
                 containment_ids: Vec::from_iter(form.number("containment")?),
-                ..it
+                ..command
             })
         }
-        Some(Action::ResolveApproval(it)) => {
+        Some(Action::ResolveApproval(command)) => {
             let verdict = match form.text("verdict") {
                 "approve" => v1::Verdict::Allow,
                 "deny" => v1::Verdict::Deny,
@@ -289,7 +309,7 @@ fn action(form: &QueryParams, now_unix_ns: u64) -> Result<Action> {
                 reason,
                 verdict: verdict.into(),
                 expires_unix_ns,
-                ..it
+                ..command
             })
         }
         _ => bail!("the console makes no such command"),
@@ -297,10 +317,9 @@ fn action(form: &QueryParams, now_unix_ns: u64) -> Result<Action> {
 }
 
 async fn signatory(at: &RequestContext) -> Result<Signatory> {
-    let (signer, passphrase) = (
-        signer(at)?.clone(),
-        Zeroizing::new(at.query.needed("passphrase")?.to_owned()),
-    );
+    let signer = signer(at)?.clone();
+    let passphrase = Zeroizing::new(at.query.needed("passphrase")?.to_owned());
+
     let opening = tokio::task::spawn_blocking(move || {
         let _alone = locked(&OPENING);
         Ok(Signatory {

@@ -36,6 +36,7 @@ pub(crate) fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor> {
     let read = |path: &std::path::Path| {
         fs::read(path).with_context(|| format!("cannot read {}", path.display()))
     };
+
     let chain =
         CertificateDer::pem_slice_iter(&read(&files.certificate)?).collect::<Result<Vec<_>, _>>();
     let chain = chain.with_context(|| files.certificate.display().to_string())?;
@@ -44,8 +45,10 @@ pub(crate) fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor> {
         "{} holds no certificate",
         files.certificate.display()
     );
+
     let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?)
         .with_context(|| format!("{} holds no private key", files.key.display()))?;
+
     let config = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()?;
     let mut config = config
@@ -63,7 +66,9 @@ pub(crate) async fn serve(
     files: &TlsFiles,
     routes: Router,
 ) -> Result<Infallible> {
-    let (permits, mut loaded) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), Instant::now());
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut loaded = Instant::now();
+
     loop {
         let permit = Arc::clone(&permits).acquire_owned().await?;
         let stream = match listener.accept().await {
@@ -74,6 +79,7 @@ pub(crate) async fn serve(
                 continue;
             }
         };
+
         if loaded.elapsed() > RELOAD_INTERVAL {
             loaded = Instant::now();
             match acceptor(files) {
@@ -83,6 +89,7 @@ pub(crate) async fn serve(
                 }
             }
         }
+
         let connection = connection(stream, tls.clone(), routes.clone());
         tokio::spawn(async move {
             // A connection that breaks concerns only its browser.
@@ -94,6 +101,7 @@ pub(crate) async fn serve(
 async fn connection(stream: TcpStream, tls: TlsAcceptor, routes: Router) -> Result<()> {
     stream.set_nodelay(true)?;
     let stream = timeout(TIMEOUT, tls.accept(stream)).await??;
+
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
@@ -108,6 +116,7 @@ async fn connection(stream: TcpStream, tls: TlsAcceptor, routes: Router) -> Resu
     } else {
         builder.http1_only()
     };
+
     let mut served = std::pin::pin!(
         builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes))
     );

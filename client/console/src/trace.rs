@@ -67,11 +67,13 @@ pub(crate) fn parse_query(
     };
     let starts: Vec<_> = dimensions.iter().copied().flat_map(keys).collect();
     ensure!(!starts.is_empty(), "the query has no start key");
+
     let depth = params.number("depth")?.unwrap_or(8);
     ensure!(
         depth <= DEPTH_MAX.into(),
         "the depth of a query is at most {DEPTH_MAX}"
     );
+
     let window = Window {
         from: params.time("from")?.map(WindowBound::UnixNs),
         to: params.time("to")?.map(WindowBound::UnixNs),
@@ -85,13 +87,12 @@ pub(crate) fn parse_query(
         .into_iter()
         .map(Into::into)
         .collect();
-    Ok((
-        v1::LineageQuestion {
-            kinds,
-            ..window.query(starts, direction, u32::try_from(depth)?)
-        },
-        window.purpose,
-    ))
+
+    let query = v1::LineageQuestion {
+        kinds,
+        ..window.query(starts, direction, u32::try_from(depth)?)
+    };
+    Ok((query, window.purpose))
 }
 
 /// The query for all descendants of some keys.
@@ -139,6 +140,7 @@ impl<S: Screen> View<S> {
         let (query, purpose) = parse_query(&self.tenant, params)?;
         let query = views::names::query(query, self.connection()).await?;
         self.update(|screen| part(screen).0 = LiveLineage::new(&query));
+
         let add_page = |page: &TracedPage, _: &str| {
             self.update(|screen| part(screen).0.add_page(&page.verified))?;
             self.count_entries(self.update(|screen| part(screen).entries.len()));
@@ -151,6 +153,7 @@ impl<S: Screen> View<S> {
                 ProofStatus::Failed(kind, text)
             }
         };
+
         // Without a quorum no query is recorded or answered, but a node still lists a session.
         let sessions = if matches!(proof, ProofStatus::Failed(ErrorKind::Unreachable, _)) {
             params.all("session")
@@ -170,10 +173,11 @@ impl<S: Screen> View<S> {
             let entries = found
                 .members
                 .iter()
-                .map(|it| LogEntry::parse(&it.entry))
+                .map(|member| LogEntry::parse(&member.entry))
                 .collect::<Result<Vec<_>, _>>()?;
             self.update(|screen| part(screen).add(self, &entries));
         }
+
         self.update(|screen| part(screen).0.proof = proof);
         Ok(())
     }
@@ -187,11 +191,8 @@ impl LineageTrace {
 
     /// Formats a total, marked as partial unless the result is verified complete.
     pub(crate) fn total(&self, count: usize, thing: &str) -> String {
-        format!(
-            "{}{}",
-            html::count(count, thing),
-            if self.is_complete() { "" } else { " so far" }
-        )
+        let suffix = if self.is_complete() { "" } else { " so far" };
+        format!("{}{}", html::count(count, thing), suffix)
     }
 
     /// The text of an empty table. Only a complete result shows that there is nothing.
@@ -207,12 +208,26 @@ impl LineageTrace {
         html! {
             span.basis {
                 @match &self.proof {
-                    ProofStatus::Unfinished => (badge(Tone::Open, format!("In progress: {} verified", html::count(self.entries.len(), "entry")))),
+                    ProofStatus::Unfinished => (badge(
+                        Tone::Open,
+                        format!(
+                            "In progress: {} verified",
+                            html::count(self.entries.len(), "entry")
+                        ),
+                    )),
                     ProofStatus::Complete(size) => (html::basis(&Basis::Verified { size: *size })),
-                    ProofStatus::Incomplete(size, _) => (badge(Tone::Open, format!("Incomplete through entry {}", size.saturating_sub(1)))),
+                    ProofStatus::Incomplete(size, _) => (badge(
+                        Tone::Open,
+                        format!(
+                            "Incomplete through entry {}",
+                            size.saturating_sub(1)
+                        ),
+                    )),
                     ProofStatus::Failed(..) => (badge(Tone::Bad, "Not verified")),
                 }
-                @if let Some(streamed) = self.streamed_basis() { " Newer rows: " (html::basis(&streamed)) }
+                @if let Some(streamed) = self.streamed_basis() {
+                    " Newer rows: " (html::basis(&streamed))
+                }
             }
         }
     }
@@ -221,7 +236,13 @@ impl LineageTrace {
     pub(crate) fn problems(&self) -> Markup {
         html! {
             @match &self.proof {
-                ProofStatus::Incomplete(_, why) => (html::note(Tone::Open, html! { strong { "Incomplete. " } (text(&html::sentence(why))) })),
+                ProofStatus::Incomplete(_, why) => (html::note(
+                    Tone::Open,
+                    html! {
+                        strong { "Incomplete. " }
+                        (text(&html::sentence(why)))
+                    },
+                )),
                 ProofStatus::Failed(kind, text) => (PageError { kind: *kind, text: text.clone() }),
                 ProofStatus::Unfinished | ProofStatus::Complete(_) => {}
             }
@@ -236,14 +257,29 @@ impl LineageTrace {
         names_session: bool,
     ) -> Markup {
         let entry = action.entry;
+        let missing = if names_session {
+            "–"
+        } else {
+            self.none("none recorded")
+        };
+
         html! {
             tr.refused[is_blocked(entry)] data-key=(entry.index) {
-                td.tight { (at.entry(entry.index.0)) (unverified(&action.basis)) }
+                td.tight {
+                    (at.entry(entry.index.0))
+                    (unverified(&action.basis))
+                }
                 td { (html::time(happened(entry))) }
-                @if names_session { td { @if entry.session.is_some() { (at.name(Dimension::Session, session_of(entry))) } } }
+                @if names_session {
+                    td {
+                        @if entry.session.is_some() {
+                            (at.name(Dimension::Session, session_of(entry)))
+                        }
+                    }
+                }
                 td { (html::what(entry)) }
                 td { (at.verdict(entry)) }
-                td { (self.outcome(at, action, if names_session { "–" } else { self.none("none recorded") })) }
+                td { (self.outcome(at, action, missing)) }
             }
         }
     }
@@ -262,8 +298,13 @@ impl LineageTrace {
                 } @else {
                     (words(outcome.report.status())) " " (text(&outcome.report.error_type))
                 }
-                @for quantity in Quantities::of_outcome(outcome.report).phrases() { " " strong { (quantity) } }
-                " " small.muted.tight { "(entry " (at.entry(outcome.index)) ")" } (unverified(&outcome.basis))
+                @for quantity in Quantities::of_outcome(outcome.report).phrases() {
+                    " "
+                    strong { (quantity) }
+                }
+                " "
+                small.muted.tight { "(entry " (at.entry(outcome.index)) ")" }
+                (unverified(&outcome.basis))
             } @else if action.lacks_outcome() {
                 span.muted { (missing) }
             }
@@ -272,5 +313,10 @@ impl LineageTrace {
 }
 
 fn unverified(basis: &Basis) -> Markup {
-    html! { @if !basis.is_verified() { " " small.muted { "unverified" } } }
+    html! {
+        @if !basis.is_verified() {
+            " "
+            small.muted { "unverified" }
+        }
+    }
 }

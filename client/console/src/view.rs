@@ -56,9 +56,9 @@ pub(crate) trait Screen: Default + Send + 'static {
     /// forget the result.
     fn read_content(view: &View<Self>) -> impl Future<Output = ()> + Send {
         async {
-            if let Some(request) = view.read(|it| it.content_request(view)) {
+            if let Some(request) = view.read(|screen| screen.content_request(view)) {
                 let content = request.read(view).await;
-                view.update(|it| it.set_content(content));
+                view.update(|screen| screen.set_content(content));
             }
         }
     }
@@ -97,17 +97,17 @@ impl<S: Screen> View<S> {
 
     pub(crate) fn count_entries(&self, entries: usize) {
         self.status
-            .send_modify(|it| it.entries = it.entries.max(entries));
+            .send_modify(|status| status.entries = status.entries.max(entries));
     }
 
     /// Awaits one response and stores it in the screen.
     pub(crate) async fn fill<T>(
         &self,
         part: fn(&mut S) -> &mut T,
-        answer: impl Future<Output = T>,
+        response: impl Future<Output = T>,
     ) {
-        let answer = answer.await;
-        self.update(|screen| *part(screen) = answer);
+        let response = response.await;
+        self.update(|screen| *part(screen) = response);
     }
 
     async fn run(self, clicks: mpsc::Receiver<oneshot::Sender<()>>) {
@@ -120,17 +120,23 @@ impl<S: Screen> View<S> {
                 .all_published()
                 .await,
         );
+
         // Taken before the query, so that no entry falls between the result and the stream.
         let from = self.check_checkpoint().await;
         let problem = S::load(&self).await.err().map(|error| self.error(&error));
+
         let from = from.filter(|_| S::IS_LIVE && problem.is_none());
         let live = if S::IS_LIVE && from.is_none() {
             StreamStatus::Never
         } else {
             StreamStatus::Off
         };
-        self.status
-            .send_modify(|it| (it.is_loaded, it.problem, it.live) = (true, problem, live));
+        self.status.send_modify(|status| {
+            status.is_loaded = true;
+            status.problem = problem;
+            status.live = live;
+        });
+
         let checking = async {
             loop {
                 sleep(CHECKPOINT_INTERVAL).await;
@@ -152,7 +158,7 @@ impl<S: Screen> View<S> {
                     let _ = done.send(());
                 }
                 Ok(None) => return,
-                Err(_) => self.update(|it| it.set_content(ContentState::NotRead)),
+                Err(_) => self.update(|screen| screen.set_content(ContentState::NotRead)),
             }
         }
     }
@@ -163,10 +169,11 @@ impl<S: Screen> View<S> {
             .with_short_timeout()
             .checked_checkpoint()
             .await
-            .map(|it| it.checkpoint)
+            .map(|checked| checked.checkpoint)
             .map_err(|error| self.error(&error));
-        let size = checked.as_ref().ok().map(|it| it.size.0);
-        self.status.send_modify(|it| it.checkpoint = Some(checked));
+        let size = checked.as_ref().ok().map(|checkpoint| checkpoint.size.0);
+        self.status
+            .send_modify(|status| status.checkpoint = Some(checked));
         size
     }
 
@@ -186,15 +193,19 @@ impl<S: Screen> View<S> {
         loop {
             self.watched(true).await;
             let live = tokio::select! {
-                () = self.watched(false) => StreamStatus::Off,
-                ended = self.stream(&mut next) => ended.map_or_else(|error| StreamStatus::Broken(self.error(&error)), |()| StreamStatus::Off),
-            };
+                            () = self.watched(false) => StreamStatus::Off,
+            ended = self.stream(&mut next) => match ended {
+                                Ok(()) => StreamStatus::Off,
+                                Err(error) => StreamStatus::Broken(self.error(&error)),
+                            },
+                        };
+
             let pause = if matches!(live, StreamStatus::Broken(_)) {
                 RECONNECT_DELAY
             } else {
                 Duration::ZERO
             };
-            self.status.send_modify(|it| it.live = live);
+            self.status.send_modify(|status| status.live = live);
             sleep(pause).await;
         }
     }
@@ -203,7 +214,8 @@ impl<S: Screen> View<S> {
         let connection = self.connection().with_short_timeout();
         let mut stream = TenantStream::open(&self.tenant, *next, &connection).await?;
         self.status
-            .send_modify(|it| it.live = StreamStatus::From(stream.node.clone()));
+            .send_modify(|status| status.live = StreamStatus::From(stream.node.clone()));
+
         while let Some(entries) = stream.next(&connection).await? {
             if !entries.is_empty() {
                 S::add(self, &entries).await?;
@@ -231,27 +243,25 @@ pub(crate) struct ViewSubscriber(pub(crate) Arc<ViewHandle>);
 
 impl ViewHandle {
     pub(crate) fn of<S: Screen>(visit: RequestContext) -> Self {
-        let (screen, status, watchers) = (
-            Arc::<Mutex<S>>::default(),
-            watch::channel(ViewStatus::default()),
-            watch::channel(0),
-        );
+        let screen = Arc::<Mutex<S>>::default();
+        let (status_sender, status) = watch::channel(ViewStatus::default());
+        let (watchers, watchers_receiver) = watch::channel(0);
         let view = View {
             visit: visit.clone(),
             screen: Arc::clone(&screen),
-            status: status.0,
-            watchers: watchers.1,
+            status: status_sender,
+            watchers: watchers_receiver,
         };
+
         let (clicks, clicked) = mpsc::channel(1);
-        let (task, show) = (
-            tokio::spawn(view.run(clicked)).abort_handle(),
-            Box::new(move |at: &RequestContext| locked(&screen).show(at)),
-        );
+        let task = tokio::spawn(view.run(clicked)).abort_handle();
+        let show = Box::new(move |at: &RequestContext| locked(&screen).show(at));
+
         Self {
             visit,
-            status: status.1,
+            status,
             show,
-            watchers: watchers.0,
+            watchers,
             clicks,
             left: Mutex::new(Instant::now()),
             task,

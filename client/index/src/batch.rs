@@ -108,12 +108,14 @@ impl Batch {
     /// Adds the next entry. One that belongs to no tenant of the feed changes nothing.
     pub fn add(&mut self, entry: &LogEntry) {
         self.entries += 1;
-        let (keys, command) = (EntryKeys::of(entry), command_of(entry));
+        let keys = EntryKeys::of(entry);
+        let command = command_of(entry);
+
         let tenant = match (&entry.event, &command) {
             (Some(event), _) => Some(&event.tenant_id),
-            (_, Some(Action::OpenIncident(it))) => Some(&it.tenant_id),
-            (_, Some(Action::ResolveApproval(it))) => Some(&it.tenant_id),
-            (_, Some(Action::WithdrawApproval(it))) => Some(&it.tenant_id),
+            (_, Some(Action::OpenIncident(command))) => Some(&command.tenant_id),
+            (_, Some(Action::ResolveApproval(command))) => Some(&command.tenant_id),
+            (_, Some(Action::WithdrawApproval(command))) => Some(&command.tenant_id),
             _ => keys
                 .carried
                 .iter()
@@ -126,6 +128,7 @@ impl Batch {
         let Some(tenant) = tenant.filter(is_of_feed).cloned() else {
             return;
         };
+
         let own = keys
             .carried
             .into_iter()
@@ -135,6 +138,7 @@ impl Batch {
             .iter()
             .map(|(_, value)| value.len() + ROW_BYTES)
             .sum::<usize>();
+
         self.tenants
             .entry(tenant)
             .or_default()
@@ -153,8 +157,10 @@ impl TenantBatch {
     }
 
     fn add(&mut self, entry: &LogEntry, keys: Vec<(Dimension, String)>, command: Option<&Action>) {
+        let index = entry.index.0;
         // A collector's clock cannot move an event into the future, where no chart would show it.
-        let (index, unix_ns) = (entry.index.0, happened(entry).min(entry.committed_unix_ns));
+        let unix_ns = happened(entry).min(entry.committed_unix_ns);
+
         let mut carried = Vec::new();
         for (dimension, value) in keys {
             let kind = if dimension == Dimension::ParentSession {
@@ -177,25 +183,23 @@ impl TenantBatch {
                 .find(|(dimension, _)| *dimension == wanted)
                 .map(|(_, slot)| *slot)
         };
+
         let actor = self.actor(entry);
-        let counts = self.count(
-            entry,
-            command,
-            actor,
-            Counts {
-                last_index: index,
-                last_unix_ns: unix_ns,
-                ..Counts::default()
-            },
-        );
+        let zero = Counts {
+            last_index: index,
+            last_unix_ns: unix_ns,
+            ..Counts::default()
+        };
+        let counts = self.count(entry, command, actor, zero);
         let session = entry
             .session
             .as_ref()
-            .and_then(|it| self.named(NameKind::Key(Dimension::Session), &it.session_id));
+            .and_then(|session| self.named(NameKind::Key(Dimension::Session), &session.session_id));
+
         if entry
             .decision
             .as_ref()
-            .is_some_and(|it| it.verdict() == Verdict::RequireApproval)
+            .is_some_and(|decision| decision.verdict() == Verdict::RequireApproval)
         {
             let tool = first(Dimension::Tool);
             self.requests.push(Request {
@@ -206,8 +210,9 @@ impl TenantBatch {
                 tool,
             });
         }
+
         if let Some((intent_index, answer)) = command.and_then(answer) {
-            let signers = operator_decision(entry).map(|it| it.operator_ids.join(", "));
+            let signers = operator_decision(entry).map(|decision| decision.operator_ids.join(", "));
             let operator = signers.and_then(|signers| self.named(NameKind::Operator, &signers));
             self.answers.push(RequestAnswer {
                 entry_index: index,
@@ -217,6 +222,7 @@ impl TenantBatch {
                 operator,
             });
         }
+
         let Some(session) = session else { return };
         let purpose = purpose(entry).and_then(|id| self.named(NameKind::Purpose, id));
         let begun = || SessionChange {
@@ -225,19 +231,19 @@ impl TenantBatch {
             ..SessionChange::default()
         };
         let change = self.sessions.entry(session).or_insert_with(begun);
+
         change.actor = Actor {
             agent: change.actor.agent.or(actor.agent),
             person: change.actor.person.or(actor.person),
         };
-        (change.parent, change.purpose) = (
-            change.parent.or(first(Dimension::ParentSession)),
-            change.purpose.or(purpose),
-        );
-        (change.first_ns, change.last_ns) =
-            (change.first_ns.min(unix_ns), change.last_ns.max(unix_ns));
+        change.parent = change.parent.or(first(Dimension::ParentSession));
+        change.purpose = change.purpose.or(purpose);
+        change.first_ns = change.first_ns.min(unix_ns);
+        change.last_ns = change.last_ns.max(unix_ns);
         change.entries += 1;
         change.counts += counts;
         change.is_sealed |= matches!(command, Some(Action::SealSession(_)));
+
         let filtered = carried.iter().filter(|(dimension, _)| {
             matches!(
                 dimension,
@@ -251,25 +257,30 @@ impl TenantBatch {
     }
 
     fn actor(&mut self, entry: &LogEntry) -> Actor {
-        let Some(by) = entry.event.as_ref().and_then(|it| it.attribution.as_ref()) else {
+        let Some(attribution) = entry
+            .event
+            .as_ref()
+            .and_then(|event| event.attribution.as_ref())
+        else {
             return Actor::default();
         };
-        let person = by
+
+        let person = attribution
             .initiator
             .as_ref()
-            .filter(|it| !it.subject.is_empty())
-            .map(|it| {
-                self.named(NameKind::Issuer, &it.issuer);
+            .filter(|person| !person.subject.is_empty())
+            .map(|person| {
+                self.named(NameKind::Issuer, &person.issuer);
                 self.slot(
                     NameKind::Key(Dimension::Principal),
-                    proofline_views::lineage::principal_key(it),
+                    proofline_views::lineage::principal_key(person),
                 )
             });
         Actor {
-            agent: by
+            agent: attribution
                 .agent
                 .as_ref()
-                .and_then(|it| self.named(NameKind::Key(Dimension::Agent), &it.agent_id)),
+                .and_then(|agent| self.named(NameKind::Key(Dimension::Agent), &agent.agent_id)),
             person,
         }
     }
@@ -281,26 +292,32 @@ impl TenantBatch {
         entry: &LogEntry,
         command: Option<&Action>,
         actor: Actor,
-        nothing: Counts,
+        zero: Counts,
     ) -> Counts {
-        let verdict = entry
-            .decision
-            .as_ref()
-            .filter(|_| is_action(entry))
-            .map(v1::Decision::verdict);
+        let verdict = if is_action(entry) {
+            entry.decision.as_ref().map(v1::Decision::verdict)
+        } else {
+            None
+        };
         let mut counts = Counts {
             actions: verdict.is_some().into(),
             denied: (verdict == Some(Verdict::Deny)).into(),
             held: matches!(verdict, Some(Verdict::RequireApproval | Verdict::StepUp)).into(),
             incidents: matches!(command, Some(Action::OpenIncident(_))).into(),
-            ..nothing
+            ..zero
         };
-        let (hour, action) = (nothing.last_unix_ns / HOUR_NS, counts);
-        for finding in entry.decision.iter().flat_map(|it| &it.findings) {
+
+        let hour = zero.last_unix_ns / HOUR_NS;
+        let action = counts;
+        for finding in entry
+            .decision
+            .iter()
+            .flat_map(|decision| &decision.findings)
+        {
             let found = Counts {
                 findings: 1,
                 severity: finding.severity(),
-                ..nothing
+                ..zero
             };
             let rule = self.slot(NameKind::Key(Dimension::Rule), finding.rule_id.clone());
             // A finding is as old as its commit, so a severe one cannot be hidden by dating its
@@ -317,11 +334,10 @@ impl TenantBatch {
                 .or_default() += made;
             counts += found;
         }
-        if counts != nothing {
-            for slot in [self.slot(NameKind::Tenant, String::new())]
-                .into_iter()
-                .chain(actor.agent)
-            {
+
+        if counts != zero {
+            let tenant = self.slot(NameKind::Tenant, String::new());
+            for slot in [tenant].into_iter().chain(actor.agent) {
                 *self.totals.entry((hour, slot)).or_default() += counts;
             }
         }
@@ -333,17 +349,18 @@ impl SessionChange {
     fn add_event(&mut self, event: &v1::Event, decision: &v1::Decision) {
         self.verdicts |= 1 << i32::from(decision.verdict());
         self.vantages |= 1 << i32::from(event.vantage());
+
         match &event.body {
             Some(Body::ActionIntent(_))
                 if decision.verdict() == Verdict::Allow && decision.same_call_as == 0 =>
             {
                 self.opened.insert(event.event_id.clone());
             }
-            Some(Body::ActionOutcome(it)) if !self.opened.remove(&it.intent_event_id) => {
-                self.closed.push(it.intent_event_id.clone())
+            Some(Body::ActionOutcome(outcome)) if !self.opened.remove(&outcome.intent_event_id) => {
+                self.closed.push(outcome.intent_event_id.clone())
             }
             Some(Body::RunStarted(_)) => self.outcome = Some(v1::OutcomeStatus::Unspecified.into()),
-            Some(Body::RunEnded(it)) => self.outcome = Some(it.status),
+            Some(Body::RunEnded(ended)) => self.outcome = Some(ended.status),
             _ => {}
         }
     }
@@ -351,15 +368,15 @@ impl SessionChange {
 
 fn answer(command: &Action) -> Option<(u64, Answer)> {
     match command {
-        Action::ResolveApproval(it) => Some((
-            it.intent_index,
-            if it.verdict() == Verdict::Allow {
+        Action::ResolveApproval(command) => Some((
+            command.intent_index,
+            if command.verdict() == Verdict::Allow {
                 Answer::Approved
             } else {
                 Answer::Denied
             },
         )),
-        Action::WithdrawApproval(it) => Some((it.intent_index, Answer::Withdrawn)),
+        Action::WithdrawApproval(command) => Some((command.intent_index, Answer::Withdrawn)),
         _ => None,
     }
 }
@@ -368,14 +385,17 @@ fn answer(command: &Action) -> Option<(u64, Answer)> {
 /// free text, and stays out.
 fn purpose(entry: &LogEntry) -> Option<&str> {
     let event = entry.event.as_ref()?;
-    let workflow = if let Some(Body::RunStarted(it)) = &event.body {
-        Some(&it.workflow)
+    let workflow = if let Some(Body::RunStarted(started)) = &event.body {
+        Some(&started.workflow)
     } else {
         None
     };
     let named = [
-        entry.decision.as_ref().map(|it| &it.purpose_id),
-        event.attribution.as_ref().map(|it| &it.purpose_id),
+        entry.decision.as_ref().map(|decision| &decision.purpose_id),
+        event
+            .attribution
+            .as_ref()
+            .map(|attribution| &attribution.purpose_id),
         workflow,
     ];
     named

@@ -93,6 +93,7 @@ impl Follower {
                     .map(|error| (error::kind(error), error::in_one_line(error)));
                 status.is_damaged |= is_damaged;
             });
+
             sleep(ROUND_INTERVAL_MIN).await;
             match round {
                 Ok(Lag::Behind) => {}
@@ -106,28 +107,30 @@ impl Follower {
 
     async fn round(&mut self) -> Result<Lag> {
         self.open().await?;
-        let (feeds, trusted) = (
-            readable_feeds(&self.connection).await?,
-            trusted_logs(&self.connection).await?,
-        );
+        let feeds = readable_feeds(&self.connection).await?;
+        let trusted = trusted_logs(&self.connection).await?;
+
         let mut progress = self.with_store(|store| store.progress()).await?;
         if !self.is_valid(&progress, &feeds, &trusted).await? {
             self.clear().await?;
             progress = Progress::default();
         }
-        let newest = Head::from(
-            trusted
-                .values()
-                .next_back()
-                .context("there is no checkpoint")?,
-        );
+
+        let newest = trusted
+            .values()
+            .next_back()
+            .context("there is no checkpoint")?;
+        let newest = Head::from(newest);
         if progress.head.as_ref() != Some(&newest) {
             self.with_store(move |store| store.set_head(&newest))
                 .await?;
         }
+
+        // Readers get the file only now that it is known to be valid.
         if self.shared.path.read().await.is_none() {
             *self.shared.path.write().await = self.store.as_ref().map(Store::path);
         }
+
         let positions: BTreeMap<_, _> = feeds
             .into_iter()
             .map(|feed| {
@@ -141,9 +144,11 @@ impl Follower {
             .iter()
             .map(|(log, checkpoint)| (*log, checkpoint.size.0))
             .collect();
-        self.shared
-            .status
-            .send_modify(|status| (status.feeds, status.sizes) = (Some(positions.clone()), sizes));
+        self.shared.status.send_modify(|status| {
+            status.feeds = Some(positions.clone());
+            status.sizes = sizes;
+        });
+
         // One tenant's failure does not hold up the others.
         let mut results = Vec::new();
         for (feed, next_index) in positions {
@@ -166,8 +171,10 @@ impl Follower {
                 Ok(())
             };
         }
+
         self.withdraw().await?;
-        let (stale, directory) = (self.store.take(), self.directory.clone());
+        let stale = self.store.take();
+        let directory = self.directory.clone();
         let store = spawn_blocking(move || {
             // What is left of a partly deleted database cannot be trusted.
             let was_open = stale.map(drop).is_some();
@@ -175,7 +182,9 @@ impl Follower {
                 .and_then(|store| if was_open { store.cleared() } else { Ok(store) })
         });
         let store = store.await??;
-        let (database, shared) = (reader::connect(&store.path())?, Arc::clone(&self.shared));
+
+        let database = reader::connect(&store.path())?;
+        let shared = Arc::clone(&self.shared);
         let interrupt = database.get_interrupt_handle();
         let task = spawn_blocking(move || {
             // Any other error is the interrupt, or one that the writer meets too.
@@ -183,8 +192,9 @@ impl Follower {
                 shared.report_damage();
             }
         });
-        (self.store, self.integrity_check) =
-            (Some(store), Some(IntegrityCheck { interrupt, task }));
+
+        self.store = Some(store);
+        self.integrity_check = Some(IntegrityCheck { interrupt, task });
         Ok(())
     }
 
@@ -233,6 +243,7 @@ impl Follower {
         {
             return Ok(false);
         }
+
         if self
             .gaps_probed
             .is_none_or(|at| at.elapsed() > GAP_PROBE_INTERVAL)
@@ -243,19 +254,18 @@ impl Follower {
                     continue;
                 };
                 // Entries must be counted in order, so a log that is served again takes a rebuild.
-                if async {
+                let probe = async {
                     Source::open(feed, *from_index, end, &self.connection)
                         .await?
                         .next()
                         .await
-                }
-                .await
-                .is_ok()
-                {
+                };
+                if probe.await.is_ok() {
                     return Ok(false);
                 }
             }
         }
+
         Ok(true)
     }
 
@@ -273,26 +283,30 @@ impl Follower {
                  trust-policy --out FILE`"
             )
         })?;
-        let (mut batch, mut next_index, began) =
-            (Batch::new(feed.clone()), from_index, Instant::now());
+
+        let mut batch = Batch::new(feed.clone());
+        let mut next_index = from_index;
+        let began = Instant::now();
         let read = async {
             if from_index < end.size.0 {
                 let mut source = Source::open(feed, from_index, end, &self.connection).await?;
                 while !source.is_finished() && !batch.is_full() && began.elapsed() < TURN {
-                    source
-                        .next()
-                        .await?
-                        .iter()
-                        .for_each(|entry| batch.add(entry));
+                    for entry in &source.next().await? {
+                        batch.add(entry);
+                    }
                     next_index = source.next_index;
                 }
             }
             anyhow::Ok(())
         };
-        let (read, has_ended) = (read.await, trusted.keys().next_back() > Some(&log));
+        // An error is returned only at the end, so that the entries read before it are committed.
+        let read = read.await;
+
+        let has_ended = trusted.keys().next_back() > Some(&log);
         if has_ended && next_index >= end.size.0 {
             next_index = logs::first(log + 1);
         }
+
         if next_index > from_index {
             self.with_store(move |store| store.commit(batch, next_index))
                 .await?;
@@ -306,11 +320,11 @@ impl Follower {
                 .await?;
             return Ok(Lag::Behind);
         }
+
         self.shared.status.send_modify(|status| {
-            status
-                .feeds
-                .iter_mut()
-                .for_each(|feeds| feeds.extend([(feed.clone(), next_index)]))
+            if let Some(feeds) = &mut status.feeds {
+                feeds.insert(feed.clone(), next_index);
+            }
         });
         read.map(|()| {
             if has_ended || next_index < end.size.0 {
@@ -329,6 +343,7 @@ async fn readable_feeds(connection: &Connection) -> Result<BTreeSet<Feed>> {
             .await
     };
     let grants = connection.client.call(call).await?.grants;
+
     let reads = |grant: &&v1::RoleGrant| {
         !matches!(
             grant.role(),
@@ -353,7 +368,7 @@ async fn trusted_logs(connection: &Connection) -> Result<TrustedLogs> {
     let ended = connection
         .ended_logs()?
         .into_iter()
-        .map(|it| (it.number(), it.last().clone()));
+        .map(|ended| (ended.number(), ended.last().clone()));
     Ok(ended
         .filter(|(log, _)| *log < newest.log())
         .chain([(newest.log(), newest.to_checkpoint())])
@@ -373,6 +388,7 @@ async fn is_prefix(head: &Head, trusted: &TrustedLogs, connection: &Connection) 
     if now.size.0 == head.size {
         return Ok(now.root == head.root);
     }
+
     let request = v1::GetConsistencyProofRequest {
         first_size: head.size,
         second_size: now.size.0,
@@ -388,20 +404,17 @@ async fn is_prefix(head: &Head, trusted: &TrustedLogs, connection: &Connection) 
         Err(error) if is_unserved(&error, log, trusted) => return Ok(false),
         proof => parse_path::<LogHash>(&proof?.path)?,
     };
-    Ok(verify_consistency(
-        TreeHead {
-            size: TreeSize(head.size).within_log(),
-            root: head.root,
-        },
-        now.head(),
-        &path,
-    )
-    .is_ok())
+
+    let old_head = TreeHead {
+        size: TreeSize(head.size).within_log(),
+        root: head.root,
+    };
+    Ok(verify_consistency(old_head, now.head(), &path).is_ok())
 }
 
 /// Returns whether an error says that the nodes do not keep an ended log.
 fn is_unserved(error: &anyhow::Error, log: u32, trusted: &TrustedLogs) -> bool {
     let refusal = error::call_error(error).and_then(|call| call.refusal());
     trusted.keys().next_back() > Some(&log)
-        && refusal.is_some_and(|it| it.reason == Reason::LogNotHere)
+        && refusal.is_some_and(|refusal| refusal.reason == Reason::LogNotHere)
 }

@@ -69,8 +69,9 @@ impl Index {
             status.problem.is_none()
                 && status
                     .position(tenant)
-                    .is_none_or(|it| (1..=CATCH_UP_ENTRIES_MAX).contains(&missing(it)))
+                    .is_none_or(|position| (1..=CATCH_UP_ENTRIES_MAX).contains(&missing(position)))
         };
+
         if is_near(&self.shared.status.borrow()) {
             self.shared.wake.notify_one();
             // A result says how far it is behind.
@@ -85,6 +86,7 @@ impl Index {
                 .await,
             );
         }
+
         TenantIndex {
             shared: Arc::clone(&self.shared),
             readers: Arc::clone(&self.readers),
@@ -111,15 +113,15 @@ impl TenantIndex {
             status.problem.is_some() || (status.feeds.is_some() && !status.is_damaged)
         };
         drop(timeout(READY_TIMEOUT, updates.wait_for(is_settled)).await);
-        let (permit, path) = (
-            Arc::clone(&self.readers).acquire_owned().await?,
-            Arc::clone(&self.shared.path).read_owned().await,
-        );
-        let (status, tenant) = (updates.borrow().clone(), self.tenant.clone());
-        let Some(file) = path
-            .clone()
-            .filter(|_| status.feeds.is_some() && !status.is_damaged)
-        else {
+
+        let permit = Arc::clone(&self.readers).acquire_owned().await?;
+        let path = Arc::clone(&self.shared.path).read_owned().await;
+        let status = updates.borrow().clone();
+        let tenant = self.tenant.clone();
+
+        let is_ready = status.feeds.is_some() && !status.is_damaged;
+        let file = if is_ready { path.clone() } else { None };
+        let Some(file) = file else {
             let why = status
                 .problem
                 .map_or_else(|| "it is being opened".to_owned(), |(_, problem)| problem);
@@ -128,7 +130,9 @@ impl TenantIndex {
         status
             .position(&tenant)
             .ok_or_else(|| IndexError::NoRole(tenant.clone()))?;
+
         let result = spawn_blocking(move || {
+            // The follower cannot delete the file while the read lock on its path is held.
             let _held = (permit, path);
             let reader = TenantReader::open(&file, &tenant)?;
             Ok((reader.extent()?, queries(&reader)?))
@@ -141,6 +145,7 @@ impl TenantIndex {
                     // The file may be gone.
                     _ => self.shared.wake.notify_one(),
                 })?;
+
         let read = status.entries_before(size);
         let behind = status.entries_before(self.size).saturating_sub(read);
         Ok(Indexed {

@@ -95,7 +95,8 @@ impl TenantReader {
 
     /// Returns the ids of those names that the tenant has, as a list in SQL.
     fn ids(&self, kind: NameKind, values: &[String]) -> Result<String, IndexError> {
-        let (scope, mut ids) = (self.scope(kind)?, Vec::<u64>::new());
+        let scope = self.scope(kind)?;
+        let mut ids = Vec::<u64>::new();
         for value in values {
             ids.extend(self.rows(
                 "SELECT id FROM names WHERE scope = ? AND value = ?",
@@ -103,6 +104,7 @@ impl TenantReader {
                 |row| row.get::<_, u64>(0),
             )?);
         }
+
         Ok(format!(
             "({})",
             ids.iter()
@@ -145,7 +147,9 @@ pub(crate) fn connect(path: &Path) -> Result<Connection, IndexError> {
 
 /// SQLite's integers are signed.
 fn bound(value: Option<u64>) -> i64 {
-    value.and_then(|it| it.try_into().ok()).unwrap_or(i64::MAX)
+    value
+        .and_then(|value| value.try_into().ok())
+        .unwrap_or(i64::MAX)
 }
 
 /// The SQL for the value of the name in a column, or the empty text.

@@ -57,15 +57,17 @@ impl<'a> Source<'a> {
 
     /// Returns the next entries, which may be none.
     pub(crate) async fn next(&mut self) -> Result<Vec<LogEntry>> {
-        let (from, early) = (self.next_index, || {
+        let from = self.next_index;
+        let ended_early = || {
             format!(
                 "the nodes end the log at entry {}, before its checkpoint",
                 self.next_index
             )
-        });
+        };
+
         match &mut self.reader {
             Reader::Verified(reader) => {
-                let run = reader.next().await?.with_context(early)?;
+                let run = reader.next().await?.with_context(ended_early)?;
                 let parse = |(exact, index): (&[u8], u64)| {
                     LogEntry::parse_at(exact, EntryIndex(index)).with_context(|| {
                         format!("this release cannot read entry {index}: upgrade it")
@@ -78,6 +80,7 @@ impl<'a> Source<'a> {
                     .zip(from..self.end)
                     .map(parse)
                     .collect::<Result<_>>()?;
+
                 self.next_index += entries.len() as u64;
                 Ok(entries)
             }
@@ -85,11 +88,12 @@ impl<'a> Source<'a> {
                 let next = tokio::time::timeout(STREAM_TIMEOUT, stream.next(self.connection)).await;
                 let mut entries = next
                     .with_context(|| format!("the node sends nothing from entry {from} on"))??
-                    .with_context(early)?;
+                    .with_context(ended_early)?;
                 ensure!(
                     logs::log_of(stream.next_index) == logs::log_of(from),
                     "the node sent another log than that of entry {from}"
                 );
+
                 self.next_index = stream.next_index.clamp(from, self.end);
                 entries.retain(|entry| (from..self.next_index).contains(&entry.index.0));
                 Ok(entries)

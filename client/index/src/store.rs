@@ -115,6 +115,7 @@ impl Store {
                 })?
                 .collect()
         };
+
         Ok(Progress {
             head: self
                 .database
@@ -161,6 +162,7 @@ impl Store {
             writer.totals()?;
             writer.approvals()?;
         }
+
         // The full-text table starts a new segment whenever an id is lower than the one before.
         searchable.sort_unstable();
         for (id, value) in searchable {
@@ -168,6 +170,7 @@ impl Store {
                 .prepare_cached("INSERT INTO name_text (rowid, value) VALUES (?, ?)")?
                 .execute(params![id, value])?;
         }
+
         Ok(finish(transaction, &batch.feed, next_index)?)
     }
 }
@@ -183,6 +186,7 @@ fn connect(path: &Path) -> Result<Connection, IndexError> {
     let database = Connection::open(path)?;
     database.set_prepared_statement_cache_capacity(32);
     database.execute_batch(SETTINGS)?;
+
     match database.pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))? {
         0 => database.execute_batch(&format!(
             "BEGIN; {} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;",
@@ -231,6 +235,7 @@ impl<'a> TenantWriter<'a> {
                     })
                 })
         };
+
         let mut find =
             database.prepare_cached("SELECT id FROM names WHERE scope = ? AND value = ?")?;
         let mut insert = database.prepare_cached("INSERT INTO names VALUES (?, ?, ?, ?, ?, ?)")?;
@@ -238,6 +243,7 @@ impl<'a> TenantWriter<'a> {
             "UPDATE names SET entries = entries + ?, last_index = max(last_index, ?), last_ns = \
              max(last_ns, ?) WHERE id = ?",
         )?;
+
         // In the order of their first entries, so that a higher id is a newer name.
         let mut ordered: Vec<_> = changes
             .slots
@@ -245,6 +251,7 @@ impl<'a> TenantWriter<'a> {
             .map(|((kind, value), slot)| (*kind, *slot, value.as_str()))
             .collect();
         ordered.sort_unstable();
+
         let mut names = HashMap::new();
         for of_kind in ordered.chunk_by(|one, other| one.0 == other.0) {
             let Some((kind, ..)) = of_kind.first() else {
@@ -253,10 +260,10 @@ impl<'a> TenantWriter<'a> {
             let mut scope = scope_of(*kind)?;
             for (_, slot, value) in of_kind {
                 let used = changes.uses.get(slot).copied().unwrap_or_default();
-                let id = if let Some(id) = find
+                let known = find
                     .query_row(params![scope.id, value], |row| row.get(0))
-                    .optional()?
-                {
+                    .optional()?;
+                let id = if let Some(id) = known {
                     update.execute(params![used.entries, used.last_index, used.last_ns, id])?;
                     id
                 } else {
@@ -270,15 +277,19 @@ impl<'a> TenantWriter<'a> {
                         used.last_index,
                         used.last_ns
                     ])?;
-                    searchable.extend(matches!(kind, NameKind::Key(_)).then_some((id, *value)));
+                    if matches!(kind, NameKind::Key(_)) {
+                        searchable.push((id, *value));
+                    }
                     id
                 };
                 names.insert(*slot, (scope.id, id));
             }
+
             database
                 .prepare_cached("UPDATE scopes SET names = ? WHERE id = ?")?
                 .execute(params![scope.names, scope.id])?;
         }
+
         Ok(Self {
             database,
             changes,
@@ -310,36 +321,57 @@ impl<'a> TenantWriter<'a> {
         let mut close = self
             .database
             .prepare_cached("DELETE FROM open_intents WHERE session = ? AND event_id = ?")?;
+
         let mut keys = Vec::new();
-        for (slot, it) in &self.changes.sessions {
-            let (
-                name,
-                Counts {
-                    actions,
-                    denied,
-                    held,
-                    ..
-                },
-            ) = (self.id(*slot), it.counts);
+        for (slot, change) in &self.changes.sessions {
+            let name = self.id(*slot);
+            let Counts {
+                actions,
+                denied,
+                held,
+                ..
+            } = change.counts;
+            // A session is identified by its first entry, which may be in an earlier batch.
             let session: u64 = find
                 .query_row([name], |row| row.get(0))
                 .optional()?
-                .unwrap_or(it.first_index);
-            let [agent, person, parent, purpose] =
-                [it.actor.agent, it.actor.person, it.parent, it.purpose].map(|slot| self.id(slot));
-            #[rustfmt::skip]
+                .unwrap_or(change.first_index);
+            let [agent, person, parent, purpose] = [
+                change.actor.agent,
+                change.actor.person,
+                change.parent,
+                change.purpose,
+            ]
+            .map(|slot| self.id(slot));
             upsert.execute(params![
-                self.tenant, session, name, agent, person, parent, purpose, it.first_ns, it.last_ns, it.entries, actions, denied, held,
-                it.outcome, it.is_sealed, it.verdicts, it.vantages
+                self.tenant,
+                session,
+                name,
+                agent,
+                person,
+                parent,
+                purpose,
+                change.first_ns,
+                change.last_ns,
+                change.entries,
+                actions,
+                denied,
+                held,
+                change.outcome,
+                change.is_sealed,
+                change.verdicts,
+                change.vantages
             ])?;
-            it.closed
-                .iter()
-                .try_for_each(|event_id| close.execute(params![session, event_id]).map(drop))?;
-            it.opened
-                .iter()
-                .try_for_each(|event_id| open.execute(params![session, event_id]).map(drop))?;
-            keys.extend(it.keys.iter().map(|key| (self.id(*key), session)));
+
+            for event_id in &change.closed {
+                close.execute(params![session, event_id])?;
+            }
+            for event_id in &change.opened {
+                open.execute(params![session, event_id])?;
+            }
+            keys.extend(change.keys.iter().map(|key| (self.id(*key), session)));
         }
+
         keys.sort_unstable();
         let mut insert = self
             .database
@@ -360,53 +392,45 @@ impl<'a> TenantWriter<'a> {
                     .or_default() += *counts;
             }
         }
+
         let mut upsert = self
             .database
             .prepare_cached("INSERT INTO totals VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET
                actions = actions + excluded.actions, denied = denied + excluded.denied, held = held + excluded.held,
                findings = findings + excluded.findings, incidents = incidents + excluded.incidents,
                severity = max(severity, excluded.severity), last_index = excluded.last_index, last_ns = max(last_ns, excluded.last_ns)")?;
-        for (
-            (scope, hours, start, name),
-            Counts {
-                actions,
-                denied,
-                held,
-                findings,
-                incidents,
-                severity,
-                last_index,
-                last_unix_ns,
-            },
-        ) in rows
-        {
-            let severity = i32::from(severity);
+        for ((scope, hours, start, name), counts) in rows {
             upsert.execute(params![
                 scope,
                 hours,
                 start,
                 name,
-                actions,
-                denied,
-                held,
-                findings,
-                incidents,
-                severity,
-                last_index,
-                last_unix_ns
+                counts.actions,
+                counts.denied,
+                counts.held,
+                counts.findings,
+                counts.incidents,
+                i32::from(counts.severity),
+                counts.last_index,
+                counts.last_unix_ns
             ])?;
         }
         Ok(())
     }
 
     fn approvals(&self) -> rusqlite::Result<()> {
-        for it in &self.changes.requests {
-            let [session, agent, person, tool] =
-                [it.session, it.actor.agent, it.actor.person, it.tool].map(|slot| self.id(slot));
+        for request in &self.changes.requests {
+            let [session, agent, person, tool] = [
+                request.session,
+                request.actor.agent,
+                request.actor.person,
+                request.tool,
+            ]
+            .map(|slot| self.id(slot));
             let row = params![
                 self.tenant,
-                it.intent_index,
-                it.committed_ns,
+                request.intent_index,
+                request.committed_ns,
                 session,
                 agent,
                 person,
@@ -416,14 +440,15 @@ impl<'a> TenantWriter<'a> {
                 .prepare_cached("INSERT INTO requests VALUES (?, ?, ?, ?, ?, ?, ?)")?
                 .execute(row)?;
         }
-        for it in &self.changes.answers {
+
+        for answer in &self.changes.answers {
             let row = params![
                 self.tenant,
-                it.entry_index,
-                it.intent_index,
-                it.committed_ns,
-                it.answer as u8,
-                self.id(it.operator)
+                answer.entry_index,
+                answer.intent_index,
+                answer.committed_ns,
+                answer.answer as u8,
+                self.id(answer.operator)
             ];
             self.database
                 .prepare_cached("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)")?

@@ -15,7 +15,7 @@ pub(super) fn header<'a>(request: &'a Request, name: &str) -> Option<&'a str> {
 /// Returns whether a browser navigates to a page.
 pub(super) fn is_page(request: &Request) -> bool {
     request.method() == Method::GET
-        && header(request, "accept").is_some_and(|it| it.starts_with("text/html"))
+        && header(request, "accept").is_some_and(|accept| accept.starts_with("text/html"))
 }
 
 /// Returns a cookie's value, or nothing.

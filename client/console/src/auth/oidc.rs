@@ -85,13 +85,16 @@ impl Provider {
             "{} is empty",
             settings.client_secret_file.display()
         );
+
         let http = proofline_http::client_builder(
             Destination::External,
             Roots::of_file(settings.ca_file.as_deref()),
         )?
         .timeout(TIMEOUT)
         .build()?;
-        let (secret, redirect) = (ClientSecret::new(secret), RedirectUrl::new(redirect)?);
+
+        let secret = ClientSecret::new(secret);
+        let redirect = RedirectUrl::new(redirect)?;
         Ok(Self {
             settings,
             secret,
@@ -111,11 +114,12 @@ impl Provider {
             let http = http.clone();
             let send = async move {
                 config::check_secure(&request.uri().to_string().parse()?)?;
-                let answer = http.execute(request.try_into()?).await?;
+                let received = http.execute(request.try_into()?).await?;
+
                 let mut response = HttpResponse::default();
-                (*response.status_mut(), *response.headers_mut()) =
-                    (answer.status(), answer.headers().clone());
-                *response.body_mut() = answer.bytes().await?.into();
+                *response.status_mut() = received.status();
+                *response.headers_mut() = received.headers().clone();
+                *response.body_mut() = received.bytes().await?.into();
                 anyhow::Ok(response)
             };
             Box::pin(async { send.await.map_err(std::io::Error::other) })
@@ -145,6 +149,7 @@ impl Provider {
                     .clone()
             }
         };
+
         let id = ClientId::new(self.settings.client_id.clone());
         Ok(
             CoreClient::from_provider_metadata(metadata, id, Some(self.secret.clone()))
@@ -154,10 +159,8 @@ impl Provider {
 
     /// Returns the address at the provider to which the browser goes.
     pub(super) async fn begin(&self) -> Result<(String, Attempt)> {
-        let (client, (challenge, verifier)) = (
-            self.client(METADATA_TTL).await?,
-            PkceCodeChallenge::new_random_sha256(),
-        );
+        let client = self.client(METADATA_TTL).await?;
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let request = client.authorize_url(
             CoreAuthenticationFlow::AuthorizationCode,
             CsrfToken::new_random,
@@ -167,47 +170,49 @@ impl Provider {
             .settings
             .scopes
             .iter()
-            .filter(|it| *it != "openid")
+            .filter(|scope| *scope != "openid")
             .cloned()
             .map(Scope::new);
         let (address, state, nonce) = request
             .add_scopes(scopes)
             .set_pkce_challenge(challenge)
             .url();
-        Ok((
-            address.into(),
-            Attempt {
-                state: state.into_secret(),
-                nonce: nonce.secret().clone(),
-                verifier: verifier.into_secret(),
-            },
-        ))
+
+        let attempt = Attempt {
+            state: state.into_secret(),
+            nonce: nonce.secret().clone(),
+            verifier: verifier.into_secret(),
+        };
+        Ok((address.into(), attempt))
     }
 
     /// Redeems the code, and verifies the ID token: signature, issuer, audience, expiry and nonce.
     pub(super) async fn finish(&self, code: &str, attempt: Attempt) -> Result<Identity> {
-        let (client, transport) = (self.client(METADATA_TTL).await?, self.transport());
+        let client = self.client(METADATA_TTL).await?;
+        let transport = self.transport();
         let request = client.exchange_code(AuthorizationCode::new(code.to_owned()))?;
-        let answer = request
+        let response = request
             .set_pkce_verifier(PkceCodeVerifier::new(attempt.verifier))
             .request_async(&transport)
             .await;
-        let answer = answer.context("the identity provider did not accept the code")?;
-        let token: Token = answer
+        let response = response.context("the identity provider did not accept the code")?;
+        let token: Token = response
             .id_token()
             .context("the identity provider sent no ID token")?
             .to_string()
             .parse()?;
-        // The provider may have changed its keys.
+
+        // The metadata is fetched again, because the provider may have changed its keys.
         let client = self.client(Duration::ZERO).await?;
         let claims = token
             .claims(&client.id_token_verifier(), &Nonce::new(attempt.nonce))
             .context("the ID token is not valid")?;
+
         let name = claims
             .name()
-            .and_then(|it| it.get(None))
-            .map(|it| it.to_string());
-        let name = name.or_else(|| claims.preferred_username().map(|it| it.to_string()));
+            .and_then(|name| name.get(None))
+            .map(|name| name.to_string());
+        let name = name.or_else(|| claims.preferred_username().map(|name| name.to_string()));
         Ok(Identity {
             subject: claims.subject().to_string(),
             name,

@@ -53,10 +53,9 @@ impl SignInGate {
         )?;
         check_roles(&connection).await?;
         provider.begin().await?;
-        let (issuer, lifetime) = (
-            config.sign_in.issuer.clone(),
-            Duration::from_secs(config.sign_in.session_s),
-        );
+
+        let issuer = config.sign_in.issuer.clone();
+        let lifetime = Duration::from_secs(config.sign_in.session_s);
         Ok(Self {
             provider,
             issuer,
@@ -72,10 +71,9 @@ impl SignInGate {
         request: &mut Request,
         sessions: &Sessions,
     ) -> Result<Arc<Session>, Response> {
-        let (session, query) = (
-            sessions.find(&sent(request, SESSION)),
-            QueryParams::parse(request.uri().query().unwrap_or("").as_bytes()),
-        );
+        let session = sessions.find(&sent(request, SESSION));
+        let query = QueryParams::parse(request.uri().query().unwrap_or("").as_bytes());
+
         let response = match (request.uri().path(), session) {
             ("/sign-in", _) => self.begin(local(query.text("next"))).await,
             (CALLBACK, _) => {
@@ -84,7 +82,7 @@ impl SignInGate {
                     .await
             }
             ("/sign-out", session) if request.method() == Method::POST => {
-                session.inspect(|it| it.end());
+                session.inspect(|session| session.end());
                 let page = layout::sign_in(
                     "Signed out",
                     "You are still signed in at your identity provider.",
@@ -95,57 +93,51 @@ impl SignInGate {
             (_, Some(session)) => return Ok(session),
             (_, None) => Ok(unauthorized(request)),
         };
+
         Err(response.unwrap_or_else(|error| {
             let problem = in_one_line(&error);
             anstream::eprintln!("a sign-in failed: {}", escape(&problem));
-            (
-                StatusCode::FORBIDDEN,
-                Html(layout::sign_in("Sign-in failed", &sentence(&problem), "/sign-in").0),
-            )
-                .into_response()
+            let page = layout::sign_in("Sign-in failed", &sentence(&problem), "/sign-in");
+            (StatusCode::FORBIDDEN, Html(page.0)).into_response()
         }))
     }
 
     /// The attempt is kept in the browser, so that strangers cannot fill the console's memory.
     async fn begin(&self, next: &str) -> Result<Response> {
-        let (
-            address,
-            Attempt {
-                state,
-                nonce,
-                verifier,
-            },
-        ) = self.provider.begin().await?;
-        let kept = QueryParams::of("state", &state)
-            .and("nonce", nonce)
-            .and("verifier", verifier)
+        let (address, attempt) = self.provider.begin().await?;
+
+        let kept = QueryParams::of("state", &attempt.state)
+            .and("nonce", attempt.nonce)
+            .and("verifier", attempt.verifier)
             .and("next", next);
-        Ok((
-            [(
-                SET_COOKIE,
-                cookie(&attempt_cookie(&state), &kept.to_string(), ATTEMPT_TTL_S),
-            )],
-            Redirect::to(&address),
-        )
-            .into_response())
+        let cookie = cookie(
+            &attempt_cookie(&attempt.state),
+            &kept.to_string(),
+            ATTEMPT_TTL_S,
+        );
+        Ok(([(SET_COOKIE, cookie)], Redirect::to(&address)).into_response())
     }
 
     async fn finish(
         &self,
-        answer: &QueryParams,
+        callback: &QueryParams,
         kept: &QueryParams,
         sessions: &Sessions,
     ) -> Result<Response> {
-        let state = kept.get("state").filter(|it| *it == answer.text("state"));
+        // The state in the cookie ties the callback to the browser that began the sign-in.
+        let state = kept
+            .get("state")
+            .filter(|state| *state == callback.text("state"));
         let state = state
             .context("this sign-in began in another browser, or more than ten minutes ago")?
             .to_owned();
-        if let Some(error) = answer.get("error") {
+        if let Some(error) = callback.get("error") {
             bail!(
                 "the identity provider refused: {}",
-                answer.get("error_description").unwrap_or(error)
+                callback.get("error_description").unwrap_or(error)
             );
         }
+
         let cleared = cookie(&attempt_cookie(&state), "", 0);
         let attempt = Attempt {
             state,
@@ -154,24 +146,27 @@ impl SignInGate {
         };
         let identity = self
             .provider
-            .finish(answer.needed("code")?, attempt)
+            .finish(callback.needed("code")?, attempt)
             .await?;
+
         let tenants = |is_wanted: fn(&Group) -> bool| -> Vec<String> {
             let own = self
                 .groups
                 .iter()
-                .filter(|it| identity.groups.contains(&it.name) && is_wanted(it));
-            own.flat_map(|it| it.tenants.clone())
+                .filter(|group| identity.groups.contains(&group.name) && is_wanted(group));
+            own.flat_map(|group| group.tenants.clone())
                 .collect::<std::collections::BTreeSet<_>>()
                 .into_iter()
                 .collect()
         };
-        let (tenant_ids, content_tenant_ids) = (tenants(|_| true), tenants(|it| it.content));
+        let tenant_ids = tenants(|_| true);
+        let content_tenant_ids = tenants(|group| group.content);
         ensure!(
             !tenant_ids.is_empty(),
             "none of your groups may read a tenant: ask the console's administrator"
         );
         check_roles(&self.connection).await?;
+
         let name = identity.name.unwrap_or_else(|| identity.subject.clone());
         let access = v1::NamedReader {
             issuer: self.issuer.clone(),
@@ -183,6 +178,7 @@ impl SignInGate {
             Reader::new(&self.connection, Some(Person { access, name })),
             self.lifetime,
         )?;
+
         let cookies = AppendHeaders([
             (SET_COOKIE, cleared),
             (
@@ -204,13 +200,14 @@ fn unauthorized(request: &Request) -> Response {
     let page = if request.method() == Method::GET {
         Some(request.uri().clone())
     } else {
-        header(request, "referer").and_then(|it| it.parse().ok())
+        header(request, "referer").and_then(|referer| referer.parse().ok())
     };
     let next = page
         .as_ref()
         .and_then(Uri::path_and_query)
-        .map_or("/", |it| local(it.as_str()));
+        .map_or("/", |path| local(path.as_str()));
     let address = format!("/sign-in?{}", QueryParams::of("next", next));
+
     // The content policy would block a redirect to the provider that follows a form.
     let onward = is_page(request).then(|| [(REFRESH, format!("0; url={address}"))]);
     let lead = if request.method().is_safe() {
@@ -230,7 +227,11 @@ fn unauthorized(request: &Request) -> Response {
 /// commands or change the members.
 async fn check_roles(connection: &Connection) -> Result<()> {
     let own = registry::own_grants(connection).await?;
-    if let Some(other) = own.grants.iter().find(|it| it.role() != v1::Role::Console) {
+    if let Some(other) = own
+        .grants
+        .iter()
+        .find(|grant| grant.role() != v1::Role::Console)
+    {
         bail!(
             "{} has the role {}, and a shared console may have only CONSOLE: request a \
              certificate with `proofline access join console`",
@@ -238,6 +239,7 @@ async fn check_roles(connection: &Connection) -> Result<()> {
             other.role().label()
         );
     }
+
     ensure!(
         !own.grants.is_empty(),
         "{} lacks the role CONSOLE: a registrar grants it with `proofline access role grant`",

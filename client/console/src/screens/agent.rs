@@ -62,18 +62,14 @@ async fn default_review_start(at: &RequestContext, id: &str) -> Option<u64> {
         let mut start = None;
         if reader
             .name(Dimension::Agent, &id)?
-            .is_some_and(|it| it.entries > REVIEWED_ENTRIES_MAX)
+            .is_some_and(|name| name.entries > REVIEWED_ENTRIES_MAX)
         {
             for period in
                 REVIEW_PERIODS.map(|(hours, buckets)| Period::until(now_ns(), hours, buckets))
             {
                 start = Some(period.from_unix_ns());
-                if reader
-                    .activity(Some((Dimension::Agent, &id)), period)?
-                    .total
-                    .actions
-                    <= REVIEWED_ACTIONS_MAX
-                {
+                let activity = reader.activity(Some((Dimension::Agent, &id)), period)?;
+                if activity.total.actions <= REVIEWED_ACTIONS_MAX {
                     break;
                 }
             }
@@ -89,63 +85,68 @@ impl Screen for AgentScreen {
         tokio::join!(
             Self::tick(view),
             view.fill(
-                |it| &mut it.agents,
+                |screen| &mut screen.agents,
                 view.fetch(views::agent::list(&view.tenant, None, view.connection()))
             )
         );
+
         let Some(id) = view.query.get("id") else {
             return Ok(());
         };
+
         view.fill(
-            |it| &mut it.containment,
+            |screen| &mut screen.containment,
             view.containment_index(&[view.target(TargetKind::Agent, id)], Listing::Active),
         )
         .await;
         view.fill(
-            |it| &mut it.purposes,
+            |screen| &mut screen.purposes,
             view.fetch(views::registry::purposes(&view.tenant, view.connection())),
         )
         .await;
+
         let from = if let Some(from) = view.query.time("from")? {
             Some(from)
         } else {
             default_review_start(view, id).await
         };
-        view.update(|it| it.from_unix_ns = from);
+        view.update(|screen| screen.from_unix_ns = from);
+
         let query = QueryParams::of("agent", id)
             .and("direction", "none")
             .and("depth", 0)
             .and("from", view.read(Self::review_start));
-        view.trace(|it| &mut it.lineage, &query).await
+        view.trace(|screen| &mut screen.lineage, &query).await
     }
 
     async fn tick(view: &View<Self>) {
         let Ok(period) = chart::period(&view.query) else {
             return;
         };
+
         if let Some(id) = view.query.get("id").map(str::to_owned) {
             view.fill(
-                |it| &mut it.activity,
+                |screen| &mut screen.activity,
                 view.read_index(move |reader| {
                     reader.activity(Some((Dimension::Agent, &id)), period)
                 }),
             )
             .await;
-        } else if view.read(|it| it.counts.is_behind()) {
+        } else if view.read(|screen| screen.counts.is_behind()) {
             let counts = view.read_index(move |reader| {
                 Ok(reader
                     .busiest(Dimension::Agent, period, COUNTED_MAX)?
                     .into_iter()
-                    .map(|it| (it.name, it.counts))
+                    .map(|ranked| (ranked.name, ranked.counts))
                     .collect())
             });
-            view.fill(|it| &mut it.counts, counts).await;
+            view.fill(|screen| &mut screen.counts, counts).await;
         }
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, None), entries)
+        view.update(|screen| screen.lineage.add(view, entries));
+        view.update_containment(|screen| (&mut screen.containment, None), entries)
             .await;
         Ok(())
     }
@@ -153,9 +154,17 @@ impl Screen for AgentScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let Some(id) = at.query.get("id") else {
             let body = html! {
-                div.toolbar { (chart::range_tabs(at)) (self.counts.basis()) }
-                (self.counts.notice()) @if self.counts.get().is_none() { (self.counts.show(|_| html! {})) }
-                (self.agents.panel("Registered and observed agents", |all| list(at, &all.agents, self.counts.get())))
+                div.toolbar {
+                    (chart::range_tabs(at))
+                    (self.counts.basis())
+                }
+                (self.counts.notice())
+                @if self.counts.get().is_none() {
+                    (self.counts.show(|_| html! {}))
+                }
+                (self.agents.panel("Registered and observed agents", |all| {
+                    list(at, &all.agents, self.counts.get())
+                }))
             };
             return PageContent {
                 title: "Agents".to_owned(),
@@ -163,15 +172,31 @@ impl Screen for AgentScreen {
                 lines: vec![at.line("agent list")],
             };
         };
+
         let review = html! {
             form.fields action="/agent" {
-                (html::hidden(&QueryParams::of("id", id).and("tenant", &at.tenant))) (at.field("Recorded from (UTC)", "from", "datetime-local", "")) button { "Review" }
+                (html::hidden(&QueryParams::of("id", id).and("tenant", &at.tenant)))
+                (at.field("Recorded from (UTC)", "from", "datetime-local", ""))
+                button { "Review" }
             }
             (self.lineage.problems())
-            (self.purposes.show(|declared| self.review(at, &review_access(self.lineage.entries.values(), &declared.declarations()))))
+            (self.purposes.show(|declared| {
+                self.review(
+                    at,
+                    &review_access(self.lineage.entries.values(), &declared.declarations()),
+                )
+            }))
         };
+
         let body = html! {
-            div data-key="state" { (self.containment.state(at, &at.target(TargetKind::Agent, id), &self.lineage, Tone::Plain)) }
+            div data-key="state" {
+                (self.containment.state(
+                    at,
+                    &at.target(TargetKind::Agent, id),
+                    &self.lineage,
+                    Tone::Plain,
+                ))
+            }
             div.actions {
                 a.button href=(at.link("/sessions", "agent", id)) { "View sessions" }
                 a.button href=(at.link("/lineage", "agent", id)) { "Lineage" }
@@ -180,10 +205,16 @@ impl Screen for AgentScreen {
             (self.activity.notice())
             div.columns.uneven {
                 (self.agents.panel("Registration", |all| registration(at, all.get(id))))
-                (self.activity.panel("Actions over time", |it| html! { div.toolbar { (chart::range_tabs(at)) } (chart::actions(at, it, &QueryParams::of("agent", id))) }))
+                (self.activity.panel("Actions over time", |activity| {
+                    html! {
+                        div.toolbar { (chart::range_tabs(at)) }
+                        (chart::actions(at, activity, &QueryParams::of("agent", id)))
+                    }
+                }))
             }
             (panel("Access review", self.lineage.basis(), review))
         };
+
         let lines = vec![
             at.line("agent list"),
             at.line("review access")
@@ -199,17 +230,16 @@ impl Screen for AgentScreen {
 }
 
 fn stage(agent: &Agent) -> Markup {
-    badge(
-        if matches!(
-            agent.state(),
-            v1::AgentState::Unregistered | v1::AgentState::Suspended
-        ) {
-            Tone::Open
-        } else {
-            Tone::Plain
-        },
-        words(agent.state()),
-    )
+    let needs_attention = matches!(
+        agent.state(),
+        v1::AgentState::Unregistered | v1::AgentState::Suspended
+    );
+    let tone = if needs_attention {
+        Tone::Open
+    } else {
+        Tone::Plain
+    };
+    badge(tone, words(agent.state()))
 }
 
 fn first_seen(at: &RequestContext, agent: &Agent) -> Markup {
@@ -232,50 +262,79 @@ fn list(
             "An agent appears here when it is registered, or with its first event.",
         );
     }
+
     let mut agents: Vec<_> = agents
         .iter()
-        .map(|it| {
+        .map(|agent| {
             (
-                it,
-                counts.map(|all| all.get(&it.agent_id).copied().unwrap_or_default()),
+                agent,
+                counts.map(|all| all.get(&agent.agent_id).copied().unwrap_or_default()),
             )
         })
         .collect();
-    agents.sort_by_key(|(_, counts)| Reverse(counts.map(|it| it.actions)));
+    agents.sort_by_key(|(_, counts)| Reverse(counts.map(|counts| counts.actions)));
     let top = agents
         .first()
         .and_then(|(_, counts)| *counts)
-        .map_or(0, |it| it.actions);
+        .map_or(0, |counts| counts.actions);
+
     let (shown, links) = at.pages("page", agents.len());
     let rows = html! {
-        @for (it, counts) in agents.get(shown).unwrap_or_default() {
-            tr data-key=(it.agent_id) {
-                td { a.title href=(at.link("/agent", "id", &it.agent_id)) { (text(&it.agent_id)) } } td { (stage(it)) }
-                td { (text_or(&it.business_owner, "no business owner")) div.muted { (text_or(&it.technical_owner, "no technical owner")) } }
+        @for (agent, counts) in agents.get(shown).unwrap_or_default() {
+            tr data-key=(agent.agent_id) {
+                td {
+                    a.title href=(at.link("/agent", "id", &agent.agent_id)) {
+                        (text(&agent.agent_id))
+                    }
+                }
+                td { (stage(agent)) }
+                td {
+                    (text_or(&agent.business_owner, "no business owner"))
+                    div.muted { (text_or(&agent.technical_owner, "no technical owner")) }
+                }
                 td {
                     @if let Some(Counts { actions, denied, .. }) = *counts {
-                        (html::number(actions)) @if denied > 0 { " " (badge(Tone::Bad, format!("{} denied", html::number(denied)))) } (chart::meter(actions, denied, top))
-                    } @else { span.muted { "unknown" } }
+                        (html::number(actions))
+                        @if denied > 0 {
+                            " " (badge(Tone::Bad, format!("{} denied", html::number(denied))))
+                        }
+                        (chart::meter(actions, denied, top))
+                    } @else {
+                        span.muted { "unknown" }
+                    }
                 }
-                td { (first_seen(at, it)) }
+                td { (first_seen(at, agent)) }
             }
         }
     };
-    html! { (table(&["Agent", "Stage", "Owners", "Actions", "First seen"], "", rows)) (links) }
+
+    html! {
+        (table(&["Agent", "Stage", "Owners", "Actions", "First seen"], "", rows))
+        (links)
+    }
 }
 
 fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
-    let Some(it) = agent else {
+    let Some(agent) = agent else {
         return html::empty("Agent not found. Check the spelling and the tenant.");
     };
+
     html! {
         dl {
-            dt { "Stage" } dd { (stage(it)) }
-            dt { "Business owner" } dd { (text_or(&it.business_owner, "none")) }
-            dt { "Technical owner" } dd { (text_or(&it.technical_owner, "none")) }
-            dt { "Revocation path" } dd { (text_or(&it.revocation_paths.join(" "), "not registered")) }
-            @if let Some(built) = &it.deployment { dt { "Deployment" } dd { (text(&built.repository)) " " (text(&built.revision)) } }
-            dt { "First seen" } dd { (first_seen(at, it)) }
+            dt { "Stage" }
+            dd { (stage(agent)) }
+            dt { "Business owner" }
+            dd { (text_or(&agent.business_owner, "none")) }
+            dt { "Technical owner" }
+            dd { (text_or(&agent.technical_owner, "none")) }
+            dt { "Revocation path" }
+            dd { (text_or(&agent.revocation_paths.join(" "), "not registered")) }
+            @if let Some(deployment) = &agent.deployment {
+                dt { "Deployment" }
+                dd { (text(&deployment.repository)) " " (text(&deployment.revision)) }
+            }
+            dt { "First seen" }
+            dd { (first_seen(at, agent)) }
         }
     }
 }
@@ -288,7 +347,7 @@ impl AgentScreen {
     }
 
     fn review(&self, at: &RequestContext, review: &AccessReview) -> Markup {
-        let mut all = Vec::new();
+        let mut findings = Vec::new();
         let kinds = [
             (
                 "tool",
@@ -304,13 +363,13 @@ impl AgentScreen {
             ),
         ];
         for (kind, used, not_granted, not_used) in kinds {
-            let beyond: BTreeSet<_> = not_granted.iter().collect();
-            all.extend(
-                beyond
+            let not_granted: BTreeSet<_> = not_granted.iter().collect();
+            findings.extend(
+                not_granted
                     .iter()
                     .map(|name| (kind, *name, used.get(*name), Tone::Bad, "used, not granted")),
             );
-            all.extend(not_used.iter().map(|name| {
+            findings.extend(not_used.iter().map(|name| {
                 (
                     kind,
                     name,
@@ -319,13 +378,15 @@ impl AgentScreen {
                     self.lineage.none("granted, not used"),
                 )
             }));
-            all.extend(
+            findings.extend(
                 used.iter()
-                    .filter(|(name, _)| !beyond.contains(name))
-                    .map(|(name, it)| (kind, name, Some(it), Tone::Plain, "used and granted")),
+                    .filter(|(name, _)| !not_granted.contains(name))
+                    .map(|(name, usage)| {
+                        (kind, name, Some(usage), Tone::Plain, "used and granted")
+                    }),
             );
         }
-        all.extend(review.credentials_not_used.iter().map(|id| {
+        findings.extend(review.credentials_not_used.iter().map(|id| {
             (
                 "credential",
                 id,
@@ -334,32 +395,56 @@ impl AgentScreen {
                 self.lineage.none("issued, not used"),
             )
         }));
-        let (shown, links) = at.pages("page", all.len());
+
+        let (shown, links) = at.pages("page", findings.len());
         let rows = html! {
-            @for (kind, name, used, tone, finding) in all.get(shown).unwrap_or_default() {
+            @for (kind, name, used, tone, finding) in findings.get(shown).unwrap_or_default() {
                 tr data-key={ (kind) (name) } {
-                    td { span.muted { (kind) } " " (text(name)) } td { (badge(*tone, finding)) } td { (html::number(used.map_or(0, |it| it.times))) }
-                    td { @if let Some(it) = used { (time(it.last.1)) ", entry " (at.entry(it.last.0.0)) } }
+                    td {
+                        span.muted { (kind) }
+                        " " (text(name))
+                    }
+                    td { (badge(*tone, finding)) }
+                    td { (html::number(used.map_or(0, |usage| usage.times))) }
+                    td {
+                        @if let Some(usage) = used {
+                            (time(usage.last.1)) ", entry " (at.entry(usage.last.0.0))
+                        }
+                    }
                 }
             }
         };
-        let purpose = |(id, it): (&String, &proofline_client::PurposeDeclared)| {
-            format!(
-                "{id}{}",
-                if *it == proofline_client::PurposeDeclared::No {
-                    " (undeclared)"
-                } else {
-                    ""
-                }
-            )
+
+        let purpose = |(id, declared): (&String, &proofline_client::PurposeDeclared)| {
+            let is_undeclared = *declared == proofline_client::PurposeDeclared::No;
+            format!("{id}{}", if is_undeclared { " (undeclared)" } else { "" })
         };
+        let purposes = review
+            .purposes
+            .iter()
+            .map(purpose)
+            .collect::<Vec<_>>()
+            .join(", ");
+
         html! {
             p {
-                @if let Some(from) = self.from_unix_ns { "Since " (time(from)) ". " } @else { "All time. " }
-                "Purposes in this period: " (text_or(&review.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
-                @if review.any_tool { "They grant any tool. " } @if review.any_resource { "They grant any resource. " } (self.purposes.basis())
+                @if let Some(from) = self.from_unix_ns {
+                    "Since " (time(from)) ". "
+                } @else {
+                    "All time. "
+                }
+                "Purposes in this period: "
+                (text_or(&purposes, "none named, so nothing is granted")) ". "
+                @if review.any_tool { "They grant any tool. " }
+                @if review.any_resource { "They grant any resource. " }
+                (self.purposes.basis())
             }
-            (links) (table(&["Name", "Finding", "Allowed calls", "Last use"], self.lineage.none("No allowed calls in this period."), rows))
+            (links)
+            (table(
+                &["Name", "Finding", "Allowed calls", "Last use"],
+                self.lineage.none("No allowed calls in this period."),
+                rows,
+            ))
         }
     }
 }

@@ -36,8 +36,8 @@ use crate::{
 const EARLIER_SHOWN: usize = 10;
 const INDEX_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// Fetches the pending requests. The index only says which are too old to ask for, so without it
-/// this takes longer and gives the same.
+/// Fetches the pending requests. The index only says which requests are too old to be pending, so
+/// without it this takes longer and gives the same result.
 pub(super) async fn pending(at: &RequestContext) -> Loadable<PendingApprovals> {
     let expired = at.read_index(|reader| {
         reader.last_request_before(now_ns().saturating_sub(APPROVAL_WAITS_NS))
@@ -46,6 +46,7 @@ pub(super) async fn pending(at: &RequestContext) -> Loadable<PendingApprovals> {
         .await
         .ok()
         .and_then(|found| *found.get()?);
+
     at.fetch(PendingApprovals::load(
         &at.tenant,
         expired.unwrap_or(0),
@@ -61,8 +62,13 @@ pub(super) async fn follow<S: Screen>(
     entries: &[LogEntry],
 ) -> Result<()> {
     let affected = view
-        .update(|screen| part(screen).get().map(|it| it.affected_by(entries)))
+        .update(|screen| {
+            part(screen)
+                .get()
+                .map(|pending| pending.affected_by(entries))
+        })
         .unwrap_or_default();
+
     let mut refetched = Vec::new();
     for intent in affected {
         refetched.extend(
@@ -71,8 +77,9 @@ pub(super) async fn follow<S: Screen>(
                 .value,
         );
     }
+
     view.update(|screen| {
-        part(screen).grow(entries.last().map_or(0, |it| it.index.0), |known| {
+        part(screen).grow(entries.last().map_or(0, |entry| entry.index.0), |known| {
             known.merge(refetched)
         })
     });
@@ -87,20 +94,43 @@ fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
             "A call that a rule holds for a person appears here at once.",
         );
     }
+
     let (shown, links) = at.pages("keys", requests.0.len());
     let rows = html! {
-        @for (index, it) in requests.0.iter().rev().skip(shown.start).take(shown.len()) {
+        @for (index, request) in requests.0.iter().rev().skip(shown.start).take(shown.len()) {
             tr data-key=(index) {
                 td {
-                    a.title href=(at.link("/approvals", "entry", index)) { (text(&it.call.tool)) }
-                    @if let Some(on) = it.intent.as_ref().and_then(|intent| intent.resources.first()) { div.muted { (text(&on.uri)) } }
+                    a.title href=(at.link("/approvals", "entry", index)) {
+                        (text(&request.call.tool))
+                    }
+                    @if let Some(resource) = request
+                        .intent
+                        .as_ref()
+                        .and_then(|intent| intent.resources.first())
+                    {
+                        div.muted { (text(&resource.uri)) }
+                    }
                 }
-                td { (at.name(Dimension::Agent, &it.agent_id)) div.muted { "for " (at.person(it.requester.as_ref())) } }
-                td { @if it.is_pending() { (html::ago(it.asked_unix_ns)) } @else { "no longer pending" } div.muted { "held by " (text(&it.rules.join(", "))) } }
+                td {
+                    (at.name(Dimension::Agent, &request.agent_id))
+                    div.muted { "for " (at.person(request.requester.as_ref())) }
+                }
+                td {
+                    @if request.is_pending() {
+                        (html::ago(request.asked_unix_ns))
+                    } @else {
+                        "no longer pending"
+                    }
+                    div.muted { "held by " (text(&request.rules.join(", "))) }
+                }
             }
         }
     };
-    html! { div.stacked { (table(&["Call", "Requested by", "Requested"], "", rows)) } (links) }
+
+    html! {
+        div.stacked { (table(&["Call", "Requested by", "Requested"], "", rows)) }
+        (links)
+    }
 }
 
 fn is_history(at: &RequestContext) -> bool {
@@ -108,13 +138,13 @@ fn is_history(at: &RequestContext) -> bool {
 }
 
 async fn load_history(view: &View<ApprovalsScreen>) {
-    view.fill(|it| &mut it.history.answers, async {
+    view.fill(|screen| &mut screen.history.answers, async {
         view.index_part(history::answers(view).await)
     })
     .await;
     view.fill(
-        |it| &mut it.history.reasons,
-        history::reasons(view, view.read(|it| it.history.indexes())),
+        |screen| &mut screen.history.reasons,
+        history::reasons(view, view.read(|screen| screen.history.indexes())),
     )
     .await;
 }
@@ -138,11 +168,13 @@ impl Screen for ApprovalsScreen {
             load_history(view).await;
             return Ok(());
         }
+
         let Some(intent) = view.query.number("entry")? else {
-            view.fill(|it| &mut it.pending, pending(view)).await;
+            view.fill(|screen| &mut screen.pending, pending(view)).await;
             return Ok(());
         };
-        let one = async {
+
+        let find_request = async {
             let WithBasis { value, basis } =
                 views::approval::find(intent, &view.tenant, Listing::All, view.connection())
                     .await?;
@@ -154,38 +186,45 @@ impl Screen for ApprovalsScreen {
                 basis,
             })
         };
-        view.fill(|it| &mut it.pending, view.fetch(one)).await;
-        let Some(mut request) = view.read(|it| it.pending.get()?.0.get(&intent).cloned()) else {
+        view.fill(|screen| &mut screen.pending, view.fetch(find_request))
+            .await;
+
+        let Some(mut request) = view.read(|screen| screen.pending.get()?.0.get(&intent).cloned())
+        else {
             return Ok(());
         };
         request.read_arguments(view.connection()).await?;
         request.read_targets(view.connection()).await;
         request.read_scope(view.connection()).await?;
+
         let words = RuleDescriptions::in_force(view.connection()).await;
         let session = request.session_id.clone();
-        view.update(|it| (it.chosen, it.words) = (Some(request), words));
+        view.update(|screen| {
+            screen.chosen = Some(request);
+            screen.words = words;
+        });
+
         view.fill(
-            |it| &mut it.containment,
+            |screen| &mut screen.containment,
             view.containment_index(
                 &[view.target(TargetKind::Session, &session)],
                 Listing::Active,
             ),
         )
         .await;
+
         if session.is_empty() {
             return Ok(());
         }
-        view.trace(
-            |it| &mut it.lineage,
-            &QueryParams::of("session", session)
-                .and("direction", "none")
-                .and("depth", 0),
-        )
-        .await
+
+        let query = QueryParams::of("session", session)
+            .and("direction", "none")
+            .and("depth", 0);
+        view.trace(|screen| &mut screen.lineage, &query).await
     }
 
     async fn tick(view: &View<Self>) {
-        if is_history(view) && view.read(|it| it.history.answers.is_behind()) {
+        if is_history(view) && view.read(|screen| screen.history.answers.is_behind()) {
             load_history(view).await;
         }
     }
@@ -197,13 +236,15 @@ impl Screen for ApprovalsScreen {
                 Some(Action::ResolveApproval(_) | Action::WithdrawApproval(_))
             )
         };
+
         if is_history(view) && entries.iter().any(is_answer) {
             load_history(view).await;
         }
-        view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, None), entries)
+
+        view.update(|screen| screen.lineage.add(view, entries));
+        view.update_containment(|screen| (&mut screen.containment, None), entries)
             .await;
-        follow(view, |it| &mut it.pending, entries).await
+        follow(view, |screen| &mut screen.pending, entries).await
     }
 
     fn content_request(&self, _: &RequestContext) -> Option<ContentRequest> {
@@ -220,9 +261,18 @@ impl Screen for ApprovalsScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let Some(request) = &self.chosen else {
             let body = html! {
-                @if at.query.get("entry").is_none() { div.toolbar { (at.tabs("Approvals", "answered", &[("", "Pending"), ("1", "History")])) } }
-                @if is_history(at) { (self.history.show(at)) } @else { (self.pending.panel("Pending approvals", |it| list(at, it))) }
+                @if at.query.get("entry").is_none() {
+                    div.toolbar {
+                        (at.tabs("Approvals", "answered", &[("", "Pending"), ("1", "History")]))
+                    }
+                }
+                @if is_history(at) {
+                    (self.history.show(at))
+                } @else {
+                    (self.pending.panel("Pending approvals", |pending| list(at, pending)))
+                }
             };
+
             let line = at.line(if is_history(at) {
                 "approval list --answered"
             } else {
@@ -234,26 +284,45 @@ impl Screen for ApprovalsScreen {
                 lines: vec![line],
             };
         };
+
         let call = &request.call;
-        let now = self
+        let latest = self
             .pending
             .get()
-            .and_then(|it| it.0.get(&request.intent_index))
+            .and_then(|pending| pending.0.get(&request.intent_index))
             .unwrap_or(request);
-        let answer = if now.is_pending() {
+        let answer = if latest.is_pending() {
             form(at, request, call)
         } else {
-            let answers = html! { @for answer in now.answers() { br; (text(&answer)) } };
+            let answers = html! {
+                @for answer in latest.answers() {
+                    br;
+                    (text(&answer))
+                }
+            };
             note(
                 Tone::Plain,
-                html! { "This request is no longer pending: " (now.state().to_string()) "." (answers) },
+                html! {
+                    "This request is no longer pending: " (latest.state().to_string()) "." (answers)
+                },
             )
         };
+
         let body = html! {
-            p.lead { (at.name(Dimension::Agent, &request.agent_id)) " requests approval to call " strong { (text(&call.tool)) } " for " (at.person(request.requester.as_ref())) "." }
-            div.columns.signing { (self.pending.panel("Call details", |_| self.call(at, request, call))) (panel("Your decision", html! {}, answer)) }
-            @if !request.session_id.is_empty() { (self.session(at, &request.session_id)) }
+            p.lead {
+                (at.name(Dimension::Agent, &request.agent_id)) " requests approval to call "
+                strong { (text(&call.tool)) }
+                " for " (at.person(request.requester.as_ref())) "."
+            }
+            div.columns.signing {
+                (self.pending.panel("Call details", |_| self.call(at, request, call)))
+                (panel("Your decision", html! {}, answer))
+            }
+            @if !request.session_id.is_empty() {
+                (self.session(at, &request.session_id))
+            }
         };
+
         let decision = |command| {
             at.signed_line(command)
                 .operand(request.intent_index)
@@ -264,6 +333,7 @@ impl Screen for ApprovalsScreen {
             decision("approval grant"),
             decision("approval deny"),
         ];
+
         PageContent {
             title: format!("Approval of entry {}", request.intent_index),
             body,
@@ -294,68 +364,159 @@ impl ApprovalsScreen {
             .map(|call| self.content.of(call.prompt_index?.0));
         html! {
             (self.content.button(at, "Show prompt and earlier commands", self.with_content()))
-            @match prompt { Some(Some(it)) => (content::whole(at, it)), Some(None) => (html::empty("No prompt is recorded for this call.")), None => {} }
+            @match prompt {
+                Some(Some(prompt)) => (content::whole(at, prompt)),
+                Some(None) => (html::empty("No prompt is recorded for this call.")),
+                None => {}
+            }
         }
     }
 
     fn call(&self, at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
         let intent = request.intent.clone().unwrap_or_default();
+        let all_fields = proofline_forms::to_json("ActionIntent", &intent);
+
         html! {
             div.content { (self.prompt(at, request.intent_index)) }
             dl {
-                dt { "Tool" } dd { (text(&call.tool)) " " span.muted { "(" (html::words(intent.verb())) ")" } }
+                dt { "Tool" }
+                dd {
+                    (text(&call.tool)) " "
+                    span.muted { "(" (html::words(intent.verb())) ")" }
+                }
                 @match (&call.arguments, &call.shown) {
                     (CallArguments::Verified(_), Some(shown)) if shown.is_command => {
-                        dt { "Command" } dd { (content::caveats(shown)) (content::preformatted(&shown.text)) }
-                        @if let Some(json) = &shown.other_arguments { dt { "Other arguments" } dd { pre { (escape_json(&laid_out(json))) } } }
+                        dt { "Command" }
+                        dd {
+                            (content::caveats(shown))
+                            (content::preformatted(&shown.text))
+                        }
+                        @if let Some(json) = &shown.other_arguments {
+                            dt { "Other arguments" }
+                            dd { pre { (escape_json(&laid_out(json))) } }
+                        }
                     }
                     (CallArguments::Verified(exact), shown) => {
-                        dt { "Arguments" } dd { @if let Some(shown) = shown { (content::caveats(shown)) } pre { (escape_json(&laid_out(exact))) } }
+                        dt { "Arguments" }
+                        dd {
+                            @if let Some(shown) = shown {
+                                (content::caveats(shown))
+                            }
+                            pre { (escape_json(&laid_out(exact))) }
+                        }
                     }
-                    (CallArguments::Unavailable(_), _) => { dt { "Arguments" } dd { (badge(Tone::Bad, "not shown")) } }
+                    (CallArguments::Unavailable(_), _) => {
+                        dt { "Arguments" }
+                        dd { (badge(Tone::Bad, "not shown")) }
+                    }
                 }
+
                 @for target in &request.untrusted_targets {
                     dt { (badge(Tone::Bad, "Untrusted target")) }
                     dd {
-                        (text(&target.to_string())) @if let Some(index) = target.source_index { " (" (at.entry(index.0)) ")" }
-                        @if let Some(excerpt) = &target.excerpt { (content::preformatted(excerpt)) }
+                        (text(&target.to_string()))
+                        @if let Some(index) = target.source_index {
+                            " (" (at.entry(index.0)) ")"
+                        }
+                        @if let Some(excerpt) = &target.excerpt {
+                            (content::preformatted(excerpt))
+                        }
                     }
                 }
+
                 @for resource in &intent.resources {
                     dt { "Resource" }
-                    dd { (at.name(Dimension::Resource, &resource.uri)) @if resource.classification != 0 { " (" (html::words(resource.classification())) ")" } }
+                    dd {
+                        (at.name(Dimension::Resource, &resource.uri))
+                        @if resource.classification != 0 {
+                            " (" (html::words(resource.classification())) ")"
+                        }
+                    }
                 }
-                @if intent.requested_records > 0 { dt { "Records" } dd { (html::number(intent.requested_records)) } }
-                @if intent.egress != 0 { dt { "Egress" } dd { (html::words(intent.egress())) } }
-                @if !intent.declared_purpose.is_empty() { dt { "Purpose" } dd { (text(&intent.declared_purpose)) } }
-                @if intent.amount_minor > 0 { dt { "Amount" } dd { (html::count(intent.amount_minor, "minor unit")) " (currency not recorded)" } }
-                @for rule in &request.rules { dt { "Rule" } dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) } }
-                @if let Some(person) = &request.requester { dt { "On behalf of" } dd { (text(&person.subject)) " " span.muted { (text(&person.issuer)) } } }
-                @if !request.session_id.is_empty() { dt { "Session" } dd { (at.name(Dimension::Session, &request.session_id)) } }
-                dt { "Requested" } dd { (time(request.asked_unix_ns)) ", in entry " (at.entry(request.intent_index)) }
+                @if intent.requested_records > 0 {
+                    dt { "Records" }
+                    dd { (html::number(intent.requested_records)) }
+                }
+                @if intent.egress != 0 {
+                    dt { "Egress" }
+                    dd { (html::words(intent.egress())) }
+                }
+                @if !intent.declared_purpose.is_empty() {
+                    dt { "Purpose" }
+                    dd { (text(&intent.declared_purpose)) }
+                }
+                @if intent.amount_minor > 0 {
+                    dt { "Amount" }
+                    dd {
+                        (html::count(intent.amount_minor, "minor unit")) " (currency not recorded)"
+                    }
+                }
+
+                @for rule in &request.rules {
+                    dt { "Rule" }
+                    dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) }
+                }
+                @if let Some(person) = &request.requester {
+                    dt { "On behalf of" }
+                    dd {
+                        (text(&person.subject)) " "
+                        span.muted { (text(&person.issuer)) }
+                    }
+                }
+                @if !request.session_id.is_empty() {
+                    dt { "Session" }
+                    dd { (at.name(Dimension::Session, &request.session_id)) }
+                }
+                dt { "Requested" }
+                dd { (time(request.asked_unix_ns)) ", in entry " (at.entry(request.intent_index)) }
+
                 dt { "Digest" }
                 dd {
                     code { (hex::encode(&request.action_digest)) }
-                    @if request.intent.is_some() { div.muted { "You sign this digest. The console recomputed it from the call." } }
+                    @if request.intent.is_some() {
+                        div.muted {
+                            "You sign this digest. The console recomputed it from the call."
+                        }
+                    }
                 }
             }
             details {
                 summary { "All fields" }
-                pre { (escape_json(&format!("{:#}", proofline_forms::to_json("ActionIntent", &intent).unwrap_or_default()))) }
+                pre { (escape_json(&format!("{:#}", all_fields.unwrap_or_default()))) }
             }
         }
     }
 
     fn session(&self, at: &RequestContext, id: &str) -> Markup {
         let actions = || self.lineage.actions().rev();
-        let rows = html! { @for action in actions().take(EARLIER_SHOWN) { (self.lineage.row(at, &action, false)) (self.content.row(at, [action.entry.index.0])) } };
-        let known = html! {
-            (self.containment.state(at, &at.target(TargetKind::Session, id), &self.lineage, Tone::Plain))
-            (self.lineage.problems())
-            p { (self.lineage.total(actions().count(), "action")) ", " (actions().filter(|it| is_blocked(it.entry)).count()) " not allowed. Most recent:" }
-            (table(&["Entry", "Time", "Action", "Verdict", "Outcome"], self.lineage.none("No actions."), rows))
+
+        let rows = html! {
+            @for action in actions().take(EARLIER_SHOWN) {
+                (self.lineage.row(at, &action, false))
+                (self.content.row(at, [action.entry.index.0]))
+            }
         };
-        panel("Session activity", self.lineage.basis(), known)
+        let blocked = actions().filter(|action| is_blocked(action.entry)).count();
+        let activity = html! {
+            (self.containment.state(
+                at,
+                &at.target(TargetKind::Session, id),
+                &self.lineage,
+                Tone::Plain,
+            ))
+            (self.lineage.problems())
+            p {
+                (self.lineage.total(actions().count(), "action")) ", " (blocked)
+                " not allowed. Most recent:"
+            }
+            (table(
+                &["Entry", "Time", "Action", "Verdict", "Outcome"],
+                self.lineage.none("No actions."),
+                rows,
+            ))
+        };
+
+        panel("Session activity", self.lineage.basis(), activity)
     }
 }
 
@@ -375,11 +536,13 @@ fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
         action_digest,
         ..
     } = v1::Approval::clone(request);
+
     let approve = if request.scope.is_some() {
         "Approve this call, and later ones as listed"
     } else {
         "Approve this call, once"
     };
+
     let action = Action::ResolveApproval(v1::ResolveApproval {
         tenant_id,
         session_id,
@@ -387,18 +550,44 @@ fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
         action_digest,
         ..Default::default()
     });
+
     let extra = html! {
         @if let Some(scope) = &request.scope {
-            (note(Tone::Open, html! { (text(&scope.to_string())) @for uri in &scope.resources { br; code { (text(uri)) } } }))
+            (note(
+                Tone::Open,
+                html! {
+                    (text(&scope.to_string()))
+                    @for uri in &scope.resources {
+                        br;
+                        code { (text(uri)) }
+                    }
+                },
+            ))
         }
         fieldset {
-            legend { "The decision is valid for " (sign::ANSWER_HOLDS_MINUTES) " minutes." @if at.reader.person.is_none() { " No outlet is notified." } }
+            legend {
+                "The decision is valid for " (sign::ANSWER_HOLDS_MINUTES) " minutes."
+                @if at.reader.person.is_none() { " No outlet is notified." }
+            }
             @for (value, label) in [("approve", approve), ("deny", "Deny this call")] {
-                label { input type="radio" name="verdict" value=(value) required checked[at.flash.typed.text("verdict") == value]; (label) }
+                label {
+                    input
+                        type="radio"
+                        name="verdict"
+                        value=(value)
+                        required
+                        checked[at.flash.typed.text("verdict") == value];
+                    (label)
+                }
             }
         }
-        @if let Some(warning) = call.warning() { (note(Tone::Bad, html! { strong { "Incomplete. " (html::sentence(&warning)) } })) }
-        @if let CallArguments::Unavailable(why) = &call.arguments { (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } })) }
+        @if let Some(warning) = call.warning() {
+            (note(Tone::Bad, html! { strong { "Incomplete. " (html::sentence(&warning)) } }))
+        }
+        @if let CallArguments::Unavailable(why) = &call.arguments {
+            (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } }))
+        }
     };
+
     sign::form(at, Some(&action), extra, "Sign decision")
 }

@@ -29,36 +29,57 @@ impl Screen for AuditScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let quarters: Vec<_> = Period::recent_quarters(now_ns()).take(QUARTERS).collect();
         let current = quarters.first().map_or("", String::as_str);
+        let hidden = QueryParams::of("audit", "pack")
+            .and("tenant", &at.tenant)
+            .and("back", at.refresh_address());
+
         let form = html! {
             p {
                 "A report with a summary and a section for each control, a CSV file for each \
-                 table, and the evidence behind them. "
+                         table, and the evidence behind them. "
                 "It holds no entry of another tenant. A period that has not ended is covered so \
-                 far."
+                         far."
             }
             form method="post" action="/export" {
-                (html::hidden(&QueryParams::of("audit", "pack").and("tenant", &at.tenant).and("back", at.refresh_address())))
+                (html::hidden(&hidden))
                 div.fields {
-                    label { "Period" input type="text" name="period" value=(current) list="quarters" required; }
-                    datalist id="quarters" { @for quarter in &quarters { option value=(quarter) {} } }
-                    label { "Sample size (optional)" input type="number" name="sample" min="1" max="1000" placeholder="25"; }
+                    label {
+                        "Period"
+                        input type="text" name="period" value=(current) list="quarters" required;
+                    }
+                    datalist id="quarters" {
+                        @for quarter in &quarters {
+                            option value=(quarter) {}
+                        }
+                    }
+                    label {
+                        "Sample size (optional)"
+                        input type="number" name="sample" min="1" max="1000" placeholder="25";
+                    }
                     (at.field("Seed, chosen by the auditor", "seed", "text", ""))
                     (at.field("Purpose (recorded in the log)", "purpose", "text", ""))
                 }
                 fieldset {
                     legend { "Frameworks (all, if none is selected)" }
                     @for framework in frameworks() {
-                        label { input type="checkbox" name="framework" value=(framework.id); " " (framework.name) }
+                        label {
+                            input type="checkbox" name="framework" value=(framework.id);
+                            " " (framework.name)
+                        }
                     }
                 }
                 button.primary { "Download audit pack" }
             }
             p.muted {
                 "A period is a quarter, month, half or year, such as 2026-Q4, 2026-10, 2026-H2 or \
-                 2026. The auditor checks the pack offline with "
-                code { "proofline-verify" } ". To tie a sample to a checkpoint that the auditor holds, use the command with " code { "--consistent-with" } "."
+                         2026. The auditor checks the pack offline with "
+                code { "proofline-verify" }
+                ". To tie a sample to a checkpoint that the auditor holds, use the command with "
+                code { "--consistent-with" }
+                "."
             }
         };
+
         PageContent {
             title: "Audit".to_owned(),
             body: panel("Audit pack", html! {}, form),

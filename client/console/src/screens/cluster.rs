@@ -40,19 +40,16 @@ impl Screen for ClusterScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
-        let (connection, policy) = (
-            &view.connection().with_short_timeout(),
-            &view.connection().policy()?,
-        );
-        view.update(|it| {
-            (it.loaded_unix_s, it.cosigners) = (
-                now_ns() / SECOND_NS,
-                policy
-                    .witnesses()
-                    .map(|(name, _)| name.to_owned())
-                    .collect(),
-            )
+        let connection = &view.connection().with_short_timeout();
+        let policy = &view.connection().policy()?;
+        view.update(|screen| {
+            screen.loaded_unix_s = now_ns() / SECOND_NS;
+            screen.cosigners = policy
+                .witnesses()
+                .map(|(name, _)| name.to_owned())
+                .collect();
         });
+
         let nodes: Vec<_> = connection.client.each_node().collect();
         let checkpoints = nodes.into_iter().map(|node| async move {
             let checked = async {
@@ -61,8 +58,9 @@ impl Screen for ClusterScreen {
                 anyhow::Ok(node.trusted(policy, &note).await?)
             };
             let checked = checked.await.map_err(|error| view.error(&error));
-            view.update(|it| {
-                it.checkpoints
+            view.update(|screen| {
+                screen
+                    .checkpoints
                     .insert(node.link().endpoint().to_owned(), checked)
             });
         });
@@ -70,15 +68,15 @@ impl Screen for ClusterScreen {
         tokio::join!(
             futures::future::join_all(checkpoints),
             view.fill(
-                |it| &mut it.status,
+                |screen| &mut screen.status,
                 view.fetch(views::cluster::status(connection))
             ),
             view.fill(
-                |it| &mut it.outlets,
+                |screen| &mut screen.outlets,
                 view.fetch(views::outlet::list(&view.tenant, connection))
             ),
             view.fill(
-                |it| &mut it.collectors,
+                |screen| &mut screen.collectors,
                 view.fetch(CollectorActivity::load(&view.tenant, view.connection()))
             ),
         );
@@ -86,13 +84,21 @@ impl Screen for ClusterScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let verified = html! { span.basis { "Verified against your trust policy at " (time(self.loaded_unix_s * SECOND_NS)) } };
+        let verified = html! {
+            span.basis {
+                "Verified against your trust policy at " (time(self.loaded_unix_s * SECOND_NS))
+            }
+        };
         let body = html! {
-            div.columns { (panel("Checkpoints by node", verified.clone(), self.checkpoints())) (panel("Cosigners and witnesses", verified, self.witnesses())) }
+            div.columns {
+                (panel("Checkpoints by node", verified.clone(), self.checkpoints()))
+                (panel("Cosigners and witnesses", verified, self.witnesses()))
+            }
             (self.status.panel("Nodes", nodes))
             (self.outlets.panel("Outlets", outlets))
-            (self.collectors.panel("Collectors and quotas", |it| quotas(at, it)))
+            (self.collectors.panel("Collectors and quotas", |collectors| quotas(at, collectors)))
         };
+
         let lines = vec![
             CommandLine::new("evidence checkpoint"),
             CommandLine::new("cluster status"),
@@ -118,15 +124,25 @@ impl ClusterScreen {
                 tr data-key=(node) {
                     td.tight { (html::node(node)) }
                     @match checked {
-                        Ok(it) => {
-                            td { (html::basis(&Basis::Verified { size: it.size.0 })) }
-                            td { @if let Some(unix_s) = it.cosigners.iter().map(|by| by.unix_s).min() { (self.age(unix_s)) } }
+                        Ok(checkpoint) => {
+                            td { (html::basis(&Basis::Verified { size: checkpoint.size.0 })) }
+                            td {
+                                @if let Some(unix_s) = checkpoint
+                                    .cosigners
+                                    .iter()
+                                    .map(|cosigner| cosigner.unix_s)
+                                    .min()
+                                {
+                                    (self.age(unix_s))
+                                }
+                            }
                         }
                         Err(problem) => td colspan="2" { (problem) },
                     }
                 }
             }
         };
+
         table(&["Node", "Checkpoint", "Age"], "Loading…", rows)
     }
 
@@ -135,14 +151,21 @@ impl ClusterScreen {
             .checkpoints
             .values()
             .flatten()
-            .max_by_key(|it| (it.size, it.cosigners.len()));
+            .max_by_key(|checkpoint| (checkpoint.size, checkpoint.cosigners.len()));
         let rows = html! {
             @for name in &self.cosigners {
                 tr {
                     td { (text(name)) }
                     td {
-                        @match newest.map(|it| it.cosigners.iter().find(|by| by.name == *name)) {
-                            Some(Some(by)) => { "cosigned " (self.age(by.unix_s)) " ago" }
+                        @match newest.map(|checkpoint| {
+                            checkpoint
+                                .cosigners
+                                .iter()
+                                .find(|cosigner| cosigner.name == *name)
+                        }) {
+                            Some(Some(cosigner)) => {
+                                "cosigned " (self.age(cosigner.unix_s)) " ago"
+                            }
                             Some(None) => (badge(Tone::Open, "not cosigned")),
                             None => span.muted { "unknown" },
                         }
@@ -150,6 +173,7 @@ impl ClusterScreen {
                 }
             }
         };
+
         table(
             &["Cosigner", "Newest checkpoint"],
             "Your trust policy names no cosigners.",
@@ -160,27 +184,62 @@ impl ClusterScreen {
 
 fn nodes(report: &ClusterStatus) -> Markup {
     let cluster = &report.status;
-    let rows = html! { @for node in &cluster.nodes { tr { @for cell in views::cluster::row(node) { td { (text(&cell)) } } } } };
+    let rows = html! {
+        @for node in &cluster.nodes {
+            tr {
+                @for cell in views::cluster::row(node) {
+                    td { (text(&cell)) }
+                }
+            }
+        }
+    };
+
     html! {
-        @for problem in report.problems() { (note(Tone::Bad, text(&problem))) }
-        p { (cluster.failure_tolerance) " of " (html::count(cluster.nodes.len(), "node")) " may still fail. Term " (cluster.term) ", apply version " (text(&views::cluster::version(cluster))) "." }
-        (table(&["Node", "Role", "Address", "Entries", "Checkpoint", "Raft log", "Clock", "Version", "Error"], "", rows))
+        @for problem in report.problems() {
+            (note(Tone::Bad, text(&problem)))
+        }
+        p {
+            (cluster.failure_tolerance) " of " (html::count(cluster.nodes.len(), "node"))
+            " may still fail. Term " (cluster.term) ", apply version "
+            (text(&views::cluster::version(cluster))) "."
+        }
+        (table(
+            &[
+                "Node",
+                "Role",
+                "Address",
+                "Entries",
+                "Checkpoint",
+                "Raft log",
+                "Clock",
+                "Version",
+                "Error",
+            ],
+            "",
+            rows,
+        ))
     }
 }
 
 fn outlets(all: &OutletList) -> Markup {
     let rows = html! {
-        @for it in &all.outlets {
-            @let [id, _, kind, endpoint, _, pending, last] = views::outlet::row(it);
+        @for outlet in &all.outlets {
+            @let [id, _, kind, endpoint, _, pending, last] = views::outlet::row(outlet);
             tr {
-                @for cell in [id, kind, endpoint, pending, last.to_lowercase()] { td { (text(&cell)) } }
+                @for cell in [id, kind, endpoint, pending, last.to_lowercase()] {
+                    td { (text(&cell)) }
+                }
                 td {
-                    @if it.state() == v1::OutletState::Active { "active " } (forecast::problems(it))
-                    @if it.dropped > 0 { (badge(Tone::Bad, format!("{} dropped", it.dropped))) }
+                    @if outlet.state() == v1::OutletState::Active { "active " }
+                    (forecast::problems(outlet))
+                    @if outlet.dropped > 0 {
+                        (badge(Tone::Bad, format!("{} dropped", outlet.dropped)))
+                    }
                 }
             }
         }
     };
+
     table(
         &[
             "Outlet",
@@ -197,15 +256,23 @@ fn outlets(all: &OutletList) -> Markup {
 
 fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
     let rows = html! {
-        @for it in collectors {
-            @let quota = Some(it.registration.events_per_hour).filter(|own| *own > 0).unwrap_or(EVENTS_PER_HOUR_DEFAULT);
+        @for collector in collectors {
+            @let own_quota = collector.registration.events_per_hour;
+            @let quota = if own_quota > 0 { own_quota } else { EVENTS_PER_HOUR_DEFAULT };
             tr {
-                td { (at.name(Dimension::Collector, &it.registration.collector_id)) } td { (last_entry(it)) }
-                td { (html::number(it.count.recent)) @if it.count.recent >= quota - quota / 5 { " " (badge(Tone::Open, "near quota")) } }
+                td { (at.name(Dimension::Collector, &collector.registration.collector_id)) }
+                td { (last_entry(collector)) }
+                td {
+                    (html::number(collector.count.recent))
+                    @if collector.count.recent >= quota - quota / 5 {
+                        " " (badge(Tone::Open, "near quota"))
+                    }
+                }
                 td { (html::number(quota)) }
             }
         }
     };
+
     table(
         &[
             "Collector",

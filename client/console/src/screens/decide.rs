@@ -54,11 +54,11 @@ impl PreviewScreen for DecideScreen {
 
 fn action(at: &RequestContext) -> Result<Action> {
     use v1::ContainmentAction as Do;
-    let (id, incident_id, tenant_id) = (
-        at.query.needed("id")?,
-        at.query.text("incident").to_owned(),
-        at.tenant.clone(),
-    );
+
+    let id = at.query.needed("id")?;
+    let incident_id = at.query.text("incident").to_owned();
+    let tenant_id = at.tenant.clone();
+
     let contain = |kind, action: Do| {
         Action::Contain(v1::Contain {
             target: Some(at.target(kind, id)),
@@ -68,6 +68,7 @@ fn action(at: &RequestContext) -> Result<Action> {
         })
     };
     let number = || at.query.number("id").map(Option::unwrap_or_default);
+
     Ok(match at.query.needed("do")? {
         "revoke" => contain(TargetKind::Session, Do::RevokeSession),
         "suspend" => contain(TargetKind::Session, Do::SuspendSession),
@@ -84,10 +85,8 @@ fn action(at: &RequestContext) -> Result<Action> {
             ..Default::default()
         }),
         "incident" => {
-            let (incident_id, severity) = (
-                format!("containment-{}", number()?),
-                v1::Severity::High.into(),
-            );
+            let incident_id = format!("containment-{}", number()?);
+            let severity = v1::Severity::High.into();
             Action::OpenIncident(v1::OpenIncident {
                 tenant_id,
                 incident_id,
@@ -116,12 +115,12 @@ fn action(at: &RequestContext) -> Result<Action> {
 impl Screen for DecideScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let action = action(view)?;
-        view.update(|it| it.action = Some(action.clone()));
+        view.update(|screen| screen.action = Some(action.clone()));
         CommandPreview::load(view, &action).await
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| it.preview.lineage.add(view, entries));
+        view.update(|screen| screen.preview.lineage.add(view, entries));
         view.update_containment(CommandPreview::parts, entries)
             .await;
         Ok(())
@@ -134,28 +133,31 @@ impl Screen for DecideScreen {
                 ..PageContent::default()
             };
         };
-        let (operation, id) = (at.query.text("do"), at.query.text("id"));
+
+        let operation = at.query.text("do");
+        let id = at.query.text("id");
         let line = |command| {
             at.signed_line(command)
                 .operand(id)
                 .options(&["incident"], &at.query)
                 .option("reason", "REASON")
         };
+
         let (title, button, line) = match (operation, action) {
-            (_, Action::OpenIncident(it)) => {
+            (_, Action::OpenIncident(command)) => {
                 let line = at
                     .signed_line("incident open --title TITLE --severity high")
-                    .operand(&it.incident_id)
+                    .operand(&command.incident_id)
                     .option("containment", id);
                 ("Open an incident for containment", "Sign and open", line)
             }
-            (_, Action::AdvanceIncident(it)) => {
+            (_, Action::AdvanceIncident(command)) => {
                 let line = at
                     .signed_line("incident advance")
                     .operand(id)
                     .operand(at.query.text("stage"))
                     .option("note", "NOTE");
-                match it.stage() {
+                match command.stage() {
                     v1::IncidentStage::Closed => ("Close incident", "Sign and close", line),
                     v1::IncidentStage::Classified => (
                         "Advance incident",
@@ -184,23 +186,46 @@ impl Screen for DecideScreen {
                 line("contain release").option("sign-to", "release.command"),
             ),
         };
-        let instead = |operation, label| html! { " " a href=(at.address("/decide", &at.query.without(&["do", "flash", "view"]).and("do", operation))) { (label) } };
+
+        let instead = |operation, label| {
+            let query = at
+                .query
+                .without(&["do", "flash", "view"])
+                .and("do", operation);
+            html! {
+                " "
+                a href=(at.address("/decide", &query)) { (label) }
+            }
+        };
         let extra = html! {
-            @if let Action::AdvanceIncident(it) = action { (self.preview.stage_fields(it)) }
+            @if let Action::AdvanceIncident(command) = action {
+                (self.preview.stage_fields(command))
+            }
             p.muted {
                 @match action {
                     Action::Contain(_) => "It takes effect at once. A release takes two responders.",
                     Action::Release(_) => "A release takes two responders. You get a file for the second one.",
                     _ => "It takes effect at once.",
                 }
-                @if operation == "revoke" { (instead("suspend", "Suspend it instead")) } @else if operation == "suspend" { (instead("revoke", "Revoke it instead")) }
+                @if operation == "revoke" {
+                    (instead("suspend", "Suspend it instead"))
+                } @else if operation == "suspend" {
+                    (instead("revoke", "Revoke it instead"))
+                }
             }
         };
+
         let form = self
             .preview
             .blocks(action)
             .unwrap_or_else(|| sign::form(at, Some(action), extra, button));
-        let body = html! { div.columns.signing { div { (self.preview.show(at, action)) } (panel("Your signature", html! {}, form)) } };
+        let body = html! {
+            div.columns.signing {
+                div { (self.preview.show(at, action)) }
+                (panel("Your signature", html! {}, form))
+            }
+        };
+
         PageContent {
             title: format!("{title} {id}"),
             body,
@@ -212,16 +237,16 @@ impl Screen for DecideScreen {
 impl CommandPreview {
     pub(super) async fn load<S: PreviewScreen>(view: &View<S>, action: &Action) -> Result<()> {
         let subjects = match action {
-            Action::Contain(it) => Vec::from_iter(it.target.clone()),
+            Action::Contain(command) => Vec::from_iter(command.target.clone()),
             Action::Release(_) => Vec::new(),
             Action::AdvanceIncident(_) => {
                 view.fill(
-                    |it| &mut it.preview().containment,
+                    |screen| &mut screen.preview().containment,
                     view.containment_index(&[], Listing::All),
                 )
                 .await;
                 view.fill(
-                    |it| &mut it.preview().incidents,
+                    |screen| &mut screen.preview().incidents,
                     view.fetch(views::incident::list(
                         &view.tenant,
                         Listing::All,
@@ -231,11 +256,11 @@ impl CommandPreview {
                 .await;
                 return Ok(());
             }
-            Action::SealSession(it) => {
+            Action::SealSession(command) => {
                 view.fill(
-                    |it| &mut it.preview().warning,
+                    |screen| &mut screen.preview().warning,
                     seal_warning(
-                        &view.session(&it.session_id),
+                        &view.session(&command.session_id),
                         &view.connection().with_short_timeout(),
                     ),
                 )
@@ -244,13 +269,16 @@ impl CommandPreview {
             }
             _ => return Ok(()),
         };
+
         view.fill(
-            |it| &mut it.preview().containment,
+            |screen| &mut screen.preview().containment,
             view.containment_index(&subjects, Listing::All),
         )
         .await;
-        let target = view.update(|it| {
-            it.preview()
+
+        let target = view.update(|screen| {
+            screen
+                .preview()
                 .change(view, action)?
                 .targets
                 .into_iter()
@@ -260,21 +288,20 @@ impl CommandPreview {
             let Some((dimension, value)) = target.as_ref().and_then(traced_key) else {
                 return Ok(());
             };
-            view.trace(
-                |it| &mut it.preview().lineage,
-                &trace::below(QueryParams::of(dimension_name(dimension), value))
-                    .and("kind", "session"),
-            )
-            .await
+            let query = trace::below(QueryParams::of(dimension_name(dimension), value))
+                .and("kind", "session");
+            view.trace(|screen| &mut screen.preview().lineage, &query)
+                .await
         };
         tokio::join!(
             traced,
             view.fill(
-                |it| &mut it.preview().outlets,
+                |screen| &mut screen.preview().outlets,
                 view.fetch(views::outlet::list(&view.tenant, view.connection()))
             )
         )
         .0?;
+
         view.update_containment(Self::parts, &[]).await;
         Ok(())
     }
@@ -289,38 +316,32 @@ impl CommandPreview {
     /// The change that the ledger would record.
     fn change(&self, at: &RequestContext, action: &Action) -> Option<v1::Containment> {
         let (change, action, targets) = match action {
-            Action::Contain(it) => {
-                let main = it.target.clone()?;
-                let along = self
+            Action::Contain(command) => {
+                let main = command.target.clone()?;
+                let credentials = self
                     .lineage
                     .sessions
                     .get(&main.id)
-                    .filter(|_| takes_identities(at, it))
+                    .filter(|_| takes_identities(at, command))
                     .into_iter()
                     .flat_map(|run| &run.credentials);
-                (
-                    v1::ContainmentChange::Began,
-                    it.action,
-                    [main]
-                        .into_iter()
-                        .chain(along.map(|id| at.target(TargetKind::Credential, id)))
-                        .collect(),
-                )
+                let targets = [main]
+                    .into_iter()
+                    .chain(credentials.map(|id| at.target(TargetKind::Credential, id)))
+                    .collect();
+                (v1::ContainmentChange::Began, command.action, targets)
             }
-            Action::Release(it) => {
-                self.containment
-                    .get()?
-                    .get(it.containment_id)
-                    .map(|containment| {
-                        (
-                            v1::ContainmentChange::Released,
-                            containment.action,
-                            containment.targets.clone(),
-                        )
-                    })?
+            Action::Release(command) => {
+                let containment = self.containment.get()?.get(command.containment_id)?;
+                (
+                    v1::ContainmentChange::Released,
+                    containment.action,
+                    containment.targets.clone(),
+                )
             }
             _ => return None,
         };
+
         Some(v1::Containment {
             change: change.into(),
             action,
@@ -338,10 +359,10 @@ impl CommandPreview {
             {
                 Some(html::empty("Loading preview…"))
             }
-            Action::Release(it) => match self
+            Action::Release(command) => match self
                 .containment
                 .get()
-                .and_then(|known| known.get(it.containment_id))
+                .and_then(|known| known.get(command.containment_id))
             {
                 Some(containment) => (!containment.is_in_force())
                     .then(|| note(Tone::Open, "This containment is already released.")),
@@ -352,29 +373,30 @@ impl CommandPreview {
                     )
                 })),
             },
-            Action::AdvanceIncident(it) => {
+            Action::AdvanceIncident(command) => {
                 let Some(incidents) = self.incidents.get() else {
                     return Some(self.incidents.show(|_| html! {}));
                 };
-                let why = match incidents
+                let incident = incidents
                     .opened()
-                    .find(|known| known.incident_id == it.incident_id)
-                {
+                    .find(|known| known.incident_id == command.incident_id);
+
+                let why = match incident {
                     None => "This tenant has no such incident.".to_owned(),
-                    Some(known) if known.has_reached(it.stage()) => {
+                    Some(known) if known.has_reached(command.stage()) => {
                         format!(
                             "This incident has already reached the stage {}.",
-                            words(it.stage())
+                            words(command.stage())
                         )
                     }
-                    Some(known) if known.next() != it.stage() => {
+                    Some(known) if known.next() != command.stage() => {
                         format!(
                             "Stages are reached in order. The next is {}.",
                             words(known.next())
                         )
                     }
                     Some(_)
-                        if self.lacks_containment(it)
+                        if self.lacks_containment(command)
                             && self
                                 .containment
                                 .get()
@@ -399,7 +421,7 @@ impl CommandPreview {
             .get()
             .and_then(|all| all.get(&command.incident_id));
         command.stage() == v1::IncidentStage::Contained
-            && incident.is_some_and(|it| it.containments.is_empty())
+            && incident.is_some_and(|incident| incident.containments.is_empty())
     }
 
     /// The fields that some stages need besides the note.
@@ -408,17 +430,32 @@ impl CommandPreview {
             @if command.stage() == v1::IncidentStage::Classified {
                 fieldset {
                     legend { "Cause" }
-                    @for (value, cause) in sign::CAUSES { label { input type="radio" name="cause" value=(value) required; (html::label(cause)) } }
+                    @for (value, cause) in sign::CAUSES {
+                        label {
+                            input type="radio" name="cause" value=(value) required;
+                            (html::label(cause))
+                        }
+                    }
                 }
             }
             @if self.lacks_containment(command) {
-                (self.containment.show(|all| html! {
-                    label {
-                        "Containment to link"
-                        select name="containment" required {
-                            option value="" { "Choose one" }
-                            @for it in all.containments.iter().rev() {
-                                option value=(it.containment_id) { (it.containment_id) ": " (escape(&it.subject().map(describe::target).unwrap_or_default())) }
+                (self.containment.show(|all| {
+                    html! {
+                        label {
+                            "Containment to link"
+                            select name="containment" required {
+                                option value="" { "Choose one" }
+                                @for containment in all.containments.iter().rev() {
+                                    option value=(containment.containment_id) {
+                                        (containment.containment_id) ": "
+                                        (escape(
+                                            &containment
+                                                .subject()
+                                                .map(describe::target)
+                                                .unwrap_or_default(),
+                                        ))
+                                    }
+                                }
                             }
                         }
                     }
@@ -432,26 +469,53 @@ impl CommandPreview {
         let Some(target) = change.targets.first() else {
             return self.in_words(action);
         };
+
         let tree = self.lineage.tree(|id, run| match target.kind() {
             TargetKind::Session => id == target.id,
             TargetKind::Agent => run.agent == target.id,
             _ => run.credentials.contains(&target.id),
         });
         let is_traced = traced_key(target).is_some();
-        let hit = html! {
-            @if let Action::Contain(it) = action { (self.containing(at, it, target)) } @else {
-                p { "The containment ends for " @for (position, it) in change.targets.iter().enumerate() { @if position > 0 { ", " } (at.named_target(it)) } ". "
-                    "Its sub-agent sessions may act again, including future ones. Other containments stay in force. " (self.containment.basis()) }
+
+        let affected = html! {
+            @if let Action::Contain(command) = action {
+                (self.containing(at, command, target))
+            } @else {
+                p {
+                    "The containment ends for "
+                    @for (position, released) in change.targets.iter().enumerate() {
+                        @if position > 0 { ", " }
+                        (at.named_target(released))
+                    }
+                    ". "
+                    "Its sub-agent sessions may act again, including future ones. Other containments stay in force. "
+                    (self.containment.basis())
+                }
             }
             @if is_traced {
                 (self.lineage.problems())
                 h3 { (self.lineage.total(tree.len(), "session")) }
-                (self.containment.sessions(at, &self.lineage, &tree, "No sessions. Check the spelling."))
+                (self.containment.sessions(
+                    at,
+                    &self.lineage,
+                    &tree,
+                    "No sessions. Check the spelling.",
+                ))
             }
         };
+
+        let notifications = self.outlets.panel("Notifications", |outlets| {
+            self.containment
+                .show(|known| forecast::forecast(outlets, &change, known.session(&target.id)))
+        });
+        let basis = if is_traced {
+            self.lineage.basis()
+        } else {
+            html! {}
+        };
         html! {
-            (self.outlets.panel("Notifications", |all| self.containment.show(|known| forecast::forecast(all, &change, known.session(&target.id)))))
-            (panel("Affected sessions", if is_traced { self.lineage.basis() } else { html! {} }, hit))
+            (notifications)
+            (panel("Affected sessions", basis, affected))
         }
     }
 
@@ -462,29 +526,53 @@ impl CommandPreview {
         target: &v1::Target,
     ) -> Markup {
         html! {
-            p { "The ledger will deny every event of " (at.named_target(target)) ", and of all its sub-agent sessions. " strong { "This includes future sub-agent sessions." } }
-            @if target.kind() == TargetKind::Credential && !Feature::SelfReportedCredentials.is_in(at.roles.apply_version) {
+            p {
+                "The ledger will deny every event of " (at.named_target(target))
+                ", and of all its sub-agent sessions. "
+                strong { "This includes future sub-agent sessions." }
+            }
+
+            @if target.kind() == TargetKind::Credential
+                && !Feature::SelfReportedCredentials.is_in(at.roles.apply_version)
+            {
                 @let only_reported = self.lineage.sessions.iter().filter(|(_, run)| {
-                    run.credentials.contains(&target.id) && !run.observed_credentials.contains(&target.id) && !run.has_ended
+                    run.credentials.contains(&target.id)
+                        && !run.observed_credentials.contains(&target.id)
+                        && !run.has_ended
                 });
-                (continuing(at, "will continue", &only_reported.map(|(id, _)| id.as_str()).collect::<Vec<_>>()))
+                (continuing(
+                    at,
+                    "will continue",
+                    &only_reported.map(|(id, _)| id.as_str()).collect::<Vec<_>>(),
+                ))
             } @else if takes_identities(at, command) {
-                (note(Tone::Open, "Its credentials and agent instances are contained with it, in every other session too."))
-            } @else if let Some(run) = self.lineage.sessions.get(&target.id).filter(|it| target.kind() == TargetKind::Session && !it.credentials.is_empty()) {
-                p { "Other sessions can still use its credentials:" @for id in &run.credentials { " " (at.name(Dimension::Credential, id)) } }
+                (note(
+                    Tone::Open,
+                    "Its credentials and agent instances are contained with it, in every other session too.",
+                ))
+            } @else if let Some(run) = self.lineage.sessions.get(&target.id).filter(|run| {
+                target.kind() == TargetKind::Session && !run.credentials.is_empty()
+            }) {
+                p {
+                    "Other sessions can still use its credentials:"
+                    @for id in &run.credentials {
+                        " " (at.name(Dimension::Credential, id))
+                    }
+                }
             }
         }
     }
 
     fn in_words(&self, action: &Action) -> Markup {
-        let incident = if let Action::AdvanceIncident(it) = action {
+        let incident = if let Action::AdvanceIncident(command) = action {
             self.incidents
                 .get()
-                .and_then(|all| all.get(&it.incident_id))
+                .and_then(|all| all.get(&command.incident_id))
         } else {
             None
         };
-        let does = match action {
+
+        let effect = match action {
             Action::SealSession(_) => {
                 "The ledger rejects every later event of the session, so its evidence is final. A \
                  seal cannot be undone, and stops no agent."
@@ -493,45 +581,56 @@ impl CommandPreview {
                 "The incident gets the severity high. Its clock starts: 24 hours to contain and \
                  preserve, 72 to scope, classify and revoke."
             }
-            Action::AdvanceIncident(it) if it.stage() == v1::IncidentStage::Closed => {
+            Action::AdvanceIncident(command) if command.stage() == v1::IncidentStage::Closed => {
                 "The incident is closed, and cannot be reopened. Its containments and holds stay \
                  in force until they are released."
             }
-            Action::AdvanceIncident(it) if it.stage() == v1::IncidentStage::CredentialsRevoked => {
+            Action::AdvanceIncident(command)
+                if command.stage() == v1::IncidentStage::CredentialsRevoked =>
+            {
                 "The log records that the incident has reached the stage \"credentials revoked\", \
                  with your note. That cannot be undone. Signing revokes nothing: first contain the \
                  credentials that the incident's page lists, and revoke them at their issuer."
             }
-            Action::AdvanceIncident(it) => &format!(
+            Action::AdvanceIncident(command) => &format!(
                 "The log records that the incident has reached the stage \"{}\", with your note. \
                  That cannot be undone.",
-                words(it.stage())
+                words(command.stage())
             ),
             _ => return html! {},
         };
-        panel(
-            "Effect",
-            html! {},
-            html! { @if let Some(it) = incident { p.lead { (html::severity(it.severity())) " " (text(&it.title)) } } p { (does) } @if let Some(warning) = &self.warning { (note(Tone::Open, text(&html::sentence(warning)))) } },
-        )
+
+        let body = html! {
+            @if let Some(incident) = incident {
+                p.lead { (html::severity(incident.severity())) " " (text(&incident.title)) }
+            }
+            p { (effect) }
+            @if let Some(warning) = &self.warning {
+                (note(Tone::Open, text(&html::sentence(warning))))
+            }
+        };
+        panel("Effect", html! {}, body)
     }
 }
 
 /// The lineage key that leads to exactly the sessions of a target.
 fn traced_key(target: &v1::Target) -> Option<(Dimension, &str)> {
-    target_key(target).filter(|_| {
-        matches!(
-            target.kind(),
-            TargetKind::Session | TargetKind::Agent | TargetKind::Credential
-        )
-    })
+    let is_traceable = matches!(
+        target.kind(),
+        TargetKind::Session | TargetKind::Agent | TargetKind::Credential
+    );
+    if is_traceable {
+        target_key(target)
+    } else {
+        None
+    }
 }
 
 fn takes_identities(at: &RequestContext, command: &v1::Contain) -> bool {
     command
         .target
         .as_ref()
-        .is_some_and(|it| it.kind() == TargetKind::Session)
+        .is_some_and(|target| target.kind() == TargetKind::Session)
         && (command.with_identities
             || !Feature::ContainmentWithIdentities.is_in(at.roles.apply_version))
 }

@@ -46,24 +46,22 @@ impl Screen for EntryScreen {
             .query
             .number("index")?
             .context("the address names no entry")?;
-        let (proven, words) = (
-            views::entry::verified(index, view.connection()).await?,
-            RuleDescriptions::in_force(view.connection()).await,
-        );
-        let (mut fields, json) = (
-            Vec::new(),
-            serde_json::to_value(DecodedEntry::new(&proven.exact)?)?,
-        );
+        let proven = views::entry::verified(index, view.connection()).await?;
+        let words = RuleDescriptions::in_force(view.connection()).await;
+
+        let json = serde_json::to_value(DecodedEntry::new(&proven.exact)?)?;
+        let mut fields = Vec::new();
         flatten("", &json, &mut fields);
+
         let is_action = explain(std::slice::from_ref(&proven.entry), EntryIndex(index)).is_ok();
         let session = proven
             .entry
             .session
             .clone()
-            .filter(|it| is_action && it.tenant_id == view.tenant);
+            .filter(|session| is_action && session.tenant_id == view.tenant);
         let with_content = vec![proven.entry.clone()];
-        view.update(|it| {
-            *it = Self {
+        view.update(|screen| {
+            *screen = Self {
                 proven: Some(proven),
                 with_content,
                 fields,
@@ -72,31 +70,30 @@ impl Screen for EntryScreen {
                 ..Self::default()
             }
         });
+
         let Some(session) = session else {
             return Ok(());
         };
-        view.trace(
-            |it| &mut it.lineage,
-            &QueryParams::of("session", &session.session_id)
-                .and("direction", "none")
-                .and("depth", 0),
-        )
-        .await?;
-        view.update(|it| {
-            let own: Vec<_> = it
+        let query = QueryParams::of("session", &session.session_id)
+            .and("direction", "none")
+            .and("depth", 0);
+        view.trace(|screen| &mut screen.lineage, &query).await?;
+
+        view.update(|screen| {
+            let own: Vec<_> = screen
                 .lineage
                 .entries
                 .values()
                 .filter(|entry| session_of(entry) == session.session_id)
                 .cloned()
                 .collect();
-            it.chain = explain(&own, EntryIndex(index)).ok();
-            if let Some(chain) = &it.chain {
-                it.with_content = chain_entries(chain, &own);
-                it.approvals = it
+            screen.chain = explain(&own, EntryIndex(index)).ok();
+            if let Some(chain) = &screen.chain {
+                screen.with_content = chain_entries(chain, &own);
+                screen.approvals = screen
                     .with_content
                     .iter()
-                    .flat_map(|intent| ApprovalAnswer::all(intent, it.lineage.entries.values()))
+                    .flat_map(|intent| ApprovalAnswer::all(intent, screen.lineage.entries.values()))
                     .collect();
             }
         });
@@ -116,14 +113,13 @@ impl Screen for EntryScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let index = at.query.text("index");
-        let (title, mut lines) = (
-            format!("Entry {index}"),
-            vec![CommandLine::new("log show").operand(index)],
-        );
+        let title = format!("Entry {index}");
+        let mut lines = vec![CommandLine::new("log show").operand(index)];
         lines.extend(
             self.is_action
                 .then(|| CommandLine::new("review action").operand(index)),
         );
+
         let Some(proven) = &self.proven else {
             return PageContent {
                 title,
@@ -131,39 +127,74 @@ impl Screen for EntryScreen {
                 lines,
             };
         };
+
         let entry = &proven.entry;
         let basis = html::basis(&proven.basis);
-        let other = entry
+        let other_tenant = entry
             .event
             .as_ref()
-            .map(|it| &it.tenant_id)
-            .filter(|it| **it != at.tenant);
+            .map(|event| &event.tenant_id)
+            .filter(|tenant| **tenant != at.tenant);
         let label = if self.is_action {
             "Show prompt, arguments and result"
         } else {
             "Show content"
         };
-        let content = html! { (self.content.button(at, label, &self.with_content)) @for it in self.content.all() { (content::whole(at, it)) } };
+        let content = html! {
+            (self.content.button(at, label, &self.with_content))
+            @for opened in self.content.all() {
+                (content::whole(at, opened))
+            }
+        };
+        let fields = html! {
+            dl.exact {
+                @for (name, value) in &self.fields {
+                    dt { (name) }
+                    dd { (text(value)) }
+                }
+            }
+        };
+
         let body = html! {
             p.lead { (html::what(entry)) " at " (time(happened(entry))) " " (at.verdict(entry)) }
-            @for it in entry.decision.iter().flat_map(|it| &it.findings) {
-                p { (html::severity(it.severity())) " " strong { (text(&it.rule_id)) } " " (text(self.words.of(&it.rule_id))) }
+            @for finding in entry.decision.iter().flat_map(|decision| &decision.findings) {
+                p {
+                    (html::severity(finding.severity())) " "
+                    strong { (text(&finding.rule_id)) }
+                    " " (text(self.words.of(&finding.rule_id)))
+                }
             }
             div.actions {
                 (export::button(at, &QueryParams::of("index", index), "Export proof"))
-                @if let Some(tenant) = other { a.button href={ "/entry?" (QueryParams::of("index", index).and("tenant", tenant)) } { "Open in tenant " (text(tenant)) } }
-                @else if entry.session.is_some() {
+                @if let Some(tenant) = other_tenant {
+                    a.button
+                        href={ "/entry?" (QueryParams::of("index", index).and("tenant", tenant)) }
+                    {
+                        "Open in tenant " (text(tenant))
+                    }
+                } @else if entry.session.is_some() {
                     a.button href=(at.link("/session", "id", session_of(entry))) { "View session" }
-                    @if entry.event.is_some() { a.button href=(at.link("/incident", "entry", index)) { "Respond" } }
+                    @if entry.event.is_some() {
+                        a.button href=(at.link("/incident", "entry", index)) { "Respond" }
+                    }
                 }
             }
-            @if self.is_action { (panel("From prompt to outcome", self.lineage.basis(), self.links(at))) }
-            @if !content.0.is_empty() { (panel("Content", html! { span.basis { "Verified against the digests in the entries" } }, content)) }
+            @if self.is_action {
+                (panel("From prompt to outcome", self.lineage.basis(), self.links(at)))
+            }
+            @if !content.0.is_empty() {
+                (panel(
+                    "Content",
+                    html! { span.basis { "Verified against the digests in the entries" } },
+                    content,
+                ))
+            }
             div.columns {
-                (panel("Fields", basis.clone(), html! { dl.exact { @for (name, value) in &self.fields { dt { (name) } dd { (text(value)) } } } }))
+                (panel("Fields", basis.clone(), fields))
                 (panel("Proof", basis, proof(proven)))
             }
         };
+
         PageContent { title, body, lines }
     }
 }
@@ -171,31 +202,60 @@ impl Screen for EntryScreen {
 impl EntryScreen {
     fn links(&self, at: &RequestContext) -> Markup {
         let rows = html! {
-            @for (name, found) in self.chain.iter().flat_map(|it| &it.links) {
+            @for (name, found) in self.chain.iter().flat_map(|chain| &chain.links) {
                 tr {
                     td.tight { (link_label(*name)) }
-                    @if let Some(it) = found { td { (at.entry(it.index.0)) } td { (text(&it.detail)) } }
-                    @else { td { (badge(Tone::Open, "absent")) } td { (self.lineage.none(name.absence())) } }
+                    @if let Some(link) = found {
+                        td { (at.entry(link.index.0)) }
+                        td { (text(&link.detail)) }
+                    } @else {
+                        td { (badge(Tone::Open, "absent")) }
+                        td { (self.lineage.none(name.absence())) }
+                    }
                 }
-                @for it in self.approvals.iter().filter(|_| *name == LinkName::PolicyDecision) {
-                    tr { td.tight { "approval" } td { (at.entry(it.decision.index)) } td { (text(&it.to_string())) } }
+                @for answer in self.approvals.iter().filter(|_| *name == LinkName::PolicyDecision) {
+                    tr {
+                        td.tight { "approval" }
+                        td { (at.entry(answer.decision.index)) }
+                        td { (text(&answer.to_string())) }
+                    }
                 }
             }
         };
-        html! { (self.lineage.problems()) (table(&["Link", "Entry", "Detail"], self.lineage.none("The entry records no action."), rows)) }
+
+        html! {
+            (self.lineage.problems())
+            (table(
+                &["Link", "Entry", "Detail"],
+                self.lineage.none("The entry records no action."),
+                rows,
+            ))
+        }
     }
 }
 
 fn proof(proven: &ProvenEntry) -> Markup {
     html! {
         dl {
-            dt { "Leaf hash" } dd { code { (LogHash::leaf(&proven.exact)) } }
-            dt { "Tree" } dd { (entries_in_words(proven.checkpoint.size)) }
-            dt { "Root" } dd { code { (proven.checkpoint.root) } }
-            dt { "Cosigned by" } dd { (text_or(&cosigners(&proven.checkpoint), "none, which your trust policy accepts")) }
+            dt { "Leaf hash" }
+            dd { code { (LogHash::leaf(&proven.exact)) } }
+            dt { "Tree" }
+            dd { (entries_in_words(proven.checkpoint.size)) }
+            dt { "Root" }
+            dd { code { (proven.checkpoint.root) } }
+            dt { "Cosigned by" }
+            dd {
+                (text_or(&cosigners(&proven.checkpoint), "none, which your trust policy accepts"))
+            }
         }
-        details { summary { "Signed checkpoint" } pre { (escape_json(&String::from_utf8_lossy(&proven.note))) } }
-        details { summary { "Raw entry (" (html::count(proven.exact.len(), "byte")) ")" } pre { (hex::encode(&proven.exact)) } }
+        details {
+            summary { "Signed checkpoint" }
+            pre { (escape_json(&String::from_utf8_lossy(&proven.note))) }
+        }
+        details {
+            summary { "Raw entry (" (html::count(proven.exact.len(), "byte")) ")" }
+            pre { (hex::encode(&proven.exact)) }
+        }
     }
 }
 
@@ -205,22 +265,20 @@ fn flatten(path: &str, json: &serde_json::Value, fields: &mut Vec<(String, Strin
     match json {
         Value::Object(members) => members
             .iter()
-            .for_each(|(name, it)| flatten(&format!("{path}.{name}"), it, fields)),
+            .for_each(|(name, member)| flatten(&format!("{path}.{name}"), member, fields)),
         Value::Array(items) => items
             .iter()
             .enumerate()
-            .for_each(|(position, it)| flatten(&format!("{path}[{position}]"), it, fields)),
+            .for_each(|(position, item)| flatten(&format!("{path}[{position}]"), item, fields)),
         value => {
             let name = path
                 .trim_start_matches(".core")
                 .trim_start_matches(".event.event")
                 .trim_start_matches('.');
-            fields.push((
-                name.to_owned(),
-                value
-                    .as_str()
-                    .map_or_else(|| value.to_string(), str::to_owned),
-            ));
+            let value = value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned);
+            fields.push((name.to_owned(), value));
         }
     }
 }

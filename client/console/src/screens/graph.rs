@@ -18,7 +18,7 @@ use crate::{
     trace::LineageTrace,
 };
 
-/// The width of a character of a box's first line, and of its second.
+/// The width of a character of a box's first line, and of its second, in tenths of a pixel.
 const CHARACTER_WIDTHS: [usize; 2] = [73, 63];
 const PADDING: usize = 11;
 
@@ -28,20 +28,37 @@ pub(super) fn panel(at: &RequestContext, lineage: &LineageTrace, all: &str) -> M
     if graph.nodes.is_empty() {
         return html! {};
     }
+
     let drawing = Drawing::new(&graph);
     let body = html! {
         ul.legend {
-            li.reached { "Reached" } li.blocked { "Blocked, and not reported as run" }
-            @if graph.edges.values().any(|it| *it == Some(Reach::RanDespiteBlock)) { li.violation { "Ran despite the block" } }
+            li.reached { "Reached" }
+            li.blocked { "Blocked, and not reported as run" }
+            @if graph.edges.values().any(|reach| *reach == Some(Reach::RanDespiteBlock)) {
+                li.violation { "Ran despite the block" }
+            }
         }
         div.graph {
-            svg width=(drawing.width) height=(drawing.height) viewBox={ "0 0 " (drawing.width) " " (drawing.height) } role="group" aria-label="Lineage graph" {
-                @for (column, x) in &drawing.columns { text.heading x=(x + 1) y="12" { (heading(*column)) } }
-                @for (path, reach) in &drawing.paths { path class=(class(*reach)) d=(path) {} }
-                @for it in &drawing.shapes { (shape(at, it, all)) }
+            svg
+                width=(drawing.width)
+                height=(drawing.height)
+                viewBox={ "0 0 " (drawing.width) " " (drawing.height) }
+                role="group"
+                aria-label="Lineage graph"
+            {
+                @for (column, x) in &drawing.columns {
+                    text.heading x=(x + 1) y="12" { (heading(*column)) }
+                }
+                @for (path, reach) in &drawing.paths {
+                    path class=(class(*reach)) d=(path) {}
+                }
+                @for node in &drawing.shapes {
+                    (shape(at, node, all))
+                }
             }
         }
     };
+
     html! { div id="graph" data-key="graph" { (html::panel("Graph", lineage.basis(), body)) } }
 }
 
@@ -74,6 +91,7 @@ fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
         width,
         ..
     } = shape;
+
     let only_session = usage.sessions.first().filter(|_| usage.sessions.len() == 1);
     let (address, name) = match (shape.ids.as_slice(), column) {
         ([""], Column::Agent | Column::SubAgent | Column::DeeperAgent)
@@ -84,7 +102,7 @@ fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
         ([id], Column::Person) => {
             let (issuer, subject) = usage
                 .person
-                .map_or(("", *id), |it| (&it.issuer, &it.subject));
+                .map_or(("", *id), |person| (&person.issuer, &person.subject));
             (
                 at.link("/sessions", "person", id),
                 at.display_name(issuer, subject)
@@ -105,7 +123,9 @@ fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
         }
         (many, _) => (all.to_owned(), format!("{} more", number(many.len()))),
     };
-    let (name, detail) = (escape(&name), escape(&detail(*column, usage)));
+
+    let name = escape(&name);
+    let detail = escape(&detail(*column, usage));
     let [name_max, detail_max] =
         CHARACTER_WIDTHS.map(|tenths| width.saturating_sub(2 * PADDING) * 10 / tenths);
     // The name of a tool says more than that of its server.
@@ -113,13 +133,22 @@ fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
         .split_once('/')
         .filter(|_| *column == Column::Tool && name.chars().count() > name_max)
         .map_or(name.as_str(), |(_, tool)| tool);
+
     let kind = match column {
         Column::Person => "person",
         Column::Agent | Column::SubAgent | Column::DeeperAgent => "agent",
         Column::Tool | Column::Data => class(usage.reach()),
     };
+
     html! {
-        a class={ "node " (kind) @if usage.is_start { " start" } @if shape.ids.len() > 1 { " folded" } } href=(address) {
+        a
+            class={
+                "node " (kind)
+                @if usage.is_start { " start" }
+                @if shape.ids.len() > 1 { " folded" }
+            }
+            href=(address)
+        {
             title { (heading(*column)) " " (name) ": " (detail) }
             rect x=(x) y=(y) width=(width) height=(BOX_HEIGHT) rx="8" {}
             text x=(x + PADDING) y=(y + 19) { (shortened(label, name_max, name_max / 4)) }
@@ -137,6 +166,7 @@ fn detail(column: Column, usage: &Usage<'_>) -> String {
             _ => html::count(usage.sessions.len(), "session"),
         };
     }
+
     let counts = [
         (usage.ran_despite_block, "ran anyway"),
         (usage.blocked, "blocked"),
@@ -153,10 +183,12 @@ fn detail(column: Column, usage: &Usage<'_>) -> String {
 
 /// Keeps the first `head` characters of a long text, and its end, where ids differ.
 fn shortened(text: &str, characters_max: usize, head: usize) -> String {
-    let (length, kept) = (text.chars().count(), characters_max.saturating_sub(1));
+    let length = text.chars().count();
     if length <= characters_max {
         return text.to_owned();
     }
+
+    let kept = characters_max.saturating_sub(1);
     text.chars()
         .take(head.min(kept))
         .chain(['…'])

@@ -62,51 +62,72 @@ impl Screen for IncidentScreen {
         let connection = view.connection();
         tokio::join!(
             view.fill(
-                |it| &mut it.incidents,
+                |screen| &mut screen.incidents,
                 view.fetch(views::incident::list(
                     &view.tenant,
                     Listing::All,
                     connection
                 ))
             ),
-            view.fill(|it| &mut it.words, RuleDescriptions::in_force(connection)),
+            view.fill(
+                |screen| &mut screen.words,
+                RuleDescriptions::in_force(connection)
+            ),
         );
-        let found = async {
+
+        let load_containments = async {
             let known = ContainmentIndex::load(&view.tenant, &[], Listing::All, connection)
                 .await?
                 .value;
             let (subjects, cause) = subjects(view, &known).await?;
-            view.update(|it| (it.subjects, it.cause) = (subjects.clone(), cause));
+            view.update(|screen| {
+                screen.subjects = subjects.clone();
+                screen.cause = cause;
+            });
             known.track(&subjects, connection).await
         };
-        view.fill(|it| &mut it.containment, view.fetch(found)).await;
+        view.fill(
+            |screen| &mut screen.containment,
+            view.fetch(load_containments),
+        )
+        .await;
+
         let traced = async {
             let Some(lineage_query) = view.read(Self::lineage_query) else {
                 return Ok(());
             };
-            view.trace(|it| &mut it.lineage, &lineage_query).await
+            view.trace(|screen| &mut screen.lineage, &lineage_query)
+                .await
         };
         tokio::join!(
             traced,
             effects(view),
             view.fill(
-                |it| &mut it.outlets,
+                |screen| &mut screen.outlets,
                 view.fetch(views::outlet::list(&view.tenant, connection))
             )
         )
         .0?;
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[])
-            .await;
+
+        view.update_containment(
+            |screen| (&mut screen.containment, Some(&screen.lineage)),
+            &[],
+        )
+        .await;
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries)
-            .await;
+        view.update(|screen| screen.lineage.add(view, entries));
+        view.update_containment(
+            |screen| (&mut screen.containment, Some(&screen.lineage)),
+            entries,
+        )
+        .await;
+
         if entries.iter().any(views::incident::is_changed_by) {
             view.fill(
-                |it| &mut it.incidents,
+                |screen| &mut screen.incidents,
                 view.fetch(views::incident::list(
                     &view.tenant,
                     Listing::All,
@@ -115,9 +136,10 @@ impl Screen for IncidentScreen {
             )
             .await;
         }
+
         if entries
             .iter()
-            .any(|it| it.event.is_none() || is_blocked(it))
+            .any(|entry| entry.event.is_none() || is_blocked(entry))
         {
             effects(view).await;
         }
@@ -125,44 +147,73 @@ impl Screen for IncidentScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let (incident, lineage_query) = (self.incident(at), self.lineage_query());
+        let incident = self.incident(at);
+        let lineage_query = self.lineage_query();
+
         let title = match (incident, self.subjects.first()) {
-            (Some(it), _) => format!("Incident: {}", it.title),
-            (None, Some(it)) => format!(
-                "Incident: {} {}",
-                words(it.kind()),
-                if it.id.is_empty() {
-                    &it.tenant_id
+            (Some(incident), _) => format!("Incident: {}", incident.title),
+            (None, Some(subject)) => {
+                let name = if subject.id.is_empty() {
+                    &subject.tenant_id
                 } else {
-                    &it.id
-                }
-            ),
+                    &subject.id
+                };
+                format!("Incident: {} {}", words(subject.kind()), name)
+            }
             (None, None) => "Incident".to_owned(),
         };
+
         let body = self.containment.show(|_| {
             html! {
                 div.lead data-key="lead" { (self.sentence(at)) }
                 (self.clock(at))
                 (self.scope(at))
+
                 div data-key="state" {
-                @let linked = incident.iter().flat_map(|it| &it.containments).filter_map(|id| self.containment.get()?.get(*id)?.subject());
-                @for subject in self.subjects.iter().chain(linked.filter(|it| !self.subjects.contains(it))) {
-                    (self.containment.state(at, subject, &self.lineage, Tone::Bad))
+                    @let linked = incident
+                        .iter()
+                        .flat_map(|incident| &incident.containments)
+                        .filter_map(|id| self.containment.get()?.get(*id)?.subject());
+                    @for subject in self
+                        .subjects
+                        .iter()
+                        .chain(linked.filter(|target| !self.subjects.contains(target)))
+                    {
+                        (self.containment.state(at, subject, &self.lineage, Tone::Bad))
+                    }
+                    (self.left_out(at))
                 }
-                (self.left_out(at))
-            }
+
                 div.actions data-key="actions" {
-                    @if let Some(lineage_query) = &lineage_query { (export::button(at, lineage_query, "Export evidence")) }
+                    @if let Some(lineage_query) = &lineage_query {
+                        (export::button(at, lineage_query, "Export evidence"))
+                    }
                     (self.buttons(at))
                 }
-                @if let Some(incident) = incident { (self.incidents.panel("Stages", |_| stages::show(at, incident))) }
-                @for (containment, effect) in self.containments().into_iter().filter_map(|containment| Some((containment, self.effects.get(&containment.containment_id)?))) {
-                    @let session = containment.subject().and_then(|target| self.containment.get()?.session(&target.id));
-                    (effect.panel(&format!("Since containment {}", containment.containment_id), |it| effect::show(at, it, containment, session, &self.outlets)))
+
+                @if let Some(incident) = incident {
+                    (self.incidents.panel("Stages", |_| stages::show(at, incident)))
                 }
-                @if lineage_query.is_some() { (self.lineage.problems()) (self.below(at)) }
+                @for (containment, effect) in
+                    self.containments().into_iter().filter_map(|containment| {
+                        Some((containment, self.effects.get(&containment.containment_id)?))
+                    })
+                {
+                    @let session = containment
+                        .subject()
+                        .and_then(|target| self.containment.get()?.session(&target.id));
+                    (effect.panel(
+                        &format!("Since containment {}", containment.containment_id),
+                        |effect| effect::show(at, effect, containment, session, &self.outlets),
+                    ))
+                }
+                @if lineage_query.is_some() {
+                    (self.lineage.problems())
+                    (self.below(at))
+                }
             }
         });
+
         let mut lines = vec![at.line("contain list")];
         lines.extend(incident.map(|_| at.line("incident list --closed")));
         lines.extend(
@@ -170,11 +221,13 @@ impl Screen for IncidentScreen {
                 .keys()
                 .map(|id| at.line("contain effect").operand(id)),
         );
-        lines.extend(
-            lineage_query
-                .iter()
-                .flat_map(|it| [trace::line(at.line("lineage"), it), export::line(at, it)]),
-        );
+        lines.extend(lineage_query.iter().flat_map(|query| {
+            [
+                trace::line(at.line("lineage"), query),
+                export::line(at, query),
+            ]
+        }));
+
         PageContent { title, body, lines }
     }
 }
@@ -190,20 +243,28 @@ async fn subjects(
             // A role for one tenant cannot read the entry of a kill switch for all tenants. That
             // entry directly follows its command.
             Err(error) => {
-                let mut of_all = known
+                let for_all_tenants = |containment: &&Containment| {
+                    containment
+                        .targets
+                        .iter()
+                        .any(|target| target.tenant_id == "*")
+                };
+                let kill_switch = known
                     .containments
                     .iter()
-                    .filter(|it| it.targets.iter().any(|target| target.tenant_id == "*"));
-                return Ok((
-                    of_all
-                        .find(|it| [it.cause_index + 1, it.released_by_index + 1].contains(&index))
-                        .ok_or(error)?
-                        .targets
-                        .clone(),
-                    None,
-                ));
+                    .filter(for_all_tenants)
+                    .find(|containment| {
+                        [
+                            containment.cause_index + 1,
+                            containment.released_by_index + 1,
+                        ]
+                        .contains(&index)
+                    })
+                    .ok_or(error)?;
+                return Ok((kill_switch.targets.clone(), None));
             }
         };
+
         match (&entry.body, command_of(&entry)) {
             (v1::entry_core::Body::Containment(change), _) => {
                 vec![
@@ -212,7 +273,9 @@ async fn subjects(
                         .context("this containment was not found in this tenant")?,
                 ]
             }
-            (_, Some(Action::Contain(it))) => return Ok((Vec::from_iter(it.target), Some(entry))),
+            (_, Some(Action::Contain(command))) => {
+                return Ok((Vec::from_iter(command.target), Some(entry)));
+            }
             _ => return Ok((vec![actor(view, &entry)?], Some(entry))),
         }
     } else if let Some(id) = view.query.number("containment")? {
@@ -226,22 +289,27 @@ async fn subjects(
     } else {
         let id = view.query.needed("id")?;
         let incidents = view
-            .read(|it| it.incident(view).and(it.incidents.get()).cloned())
+            .read(|screen| screen.incident(view).and(screen.incidents.get()).cloned())
             .context("this tenant has no such incident")?;
         incidents.containments_of(id, &known.containments).collect()
     };
+
     let mut subjects = Vec::new();
-    for target in containments.iter().filter_map(|it| it.subject()) {
+    for target in containments
+        .iter()
+        .filter_map(|containment| containment.subject())
+    {
         if !subjects.contains(target) {
             subjects.push(target.clone());
         }
     }
+
     // The cause is optional: it may be in a log that no node serves.
     let cause = if let Some(first) = containments.first() {
         views::entry::verified(first.cause_index, view.connection())
             .await
             .ok()
-            .map(|it| it.value.entry)
+            .map(|verified| verified.value.entry)
     } else {
         None
     };
@@ -252,40 +320,44 @@ fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
     let event = entry
         .event
         .as_ref()
-        .filter(|it| it.tenant_id == at.tenant)
+        .filter(|event| event.tenant_id == at.tenant)
         .context("the entry is not an event or a containment of this tenant")?;
+
     let agent = || {
         Some(at.target(
             TargetKind::Agent,
             &event.attribution.as_ref()?.agent.as_ref()?.agent_id,
         ))
     };
+
     entry
         .session
         .as_ref()
-        .map(|it| at.target(TargetKind::Session, &it.session_id))
+        .map(|session| at.target(TargetKind::Session, &session.session_id))
         .or_else(agent)
         .context("the event names no session and no agent")
 }
 
 /// Fetches the new entries that followed each containment.
 async fn effects(view: &View<IncidentScreen>) {
-    let ids: Vec<u64> = view.read(|it| {
-        it.containments()
+    let ids: Vec<u64> = view.read(|screen| {
+        screen
+            .containments()
             .iter()
             .rev()
             .take(EFFECTS_MAX)
             .map(|containment| containment.containment_id)
             .collect()
     });
+
     for id in ids {
         let known = view
-            .update(|it| it.effects.entry(id).or_default().get().cloned())
+            .update(|screen| screen.effects.entry(id).or_default().get().cloned())
             .unwrap_or_default();
         let effect = view
             .fetch(known.update(id, &view.tenant, view.connection(), drop))
             .await;
-        view.update(|it| it.effects.insert(id, effect));
+        view.update(|screen| screen.effects.insert(id, effect));
     }
 }
 
@@ -297,6 +369,7 @@ impl IncidentScreen {
             .fold(QueryParams::default(), |params, (dimension, value)| {
                 params.and(dimension_name(*dimension), value)
             });
+
         // A server has no descendants: the sessions that used it are found upwards.
         (!keys.is_empty()).then(|| {
             if params.get("server").is_some() {
@@ -318,42 +391,45 @@ impl IncidentScreen {
         self.incidents
             .get()?
             .opened()
-            .find(|it| match at.query.get("id") {
-                Some(id) => it.incident_id == id,
+            .find(|incident| match at.query.get("id") {
+                Some(id) => incident.incident_id == id,
                 None => containments
                     .iter()
-                    .any(|containment| it.containments.contains(&containment.containment_id)),
+                    .any(|containment| incident.containments.contains(&containment.containment_id)),
             })
     }
 
     /// The triggering event: the cause, or else the first event with the most severe finding in the
     /// day before the cause or the last event.
     fn alarm(&self) -> Option<&LogEntry> {
-        let proven = self
-            .lineage
-            .entries
-            .values()
-            .filter(|it| it.event.is_some() && self.lineage.basis_of(it.index.0).is_verified());
+        let proven = self.lineage.entries.values().filter(|entry| {
+            entry.event.is_some() && self.lineage.basis_of(entry.index.0).is_verified()
+        });
         let end = self
             .cause
             .as_ref()
             .or_else(|| proven.clone().next_back())?
             .committed_unix_ns;
-        let recent = proven
-            .filter(|it| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&it.committed_unix_ns));
+        let recent = proven.filter(|entry| {
+            (end.saturating_sub(24 * HOUR_NS)..=end).contains(&entry.committed_unix_ns)
+        });
+
         // Any event of a session identifies its actor. An agent or a credential serves many.
         let is_of_sessions = self
             .subjects
             .iter()
-            .all(|it| it.kind() == TargetKind::Session);
-        let relevant = recent.filter(|it| {
+            .all(|subject| subject.kind() == TargetKind::Session);
+        let relevant = recent.filter(|entry| {
             is_of_sessions
-                || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn)
+                || finding(entry).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn)
         });
+
         self.cause
             .as_ref()
-            .filter(|it| it.event.is_some())
-            .or_else(|| relevant.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
+            .filter(|entry| entry.event.is_some())
+            .or_else(|| {
+                relevant.min_by_key(|entry| Reverse(finding(entry).map(|found| found.severity)))
+            })
     }
 
     fn sentence(&self, at: &RequestContext) -> Markup {
@@ -363,19 +439,27 @@ impl IncidentScreen {
                 None => html! { "No containment is linked to this incident yet." },
             };
         };
-        let by = alarm
+
+        let attribution = alarm
             .event
             .as_ref()
-            .and_then(|it| it.attribution.clone())
+            .and_then(|event| event.attribution.clone())
             .unwrap_or_default();
         html! {
-            @if let Some(found) = finding(alarm) { (html::severity(found.severity())) " " }
-            (at.name(Dimension::Agent, &by.agent.unwrap_or_default().agent_id)) ", acting for " (at.person(by.initiator.as_ref()))
             @if let Some(found) = finding(alarm) {
-                ", matched the rule " (at.name(Dimension::Rule, &found.rule_id)) " at " (time(happened(alarm))) " with " (html::what(alarm)) ". "
+                (html::severity(found.severity())) " "
+            }
+            (at.name(Dimension::Agent, &attribution.agent.unwrap_or_default().agent_id))
+            ", acting for " (at.person(attribution.initiator.as_ref()))
+            @if let Some(found) = finding(alarm) {
+                ", matched the rule " (at.name(Dimension::Rule, &found.rule_id)) " at "
+                (time(happened(alarm))) " with " (html::what(alarm)) ". "
                 strong { (text(self.words.of(&found.rule_id))) }
-            } @else { ", acted at " (time(happened(alarm))) "." }
-            " " span.basis { "Verified: entry " (at.entry(alarm.index.0)) }
+            } @else {
+                ", acted at " (time(happened(alarm))) "."
+            }
+            " "
+            span.basis { "Verified: entry " (at.entry(alarm.index.0)) }
         }
     }
 
@@ -388,12 +472,18 @@ impl IncidentScreen {
                 .and_then(|known| known.get(*id)?.subject());
             subject.is_some_and(|subject| !self.subjects.contains(subject))
         };
+
         html! {
-            @if let Some(incident) = self.incident(at).filter(|it| it.containments.iter().any(is_left_out)) {
+            @if let Some(incident) = self
+                .incident(at)
+                .filter(|incident| incident.containments.iter().any(is_left_out))
+            {
                 p data-key="scope" {
                     "The blast radius, the graph and the export below cover only a part of the \
                      incident. "
-                    a href=(at.link("/incident", "id", &incident.incident_id)) { "Show the whole incident" }
+                    a href=(at.link("/incident", "id", &incident.incident_id)) {
+                        "Show the whole incident"
+                    }
                 }
             }
         }
@@ -401,12 +491,15 @@ impl IncidentScreen {
 
     fn clock(&self, at: &RequestContext) -> Markup {
         let incident = self.incident(at);
-        let opened = incident.and_then(Incident::opened).map(|it| it.at_unix_ns);
+        let opened = incident
+            .and_then(Incident::opened)
+            .map(|step| step.at_unix_ns);
         let Some(start) =
             opened.or_else(|| Some(self.alarm().or(self.cause.as_ref())?.committed_unix_ns))
         else {
             return html! {};
         };
+
         let stages = [
             (24, "contain and preserve", v1::IncidentStage::Preserved),
             (
@@ -418,10 +511,21 @@ impl IncidentScreen {
         html! {
             p.clock data-key="clock" {
                 @for (hours, task, stage) in stages {
-                    @let is_done = incident.is_some_and(|it| it.has_reached(stage));
-                    span { (hours) " hours to " (task) ": " strong { @if is_done { "done" } @else { (html::due(start + hours * HOUR_NS)) } } }
+                    @let is_done = incident.is_some_and(|incident| incident.has_reached(stage));
+                    span {
+                        (hours) " hours to " (task) ": "
+                        strong {
+                            @if is_done {
+                                "done"
+                            } @else {
+                                (html::due(start + hours * HOUR_NS))
+                            }
+                        }
+                    }
                 }
-                @if incident.is_none() { span.muted { "Counted from " (time(start)) ": no incident is open." } }
+                @if incident.is_none() {
+                    span.muted { "Counted from " (time(start)) ": no incident is open." }
+                }
             }
         }
     }
@@ -434,17 +538,37 @@ impl IncidentScreen {
                 .get()
                 .is_some_and(|known| known.state_of(target).is_contained() != Some(true))
         };
+
         let mut named = BTreeSet::new();
         html! {
-            @for containment in self.containments().into_iter().filter(|it| it.is_in_force()) {
-                @let free = containment.in_use.iter().filter_map(|it| Some((it.target.as_ref().filter(|it| is_free(it))?, it.other_sessions)));
-                @let free: Vec<_> = free.filter(|(target, _)| named.insert((target.kind, &target.id))).collect();
+            @for containment in self
+                .containments()
+                .into_iter()
+                .filter(|containment| containment.is_in_force())
+            {
+                @let free = containment.in_use.iter().filter_map(|usage| {
+                    Some((
+                        usage.target.as_ref().filter(|target| is_free(target))?,
+                        usage.other_sessions,
+                    ))
+                });
+                @let free: Vec<_> = free
+                    .filter(|(target, _)| named.insert((target.kind, &target.id)))
+                    .collect();
                 @if containment.incomplete || !free.is_empty() {
-                    (html::note(Tone::Open, html! {
-                        strong { "Not contained with it: " }
-                        @for (target, others) in free { (at.named_target(target)) ", seen in " (html::count(others, "other session")) ". " }
-                        @if containment.incomplete { "It used more credentials and instances than the ledger tracks." }
-                    }))
+                    (html::note(
+                        Tone::Open,
+                        html! {
+                            strong { "Not contained with it: " }
+                            @for (target, others) in free {
+                                (at.named_target(target)) ", seen in "
+                                (html::count(others, "other session")) ". "
+                            }
+                            @if containment.incomplete {
+                                "It used more credentials and instances than the ledger tracks."
+                            }
+                        },
+                    ))
                 }
             }
         }
@@ -453,14 +577,15 @@ impl IncidentScreen {
     /// Offers to contain the session, the agent and the credential of the event, unless they are
     /// contained.
     fn buttons(&self, at: &RequestContext) -> Markup {
-        let by = self
+        let attribution = self
             .alarm()
-            .and_then(|it| it.event.as_ref()?.attribution.clone())
+            .and_then(|alarm| alarm.event.as_ref()?.attribution.clone())
             .unwrap_or_default();
+
         let named = |kind, otherwise: String| {
             self.subjects
                 .iter()
-                .find(|it| it.kind() == kind)
+                .find(|subject| subject.kind() == kind)
                 .cloned()
                 .unwrap_or_else(|| at.target(kind, &otherwise))
         };
@@ -468,19 +593,26 @@ impl IncidentScreen {
             TargetKind::Session,
             self.alarm().map(session_of).unwrap_or_default().to_owned(),
         );
-        let credential = by.credential.map(|it| it.credential_id).or_else(|| {
-            self.lineage
-                .sessions
-                .get(&session.id)?
-                .credentials
-                .first()
-                .cloned()
-        });
+        let credential = attribution
+            .credential
+            .map(|credential| credential.credential_id)
+            .or_else(|| {
+                self.lineage
+                    .sessions
+                    .get(&session.id)?
+                    .credentials
+                    .first()
+                    .cloned()
+            });
+
         let offers = [
             ("revoke", session, "Contain session and sub-agents"),
             (
                 "agent",
-                named(TargetKind::Agent, by.agent.unwrap_or_default().agent_id),
+                named(
+                    TargetKind::Agent,
+                    attribution.agent.unwrap_or_default().agent_id,
+                ),
                 "Contain agent",
             ),
             (
@@ -489,24 +621,44 @@ impl IncidentScreen {
                 "Contain credential",
             ),
         ];
+
         let in_force: Vec<_> = self
             .containments()
             .into_iter()
-            .filter(|it| it.is_in_force())
+            .filter(|containment| containment.is_in_force())
             .collect();
         let is_held = |target| {
-            self.containment
-                .get()
-                .is_some_and(|known| known.in_force().any(|it| it.targets.contains(target)))
+            self.containment.get().is_some_and(|known| {
+                known
+                    .in_force()
+                    .any(|containment| containment.targets.contains(target))
+            })
         };
+
         html! {
             @for (operation, target, label) in &offers {
                 @if target.id.is_empty() || is_held(target) {
-                    button disabled title=(if target.id.is_empty() { "Not named in the events" } else { "Already contained" }) { (label) }
-                } @else { (decide(at, operation, &target.id, label)) }
+                    @let why = if target.id.is_empty() {
+                        "Not named in the events"
+                    } else {
+                        "Already contained"
+                    };
+                    button disabled title=(why) { (label) }
+                } @else {
+                    (decide(at, operation, &target.id, label))
+                }
             }
-            @for containment in &in_force { (decide(at, "release", containment.containment_id, format!("Release containment {}", containment.containment_id))) }
-            @if let (None, Some(containment), 2..) = (self.incident(at), in_force.first(), at.roles.apply_version) {
+            @for containment in &in_force {
+                (decide(
+                    at,
+                    "release",
+                    containment.containment_id,
+                    format!("Release containment {}", containment.containment_id),
+                ))
+            }
+            @if let (None, Some(containment), 2..) =
+                (self.incident(at), in_force.first(), at.roles.apply_version)
+            {
                 (decide(at, "incident", containment.containment_id, "Open an incident"))
             }
         }
@@ -515,29 +667,47 @@ impl IncidentScreen {
     fn below(&self, at: &RequestContext) -> Markup {
         let lineage = &self.lineage;
         let tree = lineage.tree(|id, run| {
-            self.subjects.iter().any(|it| it.id == id)
-                || !run.above().any(|it| lineage.sessions.contains_key(it))
+            self.subjects.iter().any(|subject| subject.id == id)
+                || !run
+                    .above()
+                    .any(|ancestor| lineage.sessions.contains_key(ancestor))
         });
-        let rows = html! { @for action in lineage.actions().rev().take(ACTIONS_SHOWN) { (lineage.row(at, &action, true)) } };
+
+        let rows = html! {
+            @for action in lineage.actions().rev().take(ACTIONS_SHOWN) {
+                (lineage.row(at, &action, true))
+            }
+        };
+        let lineage_address = at.address("/lineage", &self.lineage_query().unwrap_or_default());
+
         html! {
             div.columns.uneven data-key="below" {
                 (panel("Blast radius", lineage.basis(), reach::reach(at, lineage)))
-                (panel("Sub-agent sessions", lineage.basis(), self.containment.sessions(at, lineage, &tree, "No sessions.")))
+                (panel(
+                    "Sub-agent sessions",
+                    lineage.basis(),
+                    self.containment
+                        .sessions(at, lineage, &tree, "No sessions."),
+                ))
             }
-            (graph::panel(at, lineage, &at.address("/lineage", &self.lineage_query().unwrap_or_default())))
-            (panel("Last 20 actions", lineage.basis(),
-                table(&["Entry", "Time", "Session", "Action", "Verdict", "Outcome"], lineage.none("No actions."), rows)))
+            (graph::panel(at, lineage, &lineage_address))
+            (panel(
+                "Last 20 actions",
+                lineage.basis(),
+                table(
+                    &["Entry", "Time", "Session", "Action", "Verdict", "Outcome"],
+                    lineage.none("No actions."),
+                    rows,
+                ),
+            ))
         }
     }
 }
 
 /// The most severe finding, ignoring those that only report a containment in force.
 fn finding(entry: &LogEntry) -> Option<&v1::Finding> {
-    let own = entry
-        .decision
-        .as_ref()?
-        .findings
-        .iter()
-        .filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.containment_id == 0);
-    own.min_by_key(|it| Reverse(it.severity))
+    let own = entry.decision.as_ref()?.findings.iter().filter(|finding| {
+        finding.kind() != v1::FindingKind::BuiltIn || finding.containment_id == 0
+    });
+    own.min_by_key(|finding| Reverse(finding.severity))
 }

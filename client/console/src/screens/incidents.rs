@@ -30,7 +30,7 @@ fn listing(at: &RequestContext) -> Listing {
 
 async fn incidents(view: &View<IncidentsScreen>) {
     view.fill(
-        |it| &mut it.incidents,
+        |screen| &mut screen.incidents,
         view.fetch(views::incident::list(
             &view.tenant,
             listing(view),
@@ -45,7 +45,7 @@ impl Screen for IncidentsScreen {
         tokio::join!(
             incidents(view),
             view.fill(
-                |it| &mut it.containment,
+                |screen| &mut screen.containment,
                 view.containment_index(&[], listing(view))
             )
         );
@@ -56,7 +56,7 @@ impl Screen for IncidentsScreen {
         if entries.iter().any(views::incident::is_changed_by) {
             incidents(view).await;
         }
-        view.update(|it| it.containment.add(entries));
+        view.update(|screen| screen.containment.add(entries));
         Ok(())
     }
 
@@ -71,22 +71,26 @@ impl Screen for IncidentsScreen {
                 ["incident list --closed", "contain list --released"],
             ),
         };
+
         let body = html! {
-            div.toolbar { (at.tabs("Incidents", "closed", &[("", "Open"), ("1", "Including closed")])) }
-            (self.incidents.panel(titles[0], |it| list(at, it)))
-            (self.containment.panel(titles[1], |it| containments(at, it)))
+            div.toolbar {
+                (at.tabs("Incidents", "closed", &[("", "Open"), ("1", "Including closed")]))
+            }
+            (self.incidents.panel(titles[0], |incidents| list(at, incidents)))
+            (self.containment.panel(titles[1], |index| containments(at, index)))
         };
+
         PageContent {
             title: "Incidents".to_owned(),
             body,
-            lines: commands.map(|it| at.line(it)).into(),
+            lines: commands.map(|command| at.line(command)).into(),
         }
     }
 }
 
 fn list(at: &RequestContext, incidents: &IncidentList) -> Markup {
     let mut newest_first: Vec<_> = incidents.opened().collect();
-    newest_first.sort_by_key(|it| Reverse(it.opened().map(|step| step.index)));
+    newest_first.sort_by_key(|incident| Reverse(incident.opened().map(|step| step.index)));
     if newest_first.is_empty() {
         let none = if listing(at) == Listing::All {
             "No incidents"
@@ -99,38 +103,84 @@ fn list(at: &RequestContext, incidents: &IncidentList) -> Markup {
             "To open one, choose a containment and then \"Open an incident\".",
         );
     }
+
     let (shown, links) = at.pages("keys", newest_first.len());
     let rows = html! {
-        @for it in newest_first.get(shown).unwrap_or_default() {
-            tr data-key=(it.incident_id) {
-                td { a.title href=(at.link("/incident", "id", &it.incident_id)) { (text(&it.title)) } div.muted { (text(&it.incident_id)) } }
-                td { (html::severity(it.severity())) }
-                td { @if let Some(stage) = it.stage() { (words(stage)) } }
-                td { @if let Some(next) = it.next_stage() { (words(next)) } @if let Some(deadline) = it.deadline() { div.muted { (html::due(deadline)) } } }
-                td { @if let Some(opened) = it.opened() { (time(opened.at_unix_ns)) } }
+        @for incident in newest_first.get(shown).unwrap_or_default() {
+            tr data-key=(incident.incident_id) {
+                td {
+                    a.title href=(at.link("/incident", "id", &incident.incident_id)) {
+                        (text(&incident.title))
+                    }
+                    div.muted { (text(&incident.incident_id)) }
+                }
+                td { (html::severity(incident.severity())) }
+                td {
+                    @if let Some(stage) = incident.stage() {
+                        (words(stage))
+                    }
+                }
+                td {
+                    @if let Some(next) = incident.next_stage() {
+                        (words(next))
+                    }
+                    @if let Some(deadline) = incident.deadline() {
+                        div.muted { (html::due(deadline)) }
+                    }
+                }
+                td {
+                    @if let Some(opened) = incident.opened() {
+                        (time(opened.at_unix_ns))
+                    }
+                }
             }
         }
     };
-    html! { (table(&["Incident", "Severity", "Stage", "Next stage", "Opened"], "", rows)) (links) }
+
+    html! {
+        (table(&["Incident", "Severity", "Stage", "Next stage", "Opened"], "", rows))
+        (links)
+    }
 }
 
 fn containments(at: &RequestContext, index: &ContainmentIndex) -> Markup {
     let (shown, links) = at.pages("page", index.containments.len());
     let rows = html! {
-        @for it in index.containments.iter().rev().skip(shown.start).take(shown.len()) {
-            tr data-key=(it.containment_id) {
-                td.tight { a.title href=(at.link("/incident", "containment", it.containment_id)) { "Containment " (it.containment_id) } }
-                td { @if let Some(target) = it.subject() { (at.named_target(target)) } }
-                td { (text(&it.reason)) div.muted { "by " (text(&it.ordered_by())) } }
-                td { @if it.is_in_force() { (badge(Tone::Bad, "in force")) } @else { (badge(Tone::Plain, "released")) } }
-                td { (time(it.began_unix_ns)) }
+        @for containment in index.containments.iter().rev().skip(shown.start).take(shown.len()) {
+            tr data-key=(containment.containment_id) {
+                td.tight {
+                    a.title href=(at.link("/incident", "containment", containment.containment_id)) {
+                        "Containment " (containment.containment_id)
+                    }
+                }
+                td {
+                    @if let Some(target) = containment.subject() {
+                        (at.named_target(target))
+                    }
+                }
+                td {
+                    (text(&containment.reason))
+                    div.muted { "by " (text(&containment.ordered_by())) }
+                }
+                td {
+                    @if containment.is_in_force() {
+                        (badge(Tone::Bad, "in force"))
+                    } @else {
+                        (badge(Tone::Plain, "released"))
+                    }
+                }
+                td { (time(containment.began_unix_ns)) }
             }
         }
     };
+
     let none = if listing(at) == Listing::All {
         "No containments."
     } else {
         "No containment is in force."
     };
-    html! { (table(&["Containment", "Target", "Reason", "State", "Since"], none, rows)) (links) }
+    html! {
+        (table(&["Containment", "Target", "Reason", "State", "Since"], none, rows))
+        (links)
+    }
 }

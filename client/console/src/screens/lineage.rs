@@ -44,19 +44,20 @@ impl Screen for LineageScreen {
         let Some(params) = lineage_query(view) else {
             return Ok(());
         };
-        view.trace(|it| &mut it.lineage, &params).await
+        view.trace(|screen| &mut screen.lineage, &params).await
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| it.lineage.add(view, entries));
+        view.update(|screen| screen.lineage.add(view, entries));
         Ok(())
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let (params, lineage) = (lineage_query(at), &self.lineage);
+        let params = lineage_query(at);
+        let lineage = &self.lineage;
         let starts: Vec<_> = params
             .iter()
-            .flat_map(|it| &it.0)
+            .flat_map(|params| &params.0)
             .filter(|(name, _)| KEYS.contains(&name.as_str()))
             .cloned()
             .collect();
@@ -65,12 +66,21 @@ impl Screen for LineageScreen {
             [(kind, id)] => format!("Lineage of {kind} {id}"),
             many => format!("Lineage of {} keys", many.len()),
         };
+
         let body = html! {
             form.fields.filter action="/lineage" {
                 (html::hidden(&QueryParams(starts).and("tenant", &at.tenant)))
-                @if params.is_none() { (at.select("Start from", "of", &KEYS.map(|name| (name, name)))) label.long { "Id" input name="id" required; } }
-                (at.select("Direction", "direction", &DIRECTIONS)) (at.field("Depth", "depth", "number", "8"))
-                (at.field("Recorded from (UTC)", "from", "datetime-local", "")) (at.field("As of (UTC)", "to", "datetime-local", ""))
+                @if params.is_none() {
+                    (at.select("Start from", "of", &KEYS.map(|name| (name, name))))
+                    label.long {
+                        "Id"
+                        input name="id" required;
+                    }
+                }
+                (at.select("Direction", "direction", &DIRECTIONS))
+                (at.field("Depth", "depth", "number", "8"))
+                (at.field("Recorded from (UTC)", "from", "datetime-local", ""))
+                (at.field("As of (UTC)", "to", "datetime-local", ""))
                 (at.field("Purpose (recorded)", "purpose", "text", PURPOSE))
                 button.primary { "Trace" }
             }
@@ -78,18 +88,44 @@ impl Screen for LineageScreen {
                 (lineage.problems())
                 div.actions {
                     (export::button(at, params, "Export evidence"))
-                    span { strong { (lineage.total(lineage.entries.len(), "entry")) } " · " (lineage.total(lineage.nodes.len(), "key")) }
-                    @if params.text("direction") != "none" { span.muted { "The export has every entry below, including those about other people." } }
+                    span {
+                        strong { (lineage.total(lineage.entries.len(), "entry")) }
+                        " · " (lineage.total(lineage.nodes.len(), "key"))
+                    }
+                    @if params.text("direction") != "none" {
+                        span.muted {
+                            "The export has every entry below, including those about other people."
+                        }
+                    }
                 }
                 (graph::panel(at, lineage, &(at.part("keys", 0) + "#steps")))
-                (panel("Entries", lineage.basis(), html! { (self.entries(at)) @if !lineage.edges.is_empty() { (self.steps(at)) } }))
+                (panel(
+                    "Entries",
+                    lineage.basis(),
+                    html! {
+                        (self.entries(at))
+                        @if !lineage.edges.is_empty() {
+                            (self.steps(at))
+                        }
+                    },
+                ))
             } @else {
-                (html::blank(Icon::Lineage, "Choose where to start", "See on whose authority something happened, and what it touched. The result comes with a proof of completeness."))
+                (html::blank(
+                    Icon::Lineage,
+                    "Choose where to start",
+                    "See on whose authority something happened, and what it touched. The result comes with a proof of completeness.",
+                ))
             }
         };
+
         let lines = params.map_or_else(
             || vec![at.line("lineage --session ID")],
-            |it| vec![trace::line(at.line("lineage"), &it), export::line(at, &it)],
+            |params| {
+                vec![
+                    trace::line(at.line("lineage"), &params),
+                    export::line(at, &params),
+                ]
+            },
         );
         PageContent { title, body, lines }
     }
@@ -98,22 +134,51 @@ impl Screen for LineageScreen {
 impl LineageScreen {
     fn steps(&self, at: &RequestContext) -> Markup {
         let (shown, links) = at.pages("keys", self.lineage.edges.len());
-        let key = |it: &EntryKey| html! { td { span.muted { (dimension_name(it.dimension)) } " " (at.name(it.dimension, &it.value)) } };
-        let rows = html! { @for it in self.lineage.edges.get(shown).unwrap_or_default() { tr { (key(&it.from)) (key(&it.to)) td { (at.entry(it.by.0)) } } } };
+        let key = |key: &EntryKey| {
+            html! {
+                td {
+                    span.muted { (dimension_name(key.dimension)) }
+                    " " (at.name(key.dimension, &key.value))
+                }
+            }
+        };
+        let rows = html! {
+            @for edge in self.lineage.edges.get(shown).unwrap_or_default() {
+                tr {
+                    (key(&edge.from))
+                    (key(&edge.to))
+                    td { (at.entry(edge.by.0)) }
+                }
+            }
+        };
+
         html! {
             details id="steps" open[at.query.get("keys").is_some()] {
-                summary { "How the keys are linked: " (self.lineage.total(self.lineage.edges.len(), "step")) }
-                (links) (table(&["From", "To", "Linking entry"], "", rows))
+                summary {
+                    "How the keys are linked: "
+                    (self.lineage.total(self.lineage.edges.len(), "step"))
+                }
+                (links)
+                (table(&["From", "To", "Linking entry"], "", rows))
             }
         }
     }
 
     fn entries(&self, at: &RequestContext) -> Markup {
         let (shown, links) = at.pages("page", self.lineage.entries.len());
-        let rows = html! { @for entry in self.lineage.entries.values().skip(shown.start).take(shown.len()) { (self.lineage.row(at, &self.lineage.action(entry), true)) } };
+        let rows = html! {
+            @for entry in self.lineage.entries.values().skip(shown.start).take(shown.len()) {
+                (self.lineage.row(at, &self.lineage.action(entry), true))
+            }
+        };
+
         let none = self.lineage.none(
             "No entries with exactly this id in this period. Check the spelling and the tenant.",
         );
-        html! { (links) (table(&["Entry", "Time", "Session", "Event", "Verdict", "Outcome"], none, rows)) (links) }
+        html! {
+            (links)
+            (table(&["Entry", "Time", "Session", "Event", "Verdict", "Outcome"], none, rows))
+            (links)
+        }
     }
 }

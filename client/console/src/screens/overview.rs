@@ -59,21 +59,25 @@ struct Totals {
 impl Screen for OverviewScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         chart::period(&view.query)?;
+
         let short = &view.connection().with_short_timeout();
         tokio::join!(
             incidents(view),
             view.fill(
-                |it| &mut it.attention.containment,
+                |screen| &mut screen.attention.containment,
                 view.containment_index(&[], Listing::Active)
             ),
-            view.fill(|it| &mut it.attention.pending, approvals::pending(view)),
+            view.fill(
+                |screen| &mut screen.attention.pending,
+                approvals::pending(view)
+            ),
             Self::tick(view),
             view.fill(
-                |it| &mut it.attention.collectors,
+                |screen| &mut screen.attention.collectors,
                 view.fetch(CollectorActivity::load(&view.tenant, short))
             ),
             view.fill(
-                |it| &mut it.unasked,
+                |screen| &mut screen.unasked,
                 view.fetch(Box::pin(RecentUnasked::load(view)))
             ),
         );
@@ -84,22 +88,23 @@ impl Screen for OverviewScreen {
         let Ok(period) = chart::period(&view.query) else {
             return;
         };
+
         let totals = view.read_index(move |reader| {
             let mut severe =
                 reader.busiest(Dimension::Rule, Period::until(now_ns(), 1, 25), NAMES_MAX)?;
-            severe.retain(|it| it.counts.severity >= Severity::High && it.name != CONTAINED);
-            let (mut agents, rules) = (
-                reader.busiest(Dimension::Agent, period, NAMES_MAX)?,
-                reader.busiest(Dimension::Rule, period, NAMES_MAX)?,
-            );
-            agents.retain(|it| it.counts.actions > 0);
+            severe.retain(|rule| rule.counts.severity >= Severity::High && rule.name != CONTAINED);
+
+            let mut agents = reader.busiest(Dimension::Agent, period, NAMES_MAX)?;
+            let rules = reader.busiest(Dimension::Rule, period, NAMES_MAX)?;
+            agents.retain(|agent| agent.counts.actions > 0);
             let active_agents = agents.len();
             agents.truncate(RANKED_MAX);
             let rules = rules
                 .into_iter()
-                .filter(|it| !it.name.starts_with(views::rules::BUILT_IN))
+                .filter(|rule| !rule.name.starts_with(views::rules::BUILT_IN))
                 .take(RANKED_MAX)
                 .collect();
+
             Ok(Totals {
                 activity: reader.activity(None, period)?,
                 agents,
@@ -108,6 +113,7 @@ impl Screen for OverviewScreen {
                 severe,
             })
         });
+
         let before = now_ns().saturating_sub(UNRESOLVED_AFTER_S * SECOND_NS);
         let unresolved = view.fetch(views::action::unresolved(
             &view.tenant,
@@ -115,9 +121,10 @@ impl Screen for OverviewScreen {
             Some(UNRESOLVED_MAX),
             view.connection(),
         ));
+
         tokio::join!(
-            view.fill(|it| &mut it.totals, totals),
-            view.fill(|it| &mut it.unresolved, unresolved)
+            view.fill(|screen| &mut screen.totals, totals),
+            view.fill(|screen| &mut screen.unresolved, unresolved)
         );
     }
 
@@ -125,39 +132,65 @@ impl Screen for OverviewScreen {
         if entries.iter().any(views::incident::is_changed_by) {
             incidents(view).await;
         }
-        view.update(|it| {
-            it.attention.containment.add(entries);
-            entries
-                .iter()
-                .for_each(|entry| it.unasked.grow(entry.index.0, |recent| recent.add(entry)));
-            entries.iter().for_each(|entry| {
-                it.attention
+
+        view.update(|screen| {
+            screen.attention.containment.add(entries);
+            for entry in entries {
+                screen
+                    .unasked
+                    .grow(entry.index.0, |recent| recent.add(entry));
+            }
+            for entry in entries {
+                screen
+                    .attention
                     .collectors
-                    .grow(entry.index.0, |all| CollectorActivity::apply(all, entry))
-            });
+                    .grow(entry.index.0, |all| CollectorActivity::apply(all, entry));
+            }
         });
-        approvals::follow(view, |it| &mut it.attention.pending, entries).await
+
+        approvals::follow(view, |screen| &mut screen.attention.pending, entries).await
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let totals = &self.totals;
         let body = html! {
-            div.toolbar data-key="range" { (chart::range_tabs(at)) (totals.basis()) }
+            div.toolbar data-key="range" {
+                (chart::range_tabs(at))
+                (totals.basis())
+            }
             (totals.notice())
-            div.tiles data-key="tiles" { @if let Some(it) = totals.get() { (self.tiles(at, it)) } }
+            div.tiles data-key="tiles" {
+                @if let Some(loaded) = totals.get() {
+                    (self.tiles(at, loaded))
+                }
+            }
             div.columns.tall data-key="now" {
-                (self.attention.panel(at, totals.get().map_or(&[], |it| &it.severe), totals.coverage()))
-                (totals.panel("Actions over time", |it| chart::actions(at, &it.activity, &QueryParams::default())))
+                (self.attention.panel(
+                    at,
+                    totals.get().map_or(&[], |loaded| &loaded.severe),
+                    totals.coverage(),
+                ))
+                (totals.panel("Actions over time", |loaded| {
+                    chart::actions(at, &loaded.activity, &QueryParams::default())
+                }))
             }
             div.columns data-key="busiest" {
-                (totals.panel("Busiest agents", |it| agents(at, it, totals.none("No agent acted in this period."))))
-                (totals.panel("Busiest rules", |it| rules(at, it, totals.none("No rule matched in this period."))))
+                (totals.panel("Busiest agents", |loaded| {
+                    agents(at, loaded, totals.none("No agent acted in this period."))
+                }))
+                (totals.panel("Busiest rules", |loaded| {
+                    rules(at, loaded, totals.none("No rule matched in this period."))
+                }))
             }
             div.columns.capped data-key="coverage" {
-                (self.unresolved.panel("Actions without an outcome", |it| unresolved(at, it)))
-                (self.unasked.panel("Accesses without authorization", |it| it.show(at)))
+                (self.unresolved
+                    .panel("Actions without an outcome", |intents| {
+                        unresolved(at, intents)
+                    }))
+                (self.unasked.panel("Accesses without authorization", |recent| recent.show(at)))
             }
         };
+
         let mut lines = Vec::from(
             [
                 "incident list",
@@ -171,15 +204,23 @@ impl Screen for OverviewScreen {
             at.line("review unresolved")
                 .option("older-than", UNRESOLVED_AFTER_S),
         );
-        lines.extend(totals.get().filter(|it| !it.rules.is_empty()).map(|it| {
-            let line = at
-                .line("log query")
-                .option("from", describe::time(it.activity.period.from_unix_ns()));
-            it.rules
-                .iter()
-                .fold(line, |line, rule| line.option("rule", &rule.name))
-        }));
-        lines.extend(self.unasked.get().and_then(|it| it.line(at)));
+        lines.extend(
+            totals
+                .get()
+                .filter(|loaded| !loaded.rules.is_empty())
+                .map(|loaded| {
+                    let line = at.line("log query").option(
+                        "from",
+                        describe::time(loaded.activity.period.from_unix_ns()),
+                    );
+                    loaded
+                        .rules
+                        .iter()
+                        .fold(line, |line, rule| line.option("rule", &rule.name))
+                }),
+        );
+        lines.extend(self.unasked.get().and_then(|recent| recent.line(at)));
+
         PageContent {
             title: "Overview".to_owned(),
             body,
@@ -190,7 +231,7 @@ impl Screen for OverviewScreen {
 
 async fn incidents(view: &View<OverviewScreen>) {
     view.fill(
-        |it| &mut it.attention.incidents,
+        |screen| &mut screen.attention.incidents,
         view.fetch(views::incident::list(
             &view.tenant,
             Listing::Active,
@@ -210,27 +251,51 @@ impl OverviewScreen {
             ..
         }: &Totals,
     ) -> Markup {
-        let (total, since) = (activity.total, since(activity));
+        let total = activity.total;
+        let since = since(activity);
         let now = |count: Option<usize>, state| {
             count.map_or_else(String::new, |count| {
                 format!("{} {state} now", number(count))
             })
         };
-        let pending = self
-            .attention
-            .pending
-            .get()
-            .map(|all| all.0.values().filter(|it| it.is_pending()).count());
+
+        let pending = self.attention.pending.get().map(|all| {
+            all.0
+                .values()
+                .filter(|request| request.is_pending())
+                .count()
+        });
         let open = self
             .attention
             .incidents
             .get()
             .map(|all| all.opened().count());
+
         html! {
-            (chart::tile(activity, chart::ACTIONS, &at.address("/sessions", &since), &format!("by {}", html::count(*active_agents, "agent"))))
-            (chart::tile(activity, chart::DENIED, &at.address("/sessions", &since.and("verdict", "deny")), &chart::share(total.denied, total.actions)))
-            (chart::tile(activity, chart::HELD, &at.address("/approvals", &QueryParams::default()), &now(pending, "pending")))
-            (chart::tile(activity, chart::INCIDENTS, &at.address("/incidents", &QueryParams::default()), &now(open, "open")))
+            (chart::tile(
+                activity,
+                chart::ACTIONS,
+                &at.address("/sessions", &since),
+                &format!("by {}", html::count(*active_agents, "agent")),
+            ))
+            (chart::tile(
+                activity,
+                chart::DENIED,
+                &at.address("/sessions", &since.and("verdict", "deny")),
+                &chart::share(total.denied, total.actions),
+            ))
+            (chart::tile(
+                activity,
+                chart::HELD,
+                &at.address("/approvals", &QueryParams::default()),
+                &now(pending, "pending"),
+            ))
+            (chart::tile(
+                activity,
+                chart::INCIDENTS,
+                &at.address("/incidents", &QueryParams::default()),
+                &now(open, "open"),
+            ))
         }
     }
 }
@@ -240,46 +305,72 @@ fn since(activity: &Activity) -> QueryParams {
 }
 
 fn agents(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
-    let top = totals.agents.first().map_or(0, |it| it.counts.actions);
+    let top = totals
+        .agents
+        .first()
+        .map_or(0, |agent| agent.counts.actions);
     let rows = html! {
         @for Ranked { name, counts } in &totals.agents {
             @let sessions = since(&totals.activity).and("agent", name);
             tr data-key=(name) {
-                td.ranked { (at.name(Dimension::Agent, name)) (chart::meter(counts.actions, counts.denied, top)) }
+                td.ranked {
+                    (at.name(Dimension::Agent, name))
+                    (chart::meter(counts.actions, counts.denied, top))
+                }
                 td { a href=(at.address("/sessions", &sessions)) { (number(counts.actions)) } }
-                td { @if counts.denied == 0 { span.muted { "0" } } @else { a href=(at.address("/sessions", &sessions.and("verdict", "deny"))) { (number(counts.denied)) } } }
+                td {
+                    @if counts.denied == 0 {
+                        span.muted { "0" }
+                    } @else {
+                        a href=(at.address("/sessions", &sessions.and("verdict", "deny"))) {
+                            (number(counts.denied))
+                        }
+                    }
+                }
             }
         }
     };
+
     html! { div.numbers { (table(&["Agent", "Actions", "Denied"], none, rows)) } }
 }
 
 fn rules(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
-    let top = totals.rules.first().map_or(0, |it| it.counts.findings);
+    let top = totals.rules.first().map_or(0, |rule| rule.counts.findings);
     let rows = html! {
         @for Ranked { name, counts } in &totals.rules {
             tr data-key=(name) {
-                td.ranked { (at.name(Dimension::Rule, name)) " " (html::severity(counts.severity)) (chart::meter(counts.findings, counts.denied, top)) }
+                td.ranked {
+                    (at.name(Dimension::Rule, name)) " " (html::severity(counts.severity))
+                    (chart::meter(counts.findings, counts.denied, top))
+                }
                 td { a href=(at.link("/sessions", "rule", name)) { (number(counts.findings)) } }
-                td { a href=(at.link("/entry", "index", counts.last_index)) { (html::ago(counts.last_unix_ns)) } }
+                td {
+                    a href=(at.link("/entry", "index", counts.last_index)) {
+                        (html::ago(counts.last_unix_ns))
+                    }
+                }
             }
         }
     };
+
     html! { div.numbers { (table(&["Rule", "Findings", "Newest"], none, rows)) } }
 }
 
 fn unresolved(at: &RequestContext, list: &UnresolvedIntents) -> Markup {
     let rows = html! {
-        @for it in &list.intents {
-            tr data-key=(it.index) {
-                td { (at.entry(it.index)) " " (text(&it.tool)) }
-                td { (at.name(Dimension::Session, &it.session_id)) }
-                td { (time(it.committed_unix_ns)) }
+        @for intent in &list.intents {
+            tr data-key=(intent.index) {
+                td { (at.entry(intent.index)) " " (text(&intent.tool)) }
+                td { (at.name(Dimension::Session, &intent.session_id)) }
+                td { (time(intent.committed_unix_ns)) }
             }
         }
     };
+
     html! {
-        @if list.has_more { p.muted { "The oldest " (UNRESOLVED_MAX) ". The command below lists all." } }
+        @if list.has_more {
+            p.muted { "The oldest " (UNRESOLVED_MAX) ". The command below lists all." }
+        }
         (table(&["Intent", "Session", "Since"], "No outcome is more than a minute overdue.", rows))
     }
 }

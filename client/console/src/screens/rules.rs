@@ -25,17 +25,19 @@ async fn follow<S: Screen>(
     part: fn(&mut S) -> &mut Loadable<ActiveRules>,
     entries: &[LogEntry],
 ) {
-    if view.update(|screen| {
+    let is_outdated = view.update(|screen| {
         part(screen)
             .get()
             .is_some_and(|rules| entries.iter().any(|entry| rules.is_outdated_by(entry)))
-    }) {
+    });
+    if is_outdated {
         view.fill(
             part,
             view.fetch(ActiveRules::load(&view.tenant, view.connection())),
         )
         .await;
     }
+
     let decided = entries.iter().filter(|entry| entry.decision.is_some());
     view.update(|screen| {
         decided.for_each(|entry| part(screen).grow(entry.index.0, |rules| rules.apply(entry)))
@@ -65,7 +67,15 @@ fn line(at: &RequestContext, active: &ActiveRules) -> Option<CommandLine> {
 fn counted(at: &RequestContext, count: &v1::KeyCount) -> Markup {
     html! {
         td { (html::number(count.recent)) }
-        td { @if count.entries > 0 { a href=(at.link("/incident", "entry", count.last_index)) { (time(count.last_unix_ns)) } } @else { span.muted { "never" } } }
+        td {
+            @if count.entries > 0 {
+                a href=(at.link("/incident", "entry", count.last_index)) {
+                    (time(count.last_unix_ns))
+                }
+            } @else {
+                span.muted { "never" }
+            }
+        }
     }
 }
 
@@ -78,19 +88,22 @@ pub(super) struct RulesScreen {
 impl Screen for RulesScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         view.fill(
-            |it| &mut it.in_force,
+            |screen| &mut screen.in_force,
             view.fetch(ActiveRules::load(&view.tenant, view.connection())),
         )
         .await;
         if let Some(file) = &view.flash.file {
-            view.fill(|it| &mut it.simulation, view.fetch(simulation(view, file)))
-                .await;
+            view.fill(
+                |screen| &mut screen.simulation,
+                view.fetch(simulation(view, file)),
+            )
+            .await;
         }
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        follow(view, |it| &mut it.in_force, entries).await;
+        follow(view, |screen| &mut screen.in_force, entries).await;
         Ok(())
     }
 
@@ -100,15 +113,18 @@ impl Screen for RulesScreen {
             "Show result",
         );
         let body = html! {
-            @if let Some(file) = &at.flash.file { (self.result(at, file)) }
-            (self.in_force.panel("Active rules", |it| in_force(at, it)))
+            @if let Some(file) = &at.flash.file {
+                (self.result(at, file))
+            }
+            (self.in_force.panel("Active rules", |active| in_force(at, active)))
             (panel("Simulation", html! {}, form))
         };
+
         let mut lines = vec![
             CommandLine::new("rules show"),
             CommandLine::new("rules simulate rules.cedar --out simulation.json"),
         ];
-        lines.extend(self.in_force.get().and_then(|it| line(at, it)));
+        lines.extend(self.in_force.get().and_then(|active| line(at, active)));
         PageContent {
             title: "Rules".to_owned(),
             body,
@@ -138,42 +154,68 @@ async fn simulation(at: &RequestContext, file: &[u8]) -> Result<WithBasis<Simula
         );
         return Ok(at.connection().reported(report));
     }
+
     let set = RuleSet::parse(as_text(file)?)
         .map_err(|problems| anyhow!(format_problems("the file", &problems)))?;
-    Ok(
-        views::rules::simulation::simulate_recent(&set, at.connection(), |_, _| ())
-            .await?
-            .map(|result| result.report),
-    )
+    let simulated =
+        views::rules::simulation::simulate_recent(&set, at.connection(), |_, _| ()).await?;
+    Ok(simulated.map(|result| result.report))
 }
 
 fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
     let rows = html! {
         @for (rule, count) in &active.rules {
             tr data-key=(rule.id) {
-                td { (at.name(Dimension::Rule, &rule.id)) div.muted { (text(&rule.description)) } }
+                td {
+                    (at.name(Dimension::Rule, &rule.id))
+                    div.muted { (text(&rule.description)) }
+                }
                 td { (html::severity(rule.severity)) }
-                td { (rule.consequence.name().replace('_', " ")) @if rule.mode == Mode::Observe { " (observe only)" } }
+                td {
+                    (rule.consequence.name().replace('_', " "))
+                    @if rule.mode == Mode::Observe { " (observe only)" }
+                }
                 (counted(at, count))
             }
         }
     };
+
     html! {
         @if let Some(set) = &active.set {
             dl {
-                dt { "Since" } dd { (time(set.activated_unix_ns)) ", entry " (set.activated_index) }
-                dt { "Activated by" } dd { (text_or(&set.activated_by.join(" and "), "operators of an earlier log")) }
-                dt { "Digest" } dd { code { (hex::encode(&set.digest)) } }
+                dt { "Since" }
+                dd { (time(set.activated_unix_ns)) ", entry " (set.activated_index) }
+                dt { "Activated by" }
+                dd { (text_or(&set.activated_by.join(" and "), "operators of an earlier log")) }
+                dt { "Digest" }
+                dd { code { (hex::encode(&set.digest)) } }
             }
         }
-        (table(&["Rule", "Severity", "On match", &since(active), "Newest finding"], "No active rules.", rows))
+        (table(
+            &[
+                "Rule",
+                "Severity",
+                "On match",
+                &since(active),
+                "Newest finding",
+            ],
+            "No active rules.",
+            rows,
+        ))
         @for file in &active.tool_map_files {
             details {
-                summary { "Tool map file " (text(&file.name)) " (" (text(&file.tool_maps.join(", "))) ")" }
+                summary {
+                    "Tool map file " (text(&file.name)) " (" (text(&file.tool_maps.join(", "))) ")"
+                }
                 pre { (escape_json(&file.text.replace("\r\n", "\n"))) }
             }
         }
-        @if !active.rules.is_empty() { details { summary { "Cedar source" } pre { (escape_json(&active.text.replace("\r\n", "\n"))) } } }
+        @if !active.rules.is_empty() {
+            details {
+                summary { "Cedar source" }
+                pre { (escape_json(&active.text.replace("\r\n", "\n"))) }
+            }
+        }
     }
 }
 
@@ -182,33 +224,47 @@ impl RulesScreen {
         let is_signed_for = self
             .in_force
             .get()
-            .and_then(|it| it.set.as_ref())
-            .is_some_and(|it| it.simulation_digest == blake3::hash(file).as_bytes());
+            .and_then(|active| active.set.as_ref())
+            .is_some_and(|set| set.simulation_digest == blake3::hash(file).as_bytes());
+
         let body = self.simulation.show(|found| {
             let rows = html! {
-                @for (rule, it) in &found.rules {
+                @for (rule, change) in &found.rules {
                     tr {
-                        @for cell in [rule, &it.kept, &it.added, &it.removed] { td { (text(cell)) } }
-                        td { @for index in it.examples.iter().filter_map(|index| index.parse().ok()) { (at.entry(index)) " " } }
+                        @for cell in [rule, &change.kept, &change.added, &change.removed] {
+                            td { (text(cell)) }
+                        }
+                        td {
+                            @for index in change
+                                .examples
+                                .iter()
+                                .filter_map(|index| index.parse().ok())
+                            {
+                                (at.entry(index)) " "
+                            }
+                        }
                     }
                 }
             };
             html! {
                 p {
-                    (text(&found.events)) " events from entry " (text(&found.from)) " to before " (text(&found.to)) ", each evaluated on its own. "
+                    (text(&found.events)) " events from entry " (text(&found.from)) " to before "
+                    (text(&found.to)) ", each evaluated on its own. "
                     @if is_signed_for { "The activation of the active rules names this report." }
                 }
-                (table(&["Rule", "Unchanged", "Added", "Removed", "First entries"], "No findings.", rows))
+                (table(
+                    &["Rule", "Unchanged", "Added", "Removed", "First entries"],
+                    "No findings.",
+                    rows,
+                ))
             }
         });
-        panel(
-            "Simulation result",
-            if is_report(file) {
-                html! { span.basis { "Unverified (uploaded file)" } }
-            } else {
-                self.simulation.basis()
-            },
-            body,
-        )
+
+        let basis = if is_report(file) {
+            html! { span.basis { "Unverified (uploaded file)" } }
+        } else {
+            self.simulation.basis()
+        };
+        panel("Simulation result", basis, body)
     }
 }

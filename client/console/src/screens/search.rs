@@ -64,55 +64,55 @@ struct Found {
 }
 
 async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
-    let (exact, typed) = (
-        at.query.text("q").to_owned(),
-        at.query.text("q").trim().to_owned(),
-    );
+    let exact = at.query.text("q").to_owned();
+    let typed = at.query.text("q").trim().to_owned();
     let person = TypedPerson::new(at, &typed, |name, typed| name.contains(typed))?;
-    let mut wanted = Vec::new();
+
+    let mut spellings_by_kind = Vec::new();
     for (.., kind) in KINDS {
         let hidden = views::names::candidates(&at.tenant, kind, &typed, at.connection())?;
-        wanted.push((
-            kind,
-            hidden
-                .into_iter()
-                .flatten()
-                .chain([exact.clone()])
-                .collect::<Vec<_>>(),
-        ));
+        let spellings: Vec<_> = hidden
+            .into_iter()
+            .flatten()
+            .chain([exact.clone()])
+            .collect();
+        spellings_by_kind.push((kind, spellings));
     }
+
     let index = at.index().await?;
     let found = index.read(move |reader| {
-        let (mut matches, mut people) = (Vec::new(), BTreeMap::new());
-        for (kind, spellings) in wanted {
+        let mut matches = Vec::new();
+        let mut people = BTreeMap::new();
+        for (kind, spellings) in spellings_by_kind {
             let mut found = reader.search(kind, &typed, ROWS_OF_ONE)?;
-            let mut first = if kind == Dimension::Principal {
+            let mut exact_matches = if kind == Dimension::Principal {
                 person.find(reader)?
             } else {
                 Vec::new()
             };
             for spelling in spellings {
-                first.extend(
+                exact_matches.extend(
                     reader
                         .name(kind, &spelling)?
-                        .filter(|it| !first.contains(it)),
+                        .filter(|name| !exact_matches.contains(name)),
                 );
             }
-            found.has_more |= first.len() > ROWS_OF_ONE;
-            first.truncate(ROWS_OF_ONE);
-            found.names.retain(|it| !first.contains(it));
-            for it in first
-                .iter()
-                .chain(&found.names)
-                .filter(|_| kind == Dimension::Principal)
-            {
-                people.insert(it.value.clone(), reader.principal(&it.value)?);
+
+            found.has_more |= exact_matches.len() > ROWS_OF_ONE;
+            exact_matches.truncate(ROWS_OF_ONE);
+            found.names.retain(|name| !exact_matches.contains(name));
+
+            if kind == Dimension::Principal {
+                for name in exact_matches.iter().chain(&found.names) {
+                    people.insert(name.value.clone(), reader.principal(&name.value)?);
+                }
             }
             matches.push(Matches {
-                names: [first, found.names].concat(),
+                names: [exact_matches, found.names].concat(),
                 ..found
             });
         }
+
         Ok(Found {
             matches,
             people,
@@ -124,19 +124,18 @@ async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
 }
 
 async fn records(at: &RequestContext) -> Result<WithBasis<Vec<(&'static str, String, String)>>> {
-    let (typed, connection, mut found) = (
-        at.query.text("q").trim().to_lowercase(),
-        at.connection(),
-        Vec::new(),
-    );
+    let typed = at.query.text("q").trim().to_lowercase();
+    let connection = at.connection();
+    let mut found = Vec::new();
+
     if let Ok(number) = typed.parse::<u64>() {
-        found.extend((number < connection.published_size().await?).then(|| {
-            (
+        if number < connection.published_size().await? {
+            found.push((
                 "entry",
                 at.link("/entry", "index", number),
                 format!("Entry {number}"),
-            )
-        }));
+            ));
+        }
         if views::containment::find(number, &at.tenant, &connection.client)
             .await?
             .is_some()
@@ -148,19 +147,21 @@ async fn records(at: &RequestContext) -> Result<WithBasis<Vec<(&'static str, Str
             ));
         }
     }
+
     let incidents = views::incident::list(&at.tenant, Listing::All, connection).await?;
-    let named = incidents.opened().filter(|it| {
-        [&it.incident_id, &it.title]
+    let named = incidents.opened().filter(|incident| {
+        [&incident.incident_id, &incident.title]
             .iter()
             .any(|text| text.to_lowercase().contains(&typed))
     });
-    found.extend(named.take(ROWS_OF_ONE).map(|it| {
+    found.extend(named.take(ROWS_OF_ONE).map(|incident| {
         (
             "incident",
-            at.link("/incident", "id", &it.incident_id),
-            format!("{}: {}", it.incident_id, it.title),
+            at.link("/incident", "id", &incident.incident_id),
+            format!("{}: {}", incident.incident_id, incident.title),
         )
     }));
+
     Ok(connection.reported(found))
 }
 
@@ -174,16 +175,17 @@ impl Screen for SearchScreen {
         );
         view.query
             .choice("kind", &KINDS.map(|(name, ..)| (name, ())))?;
+
         tokio::join!(
             Self::tick(view),
-            view.fill(|it| &mut it.records, view.fetch(records(view)))
+            view.fill(|screen| &mut screen.records, view.fetch(records(view)))
         );
         Ok(())
     }
 
     async fn tick(view: &View<Self>) {
-        if view.read(|it| it.found.is_behind()) {
-            view.fill(|it| &mut it.found, async {
+        if view.read(|screen| screen.found.is_behind()) {
+            view.fill(|screen| &mut screen.found, async {
                 view.index_part(find(view).await)
             })
             .await;
@@ -191,8 +193,8 @@ impl Screen for SearchScreen {
     }
 
     async fn read_content(view: &View<Self>) {
-        view.update(|it| it.commands = CommandSearch::RUNNING);
-        view.fill(|it| &mut it.commands, CommandSearch::run(view))
+        view.update(|screen| screen.commands = CommandSearch::RUNNING);
+        view.fill(|screen| &mut screen.commands, CommandSearch::run(view))
             .await;
     }
 
@@ -204,7 +206,7 @@ impl Screen for SearchScreen {
         let lines = self
             .found
             .get()
-            .and_then(|it| it.lineage_query(at))
+            .and_then(|found| found.lineage_query(at))
             .map(|query| trace::line(at.line("lineage"), &query));
         let body = html! {
             (self.results(at))
@@ -221,29 +223,64 @@ impl Screen for SearchScreen {
 impl SearchScreen {
     fn results(&self, at: &RequestContext) -> Markup {
         let records = |all: &Vec<(&str, String, String)>| {
-            let rows = html! { @for (kind, address, title) in all { tr { td.kind { (kind) } td { a href=(address) { (marked(title, at.query.text("q"))) } } } } };
+            let rows = html! {
+                @for (kind, address, title) in all {
+                    tr {
+                        td.kind { (kind) }
+                        td { a href=(address) { (marked(title, at.query.text("q"))) } }
+                    }
+                }
+            };
             table(&["Kind", "Name"], "", rows)
         };
+
         html! {
             (self.found.notice())
-            @if !self.records.get().is_some_and(Vec::is_empty) && !matches!(self.records, Loadable::Loading) { (self.records.panel("Incidents and entries", records)) }
-            (self.found.panel("Ids and names", |found| if found.hits().next().is_some() { found.show(at) } else { self.no_match(at, found) }))
+            @if !self.records.get().is_some_and(Vec::is_empty)
+                && !matches!(self.records, Loadable::Loading)
+            {
+                (self.records.panel("Incidents and entries", records))
+            }
+            (self.found.panel("Ids and names", |found| {
+                if found.hits().next().is_some() {
+                    found.show(at)
+                } else {
+                    self.no_match(at, found)
+                }
+            }))
         }
     }
 
     fn no_match(&self, at: &RequestContext, found: &Found) -> Markup {
         html! {
-            (html::blank(Icon::Sessions, self.found.none("No matching id or name"), "This result is unverified."))
+            (html::blank(
+                Icon::Sessions,
+                self.found.none("No matching id or name"),
+                "This result is unverified.",
+            ))
             p.muted {
                 "Search covers the ids of people, agents, sessions, tools, resources, rules, \
                  servers, systems, credentials and collectors, and display names. "
-                @if at.query.text("q").trim().chars().count() < SEARCH_CHARACTERS_MIN { "One or two characters match only the beginning of an id. " }
+                @if at.query.text("q").trim().chars().count() < SEARCH_CHARACTERS_MIN {
+                    "One or two characters match only the beginning of an id. "
+                }
                 @if !found.has_pseudonym_key {
-                    "E-mail addresses and imported users are stored as pseudonyms, and this console has no key for them: copy the tenant's " code { "pseudonym.key" }
-                    " to the place that " code { "proofline access keys tenant" } " names, or start the console with " code { "--pseudonym-key" } "."
+                    "E-mail addresses and imported users are stored as pseudonyms, and this console has no key for them: copy the tenant's "
+                    code { "pseudonym.key" }
+                    " to the place that "
+                    code { "proofline access keys tenant" }
+                    " names, or start the console with "
+                    code { "--pseudonym-key" }
+                    "."
                 }
             }
-            @if let Some(query) = found.lineage_query(at) { p { a href=(at.address("/lineage", &query)) { "Run a verified query for this exact id" } } }
+            @if let Some(query) = found.lineage_query(at) {
+                p {
+                    a href=(at.address("/lineage", &query)) {
+                        "Run a verified query for this exact id"
+                    }
+                }
+            }
         }
     }
 }
@@ -264,7 +301,7 @@ impl Found {
     fn lineage_query(&self, at: &RequestContext) -> Option<QueryParams> {
         let mut keys: Vec<_> = self
             .hits()
-            .filter_map(|((.., kind), it)| Some((kind, it.names.first()?.value.as_str())))
+            .filter_map(|((.., kind), matches)| Some((kind, matches.names.first()?.value.as_str())))
             .collect();
         if keys.is_empty() && !self.is_personal {
             keys.extend(
@@ -274,6 +311,7 @@ impl Found {
                     .filter(|(kind, _)| *kind != Dimension::Collector),
             );
         }
+
         (!keys.is_empty()).then(|| {
             keys.into_iter()
                 .fold(own_entries(), |query, (kind, value)| {
@@ -283,57 +321,103 @@ impl Found {
     }
 
     fn show(&self, at: &RequestContext) -> Markup {
-        let (typed, chosen) = (at.query.text("q"), at.query.get("kind"));
-        let count = |it: &Matches| {
+        let typed = at.query.text("q");
+        let chosen = at.query.get("kind");
+
+        let count = |matches: &Matches| {
             format!(
                 "{}{}",
-                number(it.names.len()),
-                if it.has_more { "+" } else { "" }
+                number(matches.names.len()),
+                if matches.has_more { "+" } else { "" }
             )
         };
         let tabs: Vec<_> = self
             .hits()
-            .map(|((name, label, _), it)| (name, format!("{label} ({})", count(it))))
+            .map(|((name, label, _), matches)| (name, format!("{label} ({})", count(matches))))
             .collect();
         let tabs: Vec<_> = [("", "All")]
             .into_iter()
             .chain(tabs.iter().map(|(name, label)| (*name, label.as_str())))
             .collect();
+
         let limit = if chosen.is_some() {
             usize::MAX
         } else {
             ROWS_OF_ALL
         };
         let rows = html! {
-            @for ((name, label, kind), matches) in self.hits().filter(|((name, ..), _)| chosen.is_none_or(|it| it.eq_ignore_ascii_case(name))) {
-                @for it in matches.names.iter().take(limit) {
+            @for ((name, label, kind), matches) in self.hits().filter(|((name, ..), _)| {
+                chosen.is_none_or(|chosen| chosen.eq_ignore_ascii_case(name))
+            }) {
+                @for hit in matches.names.iter().take(limit) {
                     tr {
                         td.kind { (name) }
                         td {
-                            @if kind == Dimension::Principal { (at.person(self.people.get(&it.value))) div.muted { (text(&it.value)) } }
-                            @else { a href=(at.address_of(kind, &it.value)) { (marked(&it.value, typed)) } }
+                            @if kind == Dimension::Principal {
+                                (at.person(self.people.get(&hit.value)))
+                                div.muted { (text(&hit.value)) }
+                            } @else {
+                                a href=(at.address_of(kind, &hit.value)) {
+                                    (marked(&hit.value, typed))
+                                }
+                            }
                         }
-                        td { (number(it.entries)) } td { (time(it.last_unix_ns)) }
-                        td { a href=(at.address("/lineage", &own_entries().and(dimension_name(kind), &it.value))) { "Verify" } }
+                        td { (number(hit.entries)) }
+                        td { (time(hit.last_unix_ns)) }
+                        td {
+                            @let query = own_entries().and(dimension_name(kind), &hit.value);
+                            a href=(at.address("/lineage", &query)) { "Verify" }
+                        }
                     }
                 }
                 @if matches.names.len() > limit {
-                    tr { td {} td colspan="4" { a href=(at.address("/search", &QueryParams::of("q", typed).and("kind", name))) { "Show " (count(matches)) " " (label.to_lowercase()) } } }
+                    tr {
+                        td {}
+                        td colspan="4" {
+                            @let query = QueryParams::of("q", typed).and("kind", name);
+                            a href=(at.address("/search", &query)) {
+                                "Show " (count(matches)) " " (label.to_lowercase())
+                            }
+                        }
+                    }
                 } @else if matches.has_more {
-                    tr { td {} td.muted colspan="4" { "There are more. Type a longer part of the id." } }
+                    tr {
+                        td {}
+                        td.muted colspan="4" { "There are more. Type a longer part of the id." }
+                    }
                 }
             }
         };
-        html! { div.toolbar { (at.tabs("Kind", "kind", &tabs)) } (table(&["Kind", "Id", "Entries", "Last seen", "Proof"], "No match of this kind.", rows)) }
+
+        html! {
+            div.toolbar { (at.tabs("Kind", "kind", &tabs)) }
+            (table(
+                &["Kind", "Id", "Entries", "Last seen", "Proof"],
+                "No match of this kind.",
+                rows,
+            ))
+        }
     }
 }
 
 /// Renders a text with the first occurrence of another marked.
 fn marked(value: &str, typed: &str) -> Markup {
-    let (shown, typed) = (escape(value), escape(typed.trim()).to_ascii_lowercase());
+    let shown = escape(value);
+    let typed = escape(typed.trim()).to_ascii_lowercase();
     let parts = shown.to_ascii_lowercase().find(&typed).and_then(|at| {
         let (before, rest) = shown.split_at_checked(at)?;
         Some((before, rest.split_at_checked(typed.len())?))
     });
-    html! { bdi { @if let Some((before, (found, after))) = parts { (before) mark { (found) } (after) } @else { (shown) } } }
+
+    html! {
+        bdi {
+            @if let Some((before, (found, after))) = parts {
+                (before)
+                mark { (found) }
+                (after)
+            } @else {
+                (shown)
+            }
+        }
+    }
 }

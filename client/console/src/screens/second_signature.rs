@@ -38,6 +38,7 @@ impl Screen for CommandFileScreen {
         let Some(bytes) = &view.flash.file else {
             return Ok(());
         };
+
         let file = CommandFile::parse(bytes).and_then(|file| {
             file.check_ledger(&view.connection().profile.origin)
                 .map(|()| file)
@@ -45,9 +46,10 @@ impl Screen for CommandFileScreen {
         let action = file
             .as_ref()
             .ok()
-            .map(|it| it.action().clone())
-            .filter(|it| is_of_tenant(view, it));
-        view.update(|it| it.file = Some(file.map_err(|error| view.error(&error))));
+            .map(|file| file.action().clone())
+            .filter(|action| is_of_tenant(view, action));
+        view.update(|screen| screen.file = Some(file.map_err(|error| view.error(&error))));
+
         if let Some(action) = action {
             CommandPreview::load(view, &action).await
         } else {
@@ -57,20 +59,30 @@ impl Screen for CommandFileScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let choose = html! {
-            p { "Some commands take two people, such as a release. Open the file that the first person gave you. You read it before you sign." }
+            p {
+                "Some commands take two people, such as a release. Open the file that the first person gave you. You read it before you sign."
+            }
             (at.upload("Command file", "Review file"))
         };
         let body = html! {
             @if let Some(Ok(file)) = &self.file {
                 div.columns.signing {
-                    div { (content(file)) @if is_of_tenant(at, file.action()) { (self.preview.show(at, file.action())) } }
+                    div {
+                        (content(file))
+                        @if is_of_tenant(at, file.action()) {
+                            (self.preview.show(at, file.action()))
+                        }
+                    }
                     (panel("Next step", html! {}, self.next_step(at, file)))
                 }
             } @else {
-                @if let Some(Err(problem)) = &self.file { (note(Tone::Bad, text(&problem.text))) }
+                @if let Some(Err(problem)) = &self.file {
+                    (note(Tone::Bad, text(&problem.text)))
+                }
                 (panel("Open a file", html! {}, choose))
             }
         };
+
         let lines = [
             "access command show FILE",
             "access command sign FILE --signer OPERATOR=KEYFILE",
@@ -96,13 +108,23 @@ fn content(file: &CommandFile) -> Markup {
     let body = html! {
         p.lead { (text(&describe::action_detail(file.action()))) }
         dl {
-            dt { "Log" } dd { (text(file.origin())) }
-            dt { "Signed as" } dd { (text(&file.signers().join(", "))) div.muted { "The signatures match the command. The ledger checks whose keys they are." } }
-            dt { "Needs" } dd { (html::count(needed, &words(role))) }
-            dt { "Expires" } dd { (time(file.expires_unix_ns())) }
+            dt { "Log" }
+            dd { (text(file.origin())) }
+            dt { "Signed as" }
+            dd {
+                (text(&file.signers().join(", ")))
+                div.muted {
+                    "The signatures match the command. The ledger checks whose keys they are."
+                }
+            }
+            dt { "Needs" }
+            dd { (html::count(needed, &words(role))) }
+            dt { "Expires" }
+            dd { (time(file.expires_unix_ns())) }
         }
         pre { (escape_json(&format!("{:#}", serde_json::json!(file.document().command)))) }
     };
+
     panel(
         "Signed command",
         html! { span.basis { "Decoded by this console" } },
@@ -113,20 +135,46 @@ fn content(file: &CommandFile) -> Markup {
 impl CommandFileScreen {
     fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Markup {
         let flash = QueryParams::of("flash", at.query.text("flash"));
-        let name = if let Action::Release(it) = file.action() {
-            format!("release-{}", it.containment_id)
+        let name = if let Action::Release(release) = file.action() {
+            format!("release-{}", release.containment_id)
         } else {
             "signed".to_owned()
         };
+        let has_signed = at
+            .console
+            .signer
+            .as_ref()
+            .is_some_and(|own| file.signers().contains(&own.operator_id.as_str()));
+
         html! {
-            @if file.expires_unix_ns() < now_ns() { (note(Tone::Bad, "This command has expired. The first person must sign it again.")) }
-            @else if file.is_signed_by_enough() {
+            @if file.expires_unix_ns() < now_ns() {
+                (note(Tone::Bad, "This command has expired. The first person must sign it again."))
+            } @else if file.is_signed_by_enough() {
                 p { "The command has all its signatures." }
-                form method="post" action="/sign" { (html::hidden(&flash.and("tenant", &at.tenant).and("back", at.refresh_address()))) button.primary { "Submit" } }
-            } @else if at.console.signer.as_ref().is_some_and(|own| file.signers().contains(&own.operator_id.as_str())) {
-                (note(Tone::Open, html! { strong { "Nothing has changed yet. " } "Give the file to a second person, who opens it under \"Sign a file\" in their own console." }))
-                a.button.primary href=(at.address("/file", &flash.and("name", name))) { "Download file" }
-            } @else { (self.preview.blocks(file.action()).unwrap_or_else(|| sign::form(at, None, html! {}, "Sign and submit"))) }
+                form method="post" action="/sign" {
+                    (html::hidden(
+                        &flash
+                            .and("tenant", &at.tenant)
+                            .and("back", at.refresh_address()),
+                    ))
+                    button.primary { "Submit" }
+                }
+            } @else if has_signed {
+                (note(
+                    Tone::Open,
+                    html! {
+                        strong { "Nothing has changed yet. " }
+                        "Give the file to a second person, who opens it under \"Sign a file\" in their own console."
+                    },
+                ))
+                a.button.primary href=(at.address("/file", &flash.and("name", name))) {
+                    "Download file"
+                }
+            } @else {
+                (self.preview
+                    .blocks(file.action())
+                    .unwrap_or_else(|| sign::form(at, None, html! {}, "Sign and submit")))
+            }
         }
     }
 }

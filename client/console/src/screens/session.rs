@@ -47,36 +47,46 @@ impl Screen for SessionScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let id = view.query.needed("id")?;
         view.fill(
-            |it| &mut it.containment,
+            |screen| &mut screen.containment,
             view.containment_index(&[view.target(TargetKind::Session, id)], Listing::Active),
         )
         .await;
-        if let Some(last) = view.read(|it| {
-            it.containment
+
+        let sealed_at = view.read(|screen| {
+            screen
+                .containment
                 .get()?
                 .session(id)
-                .filter(|found| found.sealed)
-                .map(|found| found.last_index)
-        }) {
+                .filter(|session| session.sealed)
+                .map(|session| session.last_index)
+        });
+        if let Some(last) = sealed_at {
             let rejected = Rejections::load(&view.session(id), last, view.connection()).await?;
-            view.update(|it| it.rejected = Some(rejected));
+            view.update(|screen| screen.rejected = Some(rejected));
         }
-        view.trace(|it| &mut it.lineage, &lineage_query(view))
+
+        view.trace(|screen| &mut screen.lineage, &lineage_query(view))
             .await?;
         view.fill(
-            |it| &mut it.rules,
+            |screen| &mut screen.rules,
             RuleDescriptions::in_force(view.connection()),
         )
         .await;
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), &[])
-            .await;
+        view.update_containment(
+            |screen| (&mut screen.containment, Some(&screen.lineage)),
+            &[],
+        )
+        .await;
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| it.lineage.add(view, entries));
-        view.update_containment(|it| (&mut it.containment, Some(&it.lineage)), entries)
-            .await;
+        view.update(|screen| screen.lineage.add(view, entries));
+        view.update_containment(
+            |screen| (&mut screen.containment, Some(&screen.lineage)),
+            entries,
+        )
+        .await;
         Ok(())
     }
 
@@ -97,25 +107,51 @@ impl Screen for SessionScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let (id, lineage) = (at.query.text("id"), &self.lineage);
+        let id = at.query.text("id");
+        let lineage = &self.lineage;
         let timeline = Timeline::new(lineage, &at.tenant, id);
+        let lineage_address = at.address("/lineage", &trace::below(QueryParams::of("session", id)));
+
         let body = html! {
-            div data-key="state" { (self.containment.state(at, &at.target(TargetKind::Session, id), lineage, Tone::Plain)) }
+            div data-key="state" {
+                (self.containment.state(
+                    at,
+                    &at.target(TargetKind::Session, id),
+                    lineage,
+                    Tone::Plain,
+                ))
+            }
             div.actions {
                 (export::button(at, &lineage_query(at), "Export evidence"))
-                @if !lineage.sessions.is_empty() { a.button href="#graph" data-key="graph" { "Graph" } }
+                @if !lineage.sessions.is_empty() {
+                    a.button href="#graph" data-key="graph" { "Graph" }
+                }
                 a.button href=(at.link("/lineage", "session", id)) { "Lineage" }
                 a.button href=(at.link("/incident", "session", id)) { "Blast radius" }
                 (decide(at, "revoke", id, "Contain"))
-                @if self.rejected.is_none() { (decide(at, "seal", id, "Seal")) }
+                @if self.rejected.is_none() {
+                    (decide(at, "seal", id, "Seal"))
+                }
             }
-            (self.containment.panel("Summary", |it| self.summary(at, it.session(id), &timeline)))
+            (self.containment.panel("Summary", |known| {
+                self.summary(at, known.session(id), &timeline)
+            }))
             (panel("Timeline", lineage.basis(), self.timeline(at, &timeline)))
-            (graph::panel(at, lineage, &at.address("/lineage", &trace::below(QueryParams::of("session", id)))))
+            (graph::panel(at, lineage, &lineage_address))
             @if lineage.sessions.len() > 1 {
-                (panel("Sub-agent sessions", lineage.basis(), self.containment.sessions(at, lineage, &lineage.tree(|of, _| of == id), "No sessions.")))
+                (panel(
+                    "Sub-agent sessions",
+                    lineage.basis(),
+                    self.containment.sessions(
+                        at,
+                        lineage,
+                        &lineage.tree(|session, _| session == id),
+                        "No sessions.",
+                    ),
+                ))
             }
         };
+
         let lines = vec![
             at.line("session show").operand(id),
             trace::line(at.line("lineage"), &lineage_query(at)),
@@ -136,22 +172,62 @@ impl SessionScreen {
         session: Option<&v1::SessionSummary>,
         timeline: &Timeline<'_>,
     ) -> Markup {
-        let Some(it) = session else {
+        let Some(session) = session else {
             return html::empty("Session not found. Check the spelling and the tenant.");
         };
+
         html! {
             dl.facts {
-                div { dt { "Agent" } dd { (at.name(Dimension::Agent, &it.agent_id)) } }
-                div { dt { "Initiator" } dd { (at.person(it.initiator.as_ref())) " " small.muted { (text(it.initiator.as_ref().map_or("", |by| &by.issuer))) } } }
-                @if !it.parent_session_id.is_empty() { div { dt { "Parent session" } dd { (at.name(Dimension::Session, &it.parent_session_id)) } } }
-                @if let Some((first, last)) = timeline.span {
-                    div { dt { "Started" } dd { (time(first)) } }
-                    div { dt { "Duration" } dd { (html::elapsed(last - first)) } }
+                div {
+                    dt { "Agent" }
+                    dd { (at.name(Dimension::Agent, &session.agent_id)) }
                 }
-                div { dt { "Own entries" } dd { (html::number(it.entries)) " " small.muted { "from " (at.entry(it.first_index)) " to " (at.entry(it.last_index)) } } }
+                div {
+                    dt { "Initiator" }
+                    dd {
+                        (at.person(session.initiator.as_ref())) " "
+                        small.muted {
+                            (text(session.initiator.as_ref().map_or("", |by| &by.issuer)))
+                        }
+                    }
+                }
+                @if !session.parent_session_id.is_empty() {
+                    div {
+                        dt { "Parent session" }
+                        dd { (at.name(Dimension::Session, &session.parent_session_id)) }
+                    }
+                }
+                @if let Some((first, last)) = timeline.span {
+                    div {
+                        dt { "Started" }
+                        dd { (time(first)) }
+                    }
+                    div {
+                        dt { "Duration" }
+                        dd { (html::elapsed(last - first)) }
+                    }
+                }
+                div {
+                    dt { "Own entries" }
+                    dd {
+                        (html::number(session.entries)) " "
+                        small.muted {
+                            "from " (at.entry(session.first_index)) " to "
+                            (at.entry(session.last_index))
+                        }
+                    }
+                }
                 div {
                     dt { "Seal" }
-                    dd { @if let Some(rejected) = &self.rejected { "Sealed. Rejected since: " (rejected) } @else if it.sealed { "Sealed" } @else { "Not sealed" } }
+                    dd {
+                        @if let Some(rejected) = &self.rejected {
+                            "Sealed. Rejected since: " (rejected)
+                        } @else if session.sealed {
+                            "Sealed"
+                        } @else {
+                            "Not sealed"
+                        }
+                    }
                 }
             }
         }
@@ -160,19 +236,34 @@ impl SessionScreen {
     fn timeline(&self, at: &RequestContext, timeline: &Timeline<'_>) -> Markup {
         let mut tally = QuantityTally::default();
         timeline.entries().for_each(|entry| tally.add(entry));
-        let actions = || timeline.entries().filter(|it| is_action(it));
+        let actions = || timeline.entries().filter(|entry| is_action(entry));
+        let blocked = actions().filter(|entry| is_blocked(entry)).count();
+
         html! {
             (self.lineage.problems())
             div.toolbar {
                 p {
-                    strong { (self.lineage.total(actions().count(), "action")) } " · " (html::number(actions().filter(|it| is_blocked(it)).count())) " not allowed"
-                    @for (count, thing) in [(timeline.sub_agents(), "sub-agent"), (timeline.gaps(), "gap")] { @if count > 0 { " · " (html::count(count, thing)) } }
-                    @for quantity in tally.total().phrases() { " · " strong { (quantity) } }
+                    strong { (self.lineage.total(actions().count(), "action")) }
+                    " · " (html::number(blocked)) " not allowed"
+                    @for (count, thing) in [
+                        (timeline.sub_agents(), "sub-agent"),
+                        (timeline.gaps(), "gap"),
+                    ] {
+                        @if count > 0 {
+                            " · " (html::count(count, thing))
+                        }
+                    }
+                    @for quantity in tally.total().phrases() {
+                        " · "
+                        strong { (quantity) }
+                    }
                 }
                 (self.content.button(at, "Show prompts, commands and results", timeline.entries()))
             }
             // The prompt of a sub-agent is in its parent's session.
-            @for inherited in self.content.all().iter().filter(|it| it.is_prompt() && !self.lineage.entries.contains_key(&it.index.0)) {
+            @for inherited in self.content.all().iter().filter(|opened| {
+                opened.is_prompt() && !self.lineage.entries.contains_key(&opened.index.0)
+            }) {
                 (content::excerpt(at, inherited))
             }
             (timeline.show(&Details { at, content: &self.content, rules: &self.rules }))

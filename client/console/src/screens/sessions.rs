@@ -75,23 +75,23 @@ async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
         .filter(|(_, kind)| *kind != Dimension::Principal)
     {
         if let Some(typed) = params.get(name) {
-            filter.keys.push((
-                kind,
-                names::spellings(&at.tenant, kind, typed, at.connection()).await?,
-            ));
+            let spellings = names::spellings(&at.tenant, kind, typed, at.connection()).await?;
+            filter.keys.push((kind, spellings));
         }
     }
+
     let typed = params.get("person").map(str::trim);
     let person = typed
         .map(|typed| TypedPerson::new(at, typed, |name, typed| name == typed))
         .transpose()?;
-    let lacks_key = person.as_ref().is_some_and(|it| it.keys.is_empty());
+    let lacks_key = person.as_ref().is_some_and(|person| person.keys.is_empty());
+
     let index = at.index().await?;
     let found = index.read(move |reader| {
         let people = person
-            .map(|it| it.find(reader))
+            .map(|person| person.find(reader))
             .transpose()?
-            .map(|all| all.into_iter().map(|it| it.value).collect::<Vec<_>>());
+            .map(|all| all.into_iter().map(|name| name.value).collect::<Vec<_>>());
         let subjects = people
             .iter()
             .flatten()
@@ -100,6 +100,7 @@ async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
         filter
             .keys
             .extend(people.map(|keys| (Dimension::Principal, keys)));
+
         Ok(Found {
             page: reader.sessions(&filter, ROWS)?,
             choices: Choices::read(reader, &FIELDS)?,
@@ -107,6 +108,9 @@ async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
         })
     });
     let found = found.await?;
+
+    // An e-mail address is stored as a pseudonym. Without the key, finding nobody does not mean
+    // that the person has no sessions.
     if lacks_key
         && found.value.subjects.is_empty()
         && typed.is_some_and(proofline_client::has_address)
@@ -122,12 +126,16 @@ impl Screen for SessionsScreen {
         let ids: Vec<_> = found
             .get()
             .iter()
-            .flat_map(|it| &it.page.rows)
-            .map(|it| it.id.clone())
+            .flat_map(|found| &found.page.rows)
+            .map(|row| row.id.clone())
             .collect();
-        view.update(|it| (it.found, it.news) = (found, None));
+        view.update(|screen| {
+            screen.found = found;
+            screen.news = None;
+        });
+
         view.fill(
-            |it| &mut it.containment,
+            |screen| &mut screen.containment,
             view.fetch(ContainmentIndex::of_sessions(
                 &view.tenant,
                 ids,
@@ -139,28 +147,26 @@ impl Screen for SessionsScreen {
     }
 
     async fn tick(view: &View<Self>) {
-        if view.read(|it| it.found.is_behind()) {
-            // It stores its errors in the page.
+        if view.read(|screen| screen.found.is_behind()) {
+            // `load` stores its errors in the page.
             drop(Self::load(view).await);
         }
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| {
-            let from = it.found.coverage().map_or(0, |coverage| coverage.size);
+        view.update(|screen| {
+            let from = screen.found.coverage().map_or(0, |coverage| coverage.size);
             let events = || {
                 entries.iter().filter(|entry| {
                     entry.index.0 >= from && entry.event.is_some() && entry.session.is_some()
                 })
             };
             if let Some(newest) = events().next_back() {
-                it.news = Some((
-                    it.news.as_ref().map_or(0, |(count, _)| *count) + events().count() as u64,
-                    newest.clone(),
-                ));
+                let earlier = screen.news.as_ref().map_or(0, |(count, _)| *count);
+                screen.news = Some((earlier + events().count() as u64, newest.clone()));
             }
         });
-        view.update_containment(|it| (&mut it.containment, None), entries)
+        view.update_containment(|screen| (&mut screen.containment, None), entries)
             .await;
         Ok(())
     }
@@ -169,15 +175,24 @@ impl Screen for SessionsScreen {
         let body = html! {
             form.fields.filter action="/sessions" {
                 (html::hidden(&QueryParams::of("tenant", &at.tenant)))
-                @for ((name, _), label) in FIELDS.into_iter().zip(["Agent", "Person", "Tool", "Resource", "Rule"]) { (at.choice_field(label, name)) }
+                @for ((name, _), label) in FIELDS
+                    .into_iter()
+                    .zip(["Agent", "Person", "Tool", "Resource", "Rule"])
+                {
+                    (at.choice_field(label, name))
+                }
                 (at.select("Verdict", "verdict", &VERDICTS.map(|(name, label, _)| (name, label))))
-                (at.time_field("From (UTC)", "from")) (at.time_field("To (UTC)", "to"))
+                (at.time_field("From (UTC)", "from"))
+                (at.time_field("To (UTC)", "to"))
                 (at.filter_buttons(&QueryParams::default()))
             }
-            @if let Some(found) = self.found.get() { (found.choices.lists(at)) }
+            @if let Some(found) = self.found.get() {
+                (found.choices.lists(at))
+            }
             (self.found.notice())
             (self.found.panel("Newest first", |found| self.list(at, &found.page)))
         };
+
         let line = at
             .line("session list --newest")
             .options(&["agent", "tool", "resource", "verdict"], &at.query);
@@ -185,7 +200,7 @@ impl Screen for SessionsScreen {
             .found
             .get()
             .iter()
-            .flat_map(|it| &it.subjects)
+            .flat_map(|found| &found.subjects)
             .collect();
         let line = if subjects.is_empty() {
             line.options(&["person"], &at.query)
@@ -204,6 +219,7 @@ impl Screen for SessionsScreen {
         } else {
             line
         };
+
         PageContent {
             title: "Sessions".to_owned(),
             body,
@@ -216,59 +232,114 @@ impl SessionsScreen {
     fn list(&self, at: &RequestContext, page: &Page<SessionRow>) -> Markup {
         let exported = page.rows.iter().fold(
             QueryParams::of("direction", "none").and("depth", 0),
-            |params, it| params.and("session", &it.id),
+            |params, session| params.and("session", &session.id),
         );
-        let rows = html! { @for it in &page.rows { (self.row(at, it)) } };
+        let rows = html! {
+            @for session in &page.rows {
+                (self.row(at, session))
+            }
+        };
+
         html! {
             p.ticker {
                 @if let Some((count, newest)) = &self.news {
-                    a href=(at.refresh_address()) { (html::count(*count, "new event")) } " since this list. The newest is in "
-                    (at.name(Dimension::Session, session_of(newest))) ": " (html::what(newest)) " " (at.verdict(newest))
-                } @else if !page.rows.is_empty() { span.muted { "Open a session for its proof." } }
+                    a href=(at.refresh_address()) { (html::count(*count, "new event")) }
+                    " since this list. The newest is in "
+                    (at.name(Dimension::Session, session_of(newest))) ": " (html::what(newest)) " "
+                    (at.verdict(newest))
+                } @else if !page.rows.is_empty() {
+                    span.muted { "Open a session for its proof." }
+                }
             }
             @if page.rows.is_empty() {
-                (html::blank(Icon::Sessions, self.found.none("No matching sessions"), "This list is unverified. Use Lineage for proof."))
+                (html::blank(
+                    Icon::Sessions,
+                    self.found.none("No matching sessions"),
+                    "This list is unverified. Use Lineage for proof.",
+                ))
             } @else {
                 (table(&["Session", "Agent", "Started", "Actions", "Outcome", "Entries"], "", rows))
                 div.actions {
-                    (export::button(at, &exported, &format!("Export this selection: {}", html::count(page.rows.len(), "session"))))
-                    @if let Some(next) = page.next { span.muted { "The export covers this page only." } (at.older("Older sessions", next)) }
+                    (export::button(
+                        at,
+                        &exported,
+                        &format!(
+                            "Export this selection: {}",
+                            html::count(page.rows.len(), "session")
+                        ),
+                    ))
+                    @if let Some(next) = page.next {
+                        span.muted { "The export covers this page only." }
+                        (at.older("Older sessions", next))
+                    }
                 }
             }
         }
     }
 
-    fn row(&self, at: &RequestContext, it: &SessionRow) -> Markup {
+    fn row(&self, at: &RequestContext, session: &SessionRow) -> Markup {
         let is_contained = self.containment.get().and_then(|known| {
             known
-                .state_of(&at.target(TargetKind::Session, &it.id))
+                .state_of(&at.target(TargetKind::Session, &session.id))
                 .is_contained()
         });
-        let sources: Vec<_> = it
+        let sources: Vec<_> = session
             .vantages
             .iter()
-            .map(|from| words(from).replace(" observed", ""))
+            .map(|vantage| words(vantage).replace(" observed", ""))
             .collect();
+
         html! {
-            tr.refused[it.denied > 0] data-key=(it.first_index) {
+            tr.refused[session.denied > 0] data-key=(session.first_index) {
                 td {
-                    a.title href=(at.link("/session", "id", &it.id)) { (text(&it.id)) }
-                    div.muted { @if it.parent.is_empty() { (text(&it.purpose)) } @else { "Sub-agent of " (at.name(Dimension::Session, &it.parent)) } }
-                }
-                td { (at.name(Dimension::Agent, &it.agent)) div.muted { "for " (at.person(Some(&it.person))) } }
-                td { (time(it.first_unix_ns)) div.muted { (html::elapsed(it.last_unix_ns.saturating_sub(it.first_unix_ns))) } }
-                td {
-                    (number(it.actions))
-                    @if it.denied > 0 { " " (badge(Tone::Bad, format!("{} denied", number(it.denied)))) }
-                    @if it.held > 0 { " " (badge(Tone::Open, format!("{} held", number(it.held)))) }
-                    @if it.unresolved > 0 { div.muted { (html::count(it.unresolved, "outcome")) " missing" } }
+                    a.title href=(at.link("/session", "id", &session.id)) { (text(&session.id)) }
+                    div.muted {
+                        @if session.parent.is_empty() {
+                            (text(&session.purpose))
+                        } @else {
+                            "Sub-agent of " (at.name(Dimension::Session, &session.parent))
+                        }
+                    }
                 }
                 td {
-                    @if is_contained == Some(true) { (badge(Tone::Bad, "contained")) }
-                    @else if it.outcome == OutcomeStatus::Unspecified { span.muted { "no end recorded" } } @else { (words(it.outcome)) }
-                    @if is_contained.is_none() { div.muted { "containment unknown" } }
+                    (at.name(Dimension::Agent, &session.agent))
+                    div.muted { "for " (at.person(Some(&session.person))) }
                 }
-                td { (number(it.entries)) @if it.is_sealed { ", sealed" } div.muted { (sources.join(", ")) } }
+                td {
+                    (time(session.first_unix_ns))
+                    div.muted {
+                        (html::elapsed(session.last_unix_ns.saturating_sub(session.first_unix_ns)))
+                    }
+                }
+                td {
+                    (number(session.actions))
+                    @if session.denied > 0 {
+                        " " (badge(Tone::Bad, format!("{} denied", number(session.denied))))
+                    }
+                    @if session.held > 0 {
+                        " " (badge(Tone::Open, format!("{} held", number(session.held))))
+                    }
+                    @if session.unresolved > 0 {
+                        div.muted { (html::count(session.unresolved, "outcome")) " missing" }
+                    }
+                }
+                td {
+                    @if is_contained == Some(true) {
+                        (badge(Tone::Bad, "contained"))
+                    } @else if session.outcome == OutcomeStatus::Unspecified {
+                        span.muted { "no end recorded" }
+                    } @else {
+                        (words(session.outcome))
+                    }
+                    @if is_contained.is_none() {
+                        div.muted { "containment unknown" }
+                    }
+                }
+                td {
+                    (number(session.entries))
+                    @if session.is_sealed { ", sealed" }
+                    div.muted { (sources.join(", ")) }
+                }
             }
         }
     }

@@ -32,6 +32,7 @@ pub(super) async fn link(at: &RequestContext, action: &Action) -> Result<String>
         page_url,
         console_origin,
     } = signing(at, Some(action))?;
+
     let mut request = None;
     if let Action::ResolveApproval(answer) = action {
         let found = approval::find(
@@ -45,11 +46,10 @@ pub(super) async fn link(at: &RequestContext, action: &Action) -> Result<String>
         let found = request.insert(found.context("there is no such request")?);
         found.read_arguments(at.connection()).await?;
     }
+
     let back = QueryParams::of("tenant", &at.tenant).and("back", at.query.text("back"));
-    let (logs, return_to) = (
-        at.connection().client.learn_logs().await?,
-        format!("{console_origin}/signed?{back}"),
-    );
+    let logs = at.connection().client.learn_logs().await?;
+    let return_to = format!("{console_origin}/signed?{back}");
     SigningRequest {
         page_url,
         origin: logs.newest_origin(),

@@ -54,12 +54,14 @@ impl TenantReader {
                 conditions += &format!(" AND {column} IN {}", self.ids(kind, value.as_slice())?);
             }
         }
+
         let names = ["operator", "session", "agent", "person", "tool"]
             .map(value_of)
             .join(", ");
         let query = format!("SELECT entry_index, answers.committed_ns, answer, intent_index, requests.committed_ns, {names}
              FROM answers LEFT JOIN requests USING (tenant, intent_index)
              WHERE tenant = ? AND entry_index < ?{conditions} ORDER BY entry_index DESC LIMIT ?");
+
         let mut rows = self.rows(
             &query,
             params![self.tenant_id()?, bound(filter.before), limit + 1],
@@ -68,7 +70,7 @@ impl TenantReader {
         for row in &mut rows {
             row.person = self.principal(&row.person.subject)?;
         }
-        Ok(Page::new(rows, limit, |it| it.entry_index))
+        Ok(Page::new(rows, limit, |row| row.entry_index))
     }
 
     /// Returns the entry of the last approval request that was committed before a time.
@@ -89,7 +91,7 @@ fn answer(row: &Row<'_>) -> rusqlite::Result<AnswerRow> {
     let code: i64 = row.get(2)?;
     let answer = [Answer::Approved, Answer::Denied, Answer::Withdrawn]
         .into_iter()
-        .find(|it| *it as i64 == code);
+        .find(|answer| *answer as i64 == code);
     Ok(AnswerRow {
         entry_index: row.get(0)?,
         unix_ns: row.get(1)?,

@@ -64,16 +64,16 @@ impl TenantReader {
 
     /// Finds the ids that contain a text, ignoring case.
     pub fn search(&self, kind: Dimension, text: &str, limit: usize) -> Result<Matches, IndexError> {
-        let (scope, length) = (self.scope(NameKind::Key(kind))?, text.chars().count());
-        let (by_prefix, by_phrase, mut names) = (
-            format!(
-                "SELECT {COLUMNS} FROM names WHERE scope = ?1 AND value > ?2 AND value < ?2 || \
+        let scope = self.scope(NameKind::Key(kind))?;
+        let length = text.chars().count();
+        let by_prefix = format!(
+            "SELECT {COLUMNS} FROM names WHERE scope = ?1 AND value > ?2 AND value < ?2 || \
                  char(1114111)"
-            ),
-            format!("SELECT {COLUMNS} FROM name_text CROSS JOIN names ON id = name_text.rowid
-                 WHERE name_text MATCH ? AND name_text.rowid BETWEEN ? AND ? ORDER BY name_text.rowid DESC"),
-            Vec::from_iter(self.name(kind, text)?),
         );
+        let by_phrase = format!("SELECT {COLUMNS} FROM name_text CROSS JOIN names ON id = name_text.rowid
+                 WHERE name_text MATCH ? AND name_text.rowid BETWEEN ? AND ? ORDER BY name_text.rowid DESC");
+        let mut names = Vec::from_iter(self.name(kind, text)?);
+
         // The syntax of a phrase cannot express a null character.
         let has_phrase = length >= SEARCH_CHARACTERS_MIN && !text.contains('\0');
         let mut statement =
@@ -88,13 +88,18 @@ impl TenantReader {
         } else {
             statement.query(params![scope.id, text])?
         };
+
+        // The query gives only candidates, so each is compared in full. One name more than the
+        // limit shows that there are more.
         let lower = text.to_lowercase();
         while names.len() <= limit
             && let Some(row) = rows.next()?
         {
-            let is_match = |it: &Name| it.value != text && it.value.to_lowercase().contains(&lower);
+            let is_match =
+                |found: &Name| found.value != text && found.value.to_lowercase().contains(&lower);
             names.extend(Some(name(row)?).filter(is_match));
         }
+
         let has_more = names.len() > limit;
         names.truncate(limit);
         Ok(Matches { names, has_more })
@@ -111,9 +116,11 @@ impl TenantReader {
             .unwrap_or_default();
         let quoted =
             |part: &[char]| format!("\"{}\"", String::from_iter(part).replace('"', "\"\""));
+
         let sample = "SELECT rowid FROM name_text WHERE name_text MATCH ? AND rowid BETWEEN ? AND \
                       ? ORDER BY rowid DESC LIMIT 1 OFFSET ?";
-        let (ids, mut rare) = (scope.ids(), Vec::new());
+        let ids = scope.ids();
+        let mut rare = Vec::new();
         for trigram in end.windows(SEARCH_CHARACTERS_MIN).map(quoted) {
             let oldest = self
                 .rows(
@@ -122,12 +129,11 @@ impl TenantReader {
                     |row| row.get::<_, u64>(0),
                 )?
                 .pop();
-            rare.extend(
-                oldest
-                    .is_none_or(|id| ids.end() - id > SAMPLE * RARE_ONE_IN)
-                    .then_some((oldest, trigram)),
-            );
+            if oldest.is_none_or(|id| ids.end() - id > SAMPLE * RARE_ONE_IN) {
+                rare.push((oldest, trigram));
+            }
         }
+
         rare.sort();
         let rarest: Vec<_> = rare
             .into_iter()
@@ -161,6 +167,7 @@ impl TenantReader {
                 });
             }
         }
+
         Ok(v1::Principal {
             subject: key.to_owned(),
             ..Default::default()

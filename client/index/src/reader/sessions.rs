@@ -52,22 +52,21 @@ impl TenantReader {
         filter: &SessionFilter,
         limit: usize,
     ) -> Result<Page<SessionRow>, IndexError> {
-        let (mut conditions, mut listed) = (String::new(), Vec::new());
+        let mut conditions = String::new();
+        let mut listed = Vec::new();
         for (kind, values) in &filter.keys {
             let ids = self.ids(NameKind::Key(*kind), values)?;
             match kind {
                 Dimension::Agent => conditions += &format!(" AND agent IN {ids}"),
                 Dimension::Principal => conditions += &format!(" AND person IN {ids}"),
-                _ => listed.push((
-                    self.rows(
-                        &format!("SELECT entries FROM names WHERE id IN {ids}"),
-                        [],
-                        |row| row.get::<_, u64>(0),
-                    )?,
-                    ids,
-                )),
+                _ => {
+                    let query = format!("SELECT entries FROM names WHERE id IN {ids}");
+                    let entries = self.rows(&query, [], |row| row.get::<_, u64>(0))?;
+                    listed.push((entries, ids));
+                }
             }
         }
+
         // The shortest list drives the query, and the others are probed.
         listed.sort_by_key(|(entries, _)| entries.iter().sum::<u64>());
         let mut lists = listed.into_iter().map(|(_, ids)| ids);
@@ -87,6 +86,7 @@ impl TenantReader {
                  s.first_index)"
             )
         }));
+
         let names = ["s.name", "agent", "person", "parent", "purpose"]
             .map(value_of)
             .join(", ");
@@ -97,10 +97,9 @@ impl TenantReader {
                WHERE tenant = ?1 AND {order} < ?2 AND last_ns >= ?3 AND first_ns < ?4 AND verdicts & ?5 = ?5{conditions}
                ORDER BY {order} DESC LIMIT ?6
              ) ORDER BY first_index DESC");
-        let (verdict, from_ns) = (
-            filter.verdict.map_or(0, |it| 1 << i32::from(it)),
-            bound(filter.from_unix_ns.or(Some(0))),
-        );
+
+        let verdict = filter.verdict.map_or(0, |verdict| 1 << i32::from(verdict));
+        let from_ns = bound(filter.from_unix_ns.or(Some(0)));
         let values = params![
             self.tenant_id()?,
             bound(filter.before),
@@ -109,11 +108,12 @@ impl TenantReader {
             verdict,
             limit + 1
         ];
+
         let mut rows = self.rows(&query, values, session)?;
         for row in &mut rows {
             row.person = self.principal(&row.person.subject)?;
         }
-        Ok(Page::new(rows, limit, |it| it.first_index))
+        Ok(Page::new(rows, limit, |row| row.first_index))
     }
 }
 

@@ -77,13 +77,14 @@ impl TenantReader {
     /// Returns the activity of the tenant, or of one of its agents or rules.
     pub fn activity(
         &self,
-        of: Option<(Dimension, &str)>,
+        key: Option<(Dimension, &str)>,
         period: Period,
     ) -> Result<Activity, IndexError> {
-        let (kind, value) = of.map_or((NameKind::Tenant, ""), |(kind, value)| {
+        let (kind, value) = key.map_or((NameKind::Tenant, ""), |(kind, value)| {
             (NameKind::Key(kind), value)
         });
-        let (ids, (hours, first, last)) = (self.ids(kind, &[value.to_owned()])?, period.bounds());
+        let ids = self.ids(kind, &[value.to_owned()])?;
+        let (hours, first, last) = period.bounds();
         let query = format!("SELECT {SUMS}, (start - ?3) / ?5 AS bucket FROM totals
              WHERE scope = ?1 AND hours = ?2 AND start BETWEEN ?3 AND ?4 AND name IN {ids} GROUP BY bucket");
         let values = params![
@@ -93,24 +94,26 @@ impl TenantReader {
             last,
             period.bucket_hours
         ];
+
         let mut buckets: Vec<_> = (0..period.buckets)
-            .map(|it| {
+            .map(|position| {
                 (
-                    period.from_unix_ns() + it * period.bucket_ns(),
+                    period.from_unix_ns() + position * period.bucket_ns(),
                     Counts::default(),
                 )
             })
             .collect();
         let mut total = Counts::default();
-        for (found, position) in self.rows(&query, values, |row| {
+        let rows = self.rows(&query, values, |row| {
             Ok((counts(row)?, row.get::<_, usize>(8)?))
-        })? {
-            buckets
-                .get_mut(position)
-                .into_iter()
-                .for_each(|(_, bucket)| *bucket = found);
+        })?;
+        for (found, position) in rows {
+            if let Some((_, bucket)) = buckets.get_mut(position) {
+                *bucket = found;
+            }
             total += found;
         }
+
         Ok(Activity {
             period,
             buckets,
@@ -125,14 +128,12 @@ impl TenantReader {
         period: Period,
         limit: usize,
     ) -> Result<Vec<Ranked>, IndexError> {
-        let (measure, (hours, first, last)) = (
-            if kind == Dimension::Rule {
-                "findings"
-            } else {
-                "actions"
-            },
-            period.bounds(),
-        );
+        let measure = if kind == Dimension::Rule {
+            "findings"
+        } else {
+            "actions"
+        };
+        let (hours, first, last) = period.bounds();
         let query = format!(
             "SELECT {SUMS}, {} FROM totals WHERE scope = ? AND hours = ? AND start BETWEEN ? AND ?
              GROUP BY name ORDER BY sum({measure}) DESC, name LIMIT ?",
@@ -145,6 +146,7 @@ impl TenantReader {
             last,
             limit
         ];
+
         self.rows(&query, values, |row| {
             Ok(Ranked {
                 counts: counts(row)?,

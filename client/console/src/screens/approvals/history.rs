@@ -42,6 +42,7 @@ pub(super) async fn answers(at: &RequestContext) -> Result<Indexed<(Page<AnswerR
         operator,
         before: at.query.number("before")?,
     };
+
     let index = at.index().await?;
     let found = index.read(move |reader| {
         let mut choices = Choices::read(
@@ -62,14 +63,12 @@ pub(super) async fn reasons(
     let reason = |index: u64| async move {
         let read = async {
             let entry = LogEntry::parse(&connection.client.entry(EntryIndex(index)).await?)?;
-            anyhow::Ok(
-                operator_decision(&entry)
-                    .context("the entry is not a command")?
-                    .reason,
-            )
+            let decision = operator_decision(&entry).context("the entry is not a command")?;
+            anyhow::Ok(decision.reason)
         };
         (index, read.await.map_err(|error| at.error(&error).text))
     };
+
     futures::future::join_all(indexes.into_iter().map(reason))
         .await
         .into_iter()
@@ -82,7 +81,7 @@ impl History {
             .get()
             .iter()
             .flat_map(|(page, _)| &page.rows)
-            .map(|it| it.entry_index)
+            .map(|row| row.entry_index)
             .collect()
     }
 
@@ -94,13 +93,19 @@ impl History {
             ("denied", "Denied"),
             ("withdrawn", "Withdrawn"),
         ];
+
         html! {
             form.fields.filter action="/approvals" {
                 (html::hidden(&kept.clone().and("tenant", &at.tenant)))
-                (at.select("Decision", "decision", &decisions)) (at.choice_field("Approver", "approver"))
-                (at.choice_field("Agent", "agent")) (at.choice_field("Tool", "tool")) (at.filter_buttons(&kept))
+                (at.select("Decision", "decision", &decisions))
+                (at.choice_field("Approver", "approver"))
+                (at.choice_field("Agent", "agent"))
+                (at.choice_field("Tool", "tool"))
+                (at.filter_buttons(&kept))
             }
-            @if let Some((_, choices)) = self.answers.get() { (choices.lists(at)) }
+            @if let Some((_, choices)) = self.answers.get() {
+                (choices.lists(at))
+            }
             (self.answers.notice())
             (self.answers.panel("Decisions, newest first", |(page, _)| self.list(at, page)))
         }
@@ -114,37 +119,66 @@ impl History {
                 "This list is unverified. An audit pack has the proof.",
             );
         }
+
         let rows = html! {
-            @for it in &page.rows {
-                tr data-key=(it.entry_index) {
+            @for row in &page.rows {
+                tr data-key=(row.entry_index) {
                     td {
-                        a.title href=(at.link("/entry", "index", it.intent_index)) { @if it.tool.is_empty() { "Entry " (it.intent_index) } @else { (text(&it.tool)) } }
-                        @if !it.session.is_empty() { div.muted { "in " (at.name(Dimension::Session, &it.session)) } }
+                        a.title href=(at.link("/entry", "index", row.intent_index)) {
+                            @if row.tool.is_empty() {
+                                "Entry " (row.intent_index)
+                            } @else {
+                                (text(&row.tool))
+                            }
+                        }
+                        @if !row.session.is_empty() {
+                            div.muted { "in " (at.name(Dimension::Session, &row.session)) }
+                        }
                     }
-                    td { @if it.asked_unix_ns.is_some() { (at.name(Dimension::Agent, &it.agent)) div.muted { "for " (at.person(Some(&it.person))) } } @else { span.muted { "not indexed" } } }
                     td {
-                        @match it.answer {
+                        @if row.asked_unix_ns.is_some() {
+                            (at.name(Dimension::Agent, &row.agent))
+                            div.muted { "for " (at.person(Some(&row.person))) }
+                        } @else {
+                            span.muted { "not indexed" }
+                        }
+                    }
+                    td {
+                        @match row.answer {
                             Answer::Approved => (badge(Tone::Plain, "approved")),
                             Answer::Denied => (badge(Tone::Bad, "denied")),
                             Answer::Withdrawn => (badge(Tone::Open, "withdrawn")),
                         }
-                        " by " (at.named_subject("", &it.operator))
+                        " by " (at.named_subject("", &row.operator))
                         div.muted {
-                            @match self.reasons.get(&it.entry_index) {
+                            @match self.reasons.get(&row.entry_index) {
                                 Some(Ok(reason)) => (text(reason)),
-                                Some(Err(problem)) => { "The reason could not be read. " (text(problem)) }
+                                Some(Err(problem)) => {
+                                    "The reason could not be read. " (text(problem))
+                                }
                                 None => "Loading…",
                             }
                         }
                     }
-                    td { (time(it.unix_ns)) @if let Some(asked) = it.asked_unix_ns { div.muted { "after " (html::elapsed(it.unix_ns.saturating_sub(asked))) } } }
-                    td.tight { "Entry " (at.entry(it.entry_index)) }
+                    td {
+                        (time(row.unix_ns))
+                        @if let Some(requested_unix_ns) = row.asked_unix_ns {
+                            div.muted {
+                                "after "
+                                (html::elapsed(row.unix_ns.saturating_sub(requested_unix_ns)))
+                            }
+                        }
+                    }
+                    td.tight { "Entry " (at.entry(row.entry_index)) }
                 }
             }
         };
+
         html! {
             (table(&["Call", "Requested by", "Decision", "Decided", "Proof"], "", rows))
-            @if let Some(next) = page.next { div.actions { (at.older("Older decisions", next)) } }
+            @if let Some(next) = page.next {
+                div.actions { (at.older("Older decisions", next)) }
+            }
         }
     }
 }

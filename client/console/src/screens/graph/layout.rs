@@ -44,19 +44,27 @@ type Slot = (usize, usize);
 impl<'a> Drawing<'a> {
     pub(super) fn new(graph: &'a Graph<'a>) -> Self {
         let mut shapes = fold(graph);
-        let mut columns: Vec<_> = shapes.iter().map(|it| it.column).collect();
+        let mut columns: Vec<_> = shapes.iter().map(|shape| shape.column).collect();
         columns.dedup();
         let homes: Vec<Slot> = shapes
             .iter()
             .enumerate()
-            .map(|(shape, it)| (columns.partition_point(|of| *of < it.column), shape))
+            .map(|(position, shape)| {
+                (
+                    columns.partition_point(|column| *column < shape.column),
+                    position,
+                )
+            })
             .collect();
         let slots: BTreeMap<_, _> = shapes
             .iter()
             .zip(&homes)
-            .flat_map(|(it, home)| it.ids.iter().map(|id| ((it.column, *id), *home)))
+            .flat_map(|(shape, home)| shape.ids.iter().map(|id| ((shape.column, *id), *home)))
             .collect();
         let slot = |(column, id): &'a Node| slots.get(&(*column, id.as_str())).copied();
+
+        // An edge that skips columns crosses them in a lane of its source, so that no line passes
+        // behind a box.
         let mut segments = BTreeMap::<(Slot, Slot), Option<Reach>>::new();
         for (from, to, reach) in graph
             .edges
@@ -73,6 +81,7 @@ impl<'a> Drawing<'a> {
                 *known = reach.max(*known);
             }
         }
+
         let is_box = |slot: &Slot| homes.get(slot.1) == Some(slot);
         let (middles, height) = rows(columns.len(), &homes, &segments, |slot| {
             if is_box(slot) {
@@ -81,6 +90,7 @@ impl<'a> Drawing<'a> {
                 LANE_HEIGHT
             }
         });
+
         let spans = spans(&columns);
         let width_of = |slot: &Slot| spans.get(slot.0).map_or(0, |(_, width)| *width);
         let corner = |slot: &Slot| {
@@ -90,14 +100,15 @@ impl<'a> Drawing<'a> {
             )
         };
         for (shape, home) in shapes.iter_mut().zip(&homes) {
-            (shape.x, shape.y, shape.width) = (
-                corner(home).0,
-                corner(home).1 - BOX_HEIGHT / 2,
-                width_of(home),
-            );
+            let (x, middle) = corner(home);
+            shape.x = x;
+            shape.y = middle - BOX_HEIGHT / 2;
+            shape.width = width_of(home);
         }
+
         let path = |(from, to): &(Slot, Slot)| {
-            let ((left, y1), (x2, y2)) = (corner(from), corner(to));
+            let (left, y1) = corner(from);
+            let (x2, y2) = corner(to);
             let x1 = left + width_of(from);
             match (from.0 == to.0, x1.midpoint(x2)) {
                 (true, _) => format!(
@@ -117,6 +128,7 @@ impl<'a> Drawing<'a> {
             .map(|(ends, reach)| (path(ends), *reach))
             .collect();
         paths.sort_by_key(|(_, reach)| *reach);
+
         let columns: Vec<_> = columns
             .into_iter()
             .enumerate()
@@ -139,14 +151,14 @@ fn spans(columns: &[Column]) -> Vec<(usize, usize)> {
         Column::Tool => 4,
         Column::Data => 5,
     };
-    let (gaps, weights) = (
-        columns.len().saturating_sub(1),
-        columns.iter().map(weight).sum::<usize>(),
-    );
+
+    let gaps = columns.len().saturating_sub(1);
+    let weights = columns.iter().map(weight).sum::<usize>();
     let widths: Vec<_> = columns
         .iter()
-        .map(|it| ((WIDTH - gaps * COLUMN_GAP) * weight(it) / weights).min(BOX_WIDTH_MAX))
+        .map(|column| ((WIDTH - gaps * COLUMN_GAP) * weight(column) / weights).min(BOX_WIDTH_MAX))
         .collect();
+
     let gap = (WIDTH - widths.iter().sum::<usize>()) / gaps.max(1);
     widths
         .into_iter()
@@ -159,27 +171,28 @@ fn spans(columns: &[Column]) -> Vec<(usize, usize)> {
 /// Returns the shapes by column. A full column keeps the start of the query, what was blocked and
 /// what is sensitive.
 fn fold<'a>(graph: &'a Graph<'a>) -> Vec<Shape<'a>> {
-    let (nodes, mut shapes): (Vec<_>, _) = (graph.nodes.iter().collect(), Vec::new());
-    for of_column in nodes.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
-        let mut ranked = of_column.to_vec();
-        ranked.sort_by_key(|(_, it)| {
+    let nodes: Vec<_> = graph.nodes.iter().collect();
+    let mut shapes = Vec::new();
+    for column_nodes in nodes.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
+        let mut ranked = column_nodes.to_vec();
+        ranked.sort_by_key(|(_, usage)| {
             Reverse((
-                it.is_start,
-                it.ran_despite_block > 0,
-                it.classification,
-                it.blocked > 0,
-                it.reached,
-                it.sessions.len(),
+                usage.is_start,
+                usage.ran_despite_block > 0,
+                usage.classification,
+                usage.blocked > 0,
+                usage.reached,
+                usage.sessions.len(),
             ))
         });
-        let (kept, mut rest) = (
-            if ranked.len() > BOXES_MAX {
-                BOXES_MAX - 2
-            } else {
-                BOXES_MAX
-            },
-            BTreeMap::new(),
-        );
+
+        // The nodes from rank `kept` on share that rank, and so get one box for each reach.
+        let kept = if ranked.len() > BOXES_MAX {
+            BOXES_MAX - 2
+        } else {
+            BOXES_MAX
+        };
+        let mut column_shapes = BTreeMap::new();
         for (rank, ((column, id), usage)) in ranked.into_iter().enumerate() {
             let shape = || Shape {
                 column: *column,
@@ -191,21 +204,22 @@ fn fold<'a>(graph: &'a Graph<'a>) -> Vec<Shape<'a>> {
             };
             let Shape {
                 ids, usage: sum, ..
-            } = rest
+            } = column_shapes
                 .entry((rank.min(kept), usage.reach()))
                 .or_insert_with(shape);
+
             ids.push(id.as_str());
             sum.sessions.extend(&usage.sessions);
-            (sum.reached, sum.blocked) = (sum.reached + usage.reached, sum.blocked + usage.blocked);
-            (sum.ran_despite_block, sum.is_start) = (
-                sum.ran_despite_block + usage.ran_despite_block,
-                sum.is_start || usage.is_start,
-            );
-            (sum.classification, sum.person) =
-                (sum.classification.max(usage.classification), usage.person);
+            sum.reached += usage.reached;
+            sum.blocked += usage.blocked;
+            sum.ran_despite_block += usage.ran_despite_block;
+            sum.is_start |= usage.is_start;
+            sum.classification = sum.classification.max(usage.classification);
+            sum.person = usage.person;
         }
-        shapes.extend(rest.into_values());
+        shapes.extend(column_shapes.into_values());
     }
+
     shapes
 }
 
@@ -217,16 +231,18 @@ fn rows(
     segments: &BTreeMap<(Slot, Slot), Option<Reach>>,
     height_of: impl Fn(&Slot) -> usize,
 ) -> (BTreeMap<Slot, usize>, usize) {
-    let (mut middles, mut heights) = (BTreeMap::<Slot, usize>::new(), Vec::new());
+    let mut middles = BTreeMap::<Slot, usize>::new();
+    let mut heights = Vec::new();
     for column in 0..columns {
         let mut slots: Vec<_> = homes
             .iter()
             .chain(segments.keys().map(|(_, to)| to))
-            .filter(|it| it.0 == column)
+            .filter(|slot| slot.0 == column)
             .copied()
             .collect();
         slots.sort_unstable();
         slots.dedup();
+
         slots.sort_by_cached_key(|slot| {
             let before: Vec<_> = segments
                 .keys()
@@ -240,6 +256,7 @@ fn rows(
                 .checked_div(before.len())
                 .unwrap_or(usize::MAX)
         });
+
         let mut top = 0;
         for slot in slots {
             middles.insert(slot, top + height_of(&slot) / 2);
@@ -247,10 +264,11 @@ fn rows(
         }
         heights.push(top);
     }
+
     let height = heights.iter().copied().max().unwrap_or(0);
-    middles.iter_mut().for_each(|((column, _), middle)| {
-        *middle += (height - heights.get(*column).copied().unwrap_or(0)) / 2
-    });
+    for ((column, _), middle) in &mut middles {
+        *middle += (height - heights.get(*column).copied().unwrap_or(0)) / 2;
+    }
     (middles, height)
 }
 

@@ -59,9 +59,13 @@ impl Usage<'_> {
 
 impl<'a> Graph<'a> {
     pub(super) fn new(lineage: &'a LiveLineage) -> Self {
-        let (mut graph, mut agents) = (Self::default(), BTreeMap::<&str, Node>::new());
-        let tree =
-            lineage.tree(|_, session| !session.above().any(|it| lineage.sessions.contains_key(it)));
+        let mut graph = Self::default();
+        let mut agents = BTreeMap::<&str, Node>::new();
+        let tree = lineage.tree(|_, session| {
+            !session
+                .above()
+                .any(|above| lineage.sessions.contains_key(above))
+        });
         for (depth, id, session) in &tree {
             let column = [Column::Agent, Column::SubAgent]
                 .get(*depth)
@@ -71,29 +75,38 @@ impl<'a> Graph<'a> {
             // A sub-agent acts for the person of its parent, unless it names another.
             let inherits = session
                 .above()
-                .filter_map(|it| lineage.sessions.get(it))
+                .filter_map(|above| lineage.sessions.get(above))
                 .any(|above| above.initiator == session.initiator);
-            graph.delegate(session.initiator.as_ref().filter(|_| !inherits), &agent, id);
+            let person = if inherits {
+                None
+            } else {
+                session.initiator.as_ref()
+            };
+            graph.delegate(person, &agent, id);
             agents.insert(id, agent);
         }
+
         for (_, id, session) in &tree {
             session
                 .above()
                 .for_each(|above| graph.link(agents.get(above.as_str()), agents.get(id), None));
         }
+
+        // An outcome that belongs to an intent is drawn with that intent.
         let paired: BTreeSet<_> = lineage
             .entries
             .values()
-            .filter_map(|it| Some(lineage.action(it).value.outcome?.index))
+            .filter_map(|entry| Some(lineage.action(entry).value.outcome?.index))
             .collect();
         // A call that several sources report is drawn once.
         for entry in lineage
             .entries
             .values()
-            .filter(|it| !paired.contains(&it.index.0) && it.same_call_as().is_none())
+            .filter(|entry| !paired.contains(&entry.index.0) && entry.same_call_as().is_none())
         {
             graph.add(lineage, entry, &agents);
         }
+
         for ((column, id), usage) in &mut graph.nodes {
             let dimension = match column {
                 Column::Person => Dimension::Principal,
@@ -105,7 +118,7 @@ impl<'a> Graph<'a> {
                 .reached
                 .get(&dimension)
                 .and_then(|all| all.get(id))
-                .map_or_else(Default::default, |it| it.classification);
+                .map_or_else(Default::default, |reached| reached.classification);
             usage.is_start = lineage
                 .starts
                 .iter()
@@ -116,6 +129,7 @@ impl<'a> Graph<'a> {
                     (start, own) => start == own && key.value == *id,
                 });
         }
+
         graph
     }
 
@@ -132,59 +146,69 @@ impl<'a> Graph<'a> {
         else {
             return;
         };
+
         let accessed = |outcome: &v1::ActionOutcome| -> Vec<_> {
             outcome
                 .accesses
                 .iter()
-                .filter_map(|it| {
+                .filter_map(|access| {
                     Some((
-                        it.resource.as_ref()?.uri.clone(),
-                        it.status() == OutcomeStatus::Denied,
+                        access.resource.as_ref()?.uri.clone(),
+                        access.status() == OutcomeStatus::Denied,
                     ))
                 })
                 .collect()
         };
-        // These report what has happened, so their verdict stopped nothing.
+        // An access or the use of a credential reports what has already happened, so its verdict
+        // stopped nothing.
         let happened = if is_blocked(entry) {
             Reach::RanDespiteBlock
         } else {
             Reach::Reached
         };
+
         let (tool, reach, resources): (_, _, Vec<(String, bool)>) = match body {
             Body::ActionIntent(intent) => {
                 let action = lineage.action(entry).value;
-                let tool = intent.tool.as_ref().filter(|it| !it.name.is_empty());
-                let tool = tool.map(|it| {
-                    if it.server_id.is_empty() {
-                        it.name.clone()
+                let tool = intent.tool.as_ref().filter(|tool| !tool.name.is_empty());
+                let tool = tool.map(|tool| {
+                    if tool.server_id.is_empty() {
+                        tool.name.clone()
                     } else {
-                        format!("{}/{}", it.server_id, it.name)
+                        format!("{}/{}", tool.server_id, tool.name)
                     }
                 });
-                let named = intent.resources.iter().map(|it| (it.uri.clone(), false));
-                (
-                    tool,
-                    action.reach(),
-                    named
-                        .chain(action.outcome.iter().flat_map(|it| accessed(it.report)))
-                        .collect(),
-                )
+                let named = intent
+                    .resources
+                    .iter()
+                    .map(|resource| (resource.uri.clone(), false));
+                let reach = action.reach();
+                let reported = action
+                    .outcome
+                    .iter()
+                    .flat_map(|outcome| accessed(outcome.report));
+                (tool, reach, named.chain(reported).collect())
             }
-            Body::ActionOutcome(it) => (
-                None,
-                if it.status() == OutcomeStatus::Denied {
+            Body::ActionOutcome(outcome) => {
+                let reach = if outcome.status() == OutcomeStatus::Denied {
                     Reach::Blocked
                 } else {
                     Reach::Reached
-                },
-                accessed(it),
-            ),
-            Body::DataAccess(it) => (
+                };
+                (None, reach, accessed(outcome))
+            }
+            Body::DataAccess(access) => (
                 None,
                 happened,
-                it.resource
+                access
+                    .resource
                     .iter()
-                    .map(|on| (on.uri.clone(), it.status() == OutcomeStatus::Denied))
+                    .map(|resource| {
+                        (
+                            resource.uri.clone(),
+                            access.status() == OutcomeStatus::Denied,
+                        )
+                    })
                     .collect(),
             ),
             Body::MemoryAccess(_) | Body::CredentialUsed(_) => {
@@ -194,58 +218,55 @@ impl<'a> Graph<'a> {
                     .filter(|key| key.dimension == Dimension::Resource);
                 (None, happened, keys.map(|key| (key.value, false)).collect())
             }
-            Body::HandedOff(it) => {
+            Body::HandedOff(handoff) => {
                 return self.link(
                     agents.get(session_of(entry)),
-                    agents.get(it.to_session_id.as_str()),
+                    agents.get(handoff.to_session_id.as_str()),
                     None,
                 );
             }
             _ => return,
         };
+
         let mut from = agents.get(session_of(entry)).cloned().unwrap_or_else(|| {
-            let by = event.attribution.as_ref();
-            let agent = self.actor(
-                (
-                    Column::Agent,
-                    by.and_then(|it| it.agent.as_ref())
-                        .map_or_else(String::new, |it| it.agent_id.clone()),
-                ),
-                "",
-            );
-            self.delegate(by.and_then(|it| it.initiator.as_ref()), &agent, "");
+            let attribution = event.attribution.as_ref();
+            let agent_id = attribution
+                .and_then(|attribution| attribution.agent.as_ref())
+                .map_or_else(String::new, |agent| agent.agent_id.clone());
+            let initiator = attribution.and_then(|attribution| attribution.initiator.as_ref());
+
+            let agent = self.actor((Column::Agent, agent_id), "");
+            self.delegate(initiator, &agent, "");
             agent
         });
         if let Some(tool) = tool {
             from = self.call(&from, (Column::Tool, tool), reach);
         }
+
         // What an outcome says about a resource comes later, and replaces what its intent says.
-        for (uri, is_denied) in resources
+        let resources: BTreeMap<_, _> = resources
             .into_iter()
             .filter(|(uri, _)| !uri.is_empty())
-            .collect::<BTreeMap<_, _>>()
-        {
-            self.call(
-                &from,
-                (Column::Data, uri),
-                if is_denied { Reach::Blocked } else { reach },
-            );
+            .collect();
+        for (uri, is_denied) in resources {
+            let reach = if is_denied { Reach::Blocked } else { reach };
+            self.call(&from, (Column::Data, uri), reach);
         }
     }
 
     fn actor(&mut self, node: Node, session: &'a str) -> Node {
-        self.nodes
-            .entry(node.clone())
-            .or_default()
-            .sessions
-            .extend(Some(session).filter(|it| !it.is_empty()));
+        let usage = self.nodes.entry(node.clone()).or_default();
+        if !session.is_empty() {
+            usage.sessions.insert(session);
+        }
         node
     }
 
     fn delegate(&mut self, person: Option<&'a v1::Principal>, agent: &Node, session: &'a str) {
-        let Some(person) = person.filter(|it| !it.subject.is_empty()) else {
+        let Some(person) = person.filter(|person| !person.subject.is_empty()) else {
             return;
         };
+
         let node = self.actor((Column::Person, principal_key(person)), session);
         self.link(Some(&node), Some(agent), None);
         self.nodes.entry(node).or_default().person = Some(person);

@@ -29,11 +29,35 @@ pub(super) fn show(
     outlets: &Loadable<OutletList>,
 ) -> Markup {
     html! {
-        p { "Begun " (html::time(containment.began_unix_ns)) " by " (html::text(&containment.ordered_by())) ": " (html::text(&containment.reason)) }
-        @if !containment.is_in_force() { (note(Tone::Open, html::text(&format!("This containment was {}", containment.state_label())))) }
+        p {
+            "Begun " (html::time(containment.began_unix_ns)) " by "
+            (html::text(&containment.ordered_by())) ": " (html::text(&containment.reason))
+        }
+        @if !containment.is_in_force() {
+            (note(
+                Tone::Open,
+                html::text(&format!(
+                    "This containment was {}",
+                    containment.state_label()
+                )),
+            ))
+        }
         div.columns {
-            div { h3 { "Outlet deliveries" } (outlets.show(|all| deliveries(effect, containment, &session.cloned().unwrap_or_default(), all))) }
-            div { h3 { "Ran despite the block" } (violations(at, effect)) }
+            div {
+                h3 { "Outlet deliveries" }
+                (outlets.show(|all| {
+                    deliveries(
+                        effect,
+                        containment,
+                        &session.cloned().unwrap_or_default(),
+                        all,
+                    )
+                }))
+            }
+            div {
+                h3 { "Ran despite the block" }
+                (violations(at, effect))
+            }
         }
     }
 }
@@ -45,8 +69,8 @@ fn deliveries(
     outlets: &OutletList,
 ) -> Markup {
     let release = (!containment.is_in_force()).then_some(v1::ContainmentChange::Released);
-    let change = |of: v1::ContainmentChange| v1::Containment {
-        change: of.into(),
+    let change = |kind: v1::ContainmentChange| v1::Containment {
+        change: kind.into(),
         action: containment.action,
         targets: containment.targets.clone(),
         ..Default::default()
@@ -56,16 +80,21 @@ fn deliveries(
         .chain(release)
         .map(change)
         .collect();
+
     let due = |outlet| {
         changes
             .iter()
-            .flat_map(|it| foretell(outlet, it, session))
-            .filter(|it| matches!(it, proofline_ledger::SignalRoute::Here(_)))
+            .flat_map(|change| foretell(outlet, change, session))
+            .filter(|route| matches!(route, proofline_ledger::SignalRoute::Here(_)))
             .count()
     };
+
     // An outlet may have been removed since. Under a kill switch for all tenants, an unlisted one
     // is another tenant's.
-    let is_own = containment.targets.iter().all(|it| it.tenant_id != "*");
+    let is_own = containment
+        .targets
+        .iter()
+        .all(|target| target.tenant_id != "*");
     let mut known: BTreeMap<_, _> = effect
         .deliveries
         .keys()
@@ -76,26 +105,45 @@ fn deliveries(
         status
             .outlet
             .as_ref()
-            .map(|it| (&it.outlet_id, Some((status, due(it)))))
+            .map(|outlet| (&outlet.outlet_id, Some((status, due(outlet)))))
     }));
+
     let rows = html! {
         @for (id, listed) in known {
-            @let answers: Vec<_> = effect.deliveries.values().filter(|it| it.delivery.outlet_id == *id).collect();
+            @let attempts: Vec<_> = effect
+                .deliveries
+                .values()
+                .filter(|attempt| attempt.delivery.outlet_id == *id)
+                .collect();
             tr data-key=(id) {
                 td { (text(id)) }
                 td {
-                    @for DeliveryAttempt { delivery: it, delay_ns: after_ns } in &answers {
-                        div { @if release.is_some() && it.entry_index > containment.released_by_index { "Release: " } (answer(it, *after_ns)) }
+                    @for DeliveryAttempt { delivery, delay_ns } in &attempts {
+                        div {
+                            @if release.is_some()
+                                && delivery.entry_index > containment.released_by_index
+                            {
+                                "Release: "
+                            }
+                            (answer(delivery, *delay_ns))
+                        }
                     }
-                    @if let Some((status, _)) = listed.filter(|(_, due)| answers.len() < *due) {
+                    @if let Some((status, _)) = listed.filter(|(_, due)| attempts.len() < *due) {
                         (badge(Tone::Open, "no delivery recorded")) " " (forecast::problems(status))
-                        @if status.state_by_index > containment.cause_index { "The outlet was registered or changed after the containment." }
-                        @if status.dropped > 0 { " It has dropped " (html::count(status.dropped, "message")) "." }
-                    } @else if answers.is_empty() { span.muted { "Not notified." } }
+                        @if status.state_by_index > containment.cause_index {
+                            "The outlet was registered or changed after the containment."
+                        }
+                        @if status.dropped > 0 {
+                            " It has dropped " (html::count(status.dropped, "message")) "."
+                        }
+                    } @else if attempts.is_empty() {
+                        span.muted { "Not notified." }
+                    }
                 }
             }
         }
     };
+
     table(
         &["Outlet", "Delivery"],
         "No outlets are registered, so no other system was notified.",
@@ -105,14 +153,43 @@ fn deliveries(
 
 fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
     html! {
-        @if !effect.allowed.is_empty() { (note(Tone::Bad, format!("The ledger allowed {} under this containment.", html::count(effect.allowed.len(), "event")))) }
-        @if effect.carried_out.is_empty() { p { "No denied action was reported as run." } } @else {
-            (note(Tone::Bad, html! { strong { (html::count(effect.carried_out.len(), "denied action")) " ran anyway. " } "Stop the agent where it runs." }))
+        @if !effect.allowed.is_empty() {
+            (note(
+                Tone::Bad,
+                format!(
+                    "The ledger allowed {} under this containment.",
+                    html::count(effect.allowed.len(), "event")
+                ),
+            ))
+        }
+        @if effect.carried_out.is_empty() {
+            p { "No denied action was reported as run." }
+        } @else {
+            (note(
+                Tone::Bad,
+                html! {
+                    strong {
+                        (html::count(effect.carried_out.len(), "denied action")) " ran anyway. "
+                    }
+                    "Stop the agent where it runs."
+                },
+            ))
             ul {
-                @for it in effect.carried_out.iter().take(CARRIED_OUT_SHOWN) { li { (at.entry(it.index.0)) " " (text(&it.tool)) " " (text(&it.resource)) } }
+                @for action in effect.carried_out.iter().take(CARRIED_OUT_SHOWN) {
+                    li {
+                        (at.entry(action.index.0)) " " (text(&action.tool)) " "
+                        (text(&action.resource))
+                    }
+                }
             }
         }
-        p.muted { (html::count(effect.blocked(), "event")) " denied" @if !effect.rejected.is_empty() { ", and " (effect.rejected.len()) " rejected after a seal" } "." }
+        p.muted {
+            (html::count(effect.blocked(), "event")) " denied"
+            @if !effect.rejected.is_empty() {
+                ", and " (effect.rejected.len()) " rejected after a seal"
+            }
+            "."
+        }
     }
 }
 
@@ -123,6 +200,9 @@ fn answer(delivery: &v1::OutletDelivery, after_ns: u64) -> Markup {
             v1::DeliveryResult::DeadLetter => (badge(Tone::Bad, "failed permanently")),
             other => (badge(Tone::Bad, format!("failing: {}", words(other)))),
         }
-        @if delivery.http_status != 0 { " HTTP " (delivery.http_status) } " " (text(&delivery.error)) " after " (describe::delay(after_ns))
+        @if delivery.http_status != 0 {
+            " HTTP " (delivery.http_status)
+        }
+        " " (text(&delivery.error)) " after " (describe::delay(after_ns))
     }
 }

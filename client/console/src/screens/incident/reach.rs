@@ -28,20 +28,36 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     if lineage.reached.is_empty() {
         return html::empty(lineage.none("No events."));
     }
+
     let blocked = lineage.attempts.blocked();
     let kinds = |is_blocked: bool| {
         html! {
             @for kind in KINDS {
                 @let names = lineage.reached.get(&kind).into_iter().flatten();
-                @let names: Vec<_> = names.filter(|(name, _)| blocked.get(&kind).is_some_and(|it| it.contains(*name)) == is_blocked).collect();
-                @if !names.is_empty() { (of_kind(at, lineage, kind, &names, is_blocked)) }
+                @let names: Vec<_> = names
+                    .filter(|(name, _)| {
+                        blocked.get(&kind).is_some_and(|keys| keys.contains(*name)) == is_blocked
+                    })
+                    .collect();
+                @if !names.is_empty() {
+                    (of_kind(at, lineage, kind, &names, is_blocked))
+                }
             }
         }
     };
+
     html! {
-        @for quantity in lineage.quantities.total().phrases() { p.lead { strong { (quantity) } @if !lineage.is_complete() { " so far" } } }
+        @for quantity in lineage.quantities.total().phrases() {
+            p.lead {
+                strong { (quantity) }
+                @if !lineage.is_complete() { " so far" }
+            }
+        }
         (kinds(false))
-        @if !blocked.is_empty() { h3 { "Blocked, and never reached" } (kinds(true)) }
+        @if !blocked.is_empty() {
+            h3 { "Blocked, and never reached" }
+            (kinds(true))
+        }
     }
 }
 
@@ -54,28 +70,56 @@ fn of_kind(
 ) -> Markup {
     let mut worst_first = reached.to_vec();
     // Not by count: rows would reorder as events arrive.
-    worst_first.sort_by_key(|(_, it)| Reverse((it.classification, it.allowed > 0)));
+    worst_first.sort_by_key(|(_, usage)| Reverse((usage.classification, usage.allowed > 0)));
+
     let rows = html! {
-        @for (name, it) in worst_first.iter().take(NAMES_SHOWN) {
+        @for (name, usage) in worst_first.iter().take(NAMES_SHOWN) {
             tr data-key=(name) {
-                td { (at.name(kind, name)) @if it.classification != v1::Classification::Unspecified { " " small { (words(it.classification)) } } }
-                td { (html::number(it.allowed)) } td { (html::number(it.refused)) }
+                td {
+                    (at.name(kind, name))
+                    @if usage.classification != v1::Classification::Unspecified {
+                        " "
+                        small { (words(usage.classification)) }
+                    }
+                }
+                td { (html::number(usage.allowed)) }
+                td { (html::number(usage.refused)) }
             }
         }
     };
+
     html! {
         details data-key={ (dimension_name(kind)) @if is_blocked { " blocked" } } {
             summary {
                 strong { (lineage.total(reached.len(), dimension_name(kind))) }
-                @for (class, tone) in [(v1::Classification::Restricted, Tone::Bad), (v1::Classification::Confidential, Tone::Open)] {
-                    @let count = reached.iter().filter(|(_, it)| it.classification == class).count();
-                    @if count > 0 { " " (badge(if is_blocked { Tone::Plain } else { tone }, format!("{} {}", html::number(count), words(class)))) }
+                @for (class, tone) in [
+                    (v1::Classification::Restricted, Tone::Bad),
+                    (v1::Classification::Confidential, Tone::Open),
+                ] {
+                    @let count = reached
+                        .iter()
+                        .filter(|(_, usage)| usage.classification == class)
+                        .count();
+                    @if count > 0 {
+                        " "
+                        (badge(
+                            if is_blocked { Tone::Plain } else { tone },
+                            format!("{} {}", html::number(count), words(class)),
+                        ))
+                    }
                 }
             }
             (table(&["Name", "Allowed events", "Blocked events"], "", rows))
             @if reached.len() > NAMES_SHOWN {
-                @let starts = lineage.starts.iter().fold(QueryParams::default(), |params, key| params.and(dimension_name(key.dimension), &key.value));
-                p { a href=(at.address("/lineage", &trace::below(starts))) { "View all in Lineage" } }
+                @let starts = lineage
+                    .starts
+                    .iter()
+                    .fold(QueryParams::default(), |params, key| {
+                        params.and(dimension_name(key.dimension), &key.value)
+                    });
+                p {
+                    a href=(at.address("/lineage", &trace::below(starts))) { "View all in Lineage" }
+                }
             }
         }
     }

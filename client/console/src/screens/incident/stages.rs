@@ -13,30 +13,60 @@ use crate::{
 
 pub(super) fn show(at: &RequestContext, incident: &Incident) -> Markup {
     let notes = || incident.steps.iter().filter(|step| !step.note.is_empty());
+    let next_stage = STAGES
+        .into_iter()
+        .find(|(_, stage)| incident.next_stage() == Some(*stage));
+
     html! {
         ol.stages {
             @for (_, stage) in STAGES {
                 @let reached = incident.steps.iter().find(|step| step.stage() == stage);
-                li.reached[reached.is_some()] aria-current=[(incident.next_stage() == Some(stage)).then_some("step")] {
+                li.reached[reached.is_some()]
+                    aria-current=[(incident.next_stage() == Some(stage)).then_some("step")]
+                {
                     strong { (html::label(stage)) }
                     small.muted {
-                        @if let Some(step) = reached { a href=(at.link("/entry", "index", step.index)) { (html::ago(step.at_unix_ns)) } }
-                        @else if incident.next_stage() == Some(stage) { "next" }
+                        @if let Some(step) = reached {
+                            a href=(at.link("/entry", "index", step.index)) {
+                                (html::ago(step.at_unix_ns))
+                            }
+                        } @else if incident.next_stage() == Some(stage) {
+                            "next"
+                        }
                     }
                 }
             }
         }
+
         @if notes().next().is_some() {
             dl {
-                @for step in notes() { dt { (html::label(step.stage())) } dd { (text(&step.note)) } }
-                @if incident.cause() != IncidentCause::Unspecified { dt { "Cause" } dd { (words(incident.cause())) } }
+                @for step in notes() {
+                    dt { (html::label(step.stage())) }
+                    dd { (text(&step.note)) }
+                }
+                @if incident.cause() != IncidentCause::Unspecified {
+                    dt { "Cause" }
+                    dd { (words(incident.cause())) }
+                }
             }
         }
-        @if let Some((name, next)) = STAGES.into_iter().find(|(_, stage)| incident.next_stage() == Some(*stage)) {
-            @let address = at.address("/decide", &QueryParams::of("do", "advance").and("id", &incident.incident_id).and("stage", name));
+
+        @if let Some((name, next)) = next_stage {
+            @let query = QueryParams::of("do", "advance")
+                .and("id", &incident.incident_id)
+                .and("stage", name);
+            @let address = at.address("/decide", &query);
             div.actions {
-                a.button.primary href=(address) { @if next == IncidentStage::Closed { "Close incident" } @else { "Mark as " (words(next)) } }
-                @if let Some(deadline) = incident.deadline() { span.muted { (html::due(deadline)) } }
+                a.button.primary href=(address) {
+                    @if next == IncidentStage::Closed {
+                        "Close incident"
+                    } @else {
+                        "Mark as " (words(next))
+                    }
+                }
+                @if let Some(deadline) = incident.deadline() {
+                    span.muted { (html::due(deadline)) }
+                }
             }
         }
     }

@@ -49,14 +49,14 @@ impl Attention {
         severe: &[Ranked],
         coverage: Option<&Coverage>,
     ) -> Markup {
-        let is_silent = |it: &&CollectorActivity| {
-            now_ns().saturating_sub(it.count.last_unix_ns) > SILENCE_MAX_NS
+        let is_silent = |collector: &&CollectorActivity| {
+            now_ns().saturating_sub(collector.count.last_unix_ns) > SILENCE_MAX_NS
         };
         let mut items: Vec<_> = self
             .pending
             .get()
             .into_iter()
-            .flat_map(|it| it.0.values())
+            .flat_map(|pending| pending.0.values())
             .map(Item::Approval)
             .collect();
         items.extend(
@@ -70,7 +70,7 @@ impl Attention {
             self.containment
                 .get()
                 .into_iter()
-                .flat_map(|it| &it.containments)
+                .flat_map(|index| &index.containments)
                 .map(Item::Containment),
         );
         items.extend(severe.iter().map(Item::Finding));
@@ -82,7 +82,9 @@ impl Attention {
                 .filter(is_silent)
                 .map(Item::SilentCollector),
         );
-        items.sort_by_key(|it| Reverse(it.unix_ns()));
+        items.sort_by_key(|item| Reverse(item.unix_ns()));
+
+        // A source that has loaded renders nothing here, so only the notices of the others remain.
         let unanswered = [
             self.pending.show(nothing),
             self.incidents.show(nothing),
@@ -91,24 +93,46 @@ impl Attention {
         ];
         let mut unanswered: Vec<_> = unanswered
             .into_iter()
-            .filter(|it| !it.0.is_empty())
+            .filter(|notice| !notice.0.is_empty())
             .collect();
         unanswered.dedup_by(|one, other| one.0 == other.0);
+
         let body = html! {
-            @if self.collectors.get().is_some_and(Vec::is_empty) { (html::note(Tone::Open, "No collectors, so nothing is recorded.")) }
-            @if !items.is_empty() { ul.feed { @for item in items.iter().take(ITEMS_MAX) { (item.show(at)) } } }
-            @if items.len() > ITEMS_MAX {
-                p.muted {
-                    "The newest " (ITEMS_MAX) " of " (html::number(items.len())) ". See all " a href=(at.address("/approvals", &QueryParams::default())) { "approvals" }
-                    ", and all " a href=(at.address("/incidents", &QueryParams::default())) { "incidents and containments" } "."
+            @if self.collectors.get().is_some_and(Vec::is_empty) {
+                (html::note(Tone::Open, "No collectors, so nothing is recorded."))
+            }
+            @if !items.is_empty() {
+                ul.feed {
+                    @for item in items.iter().take(ITEMS_MAX) {
+                        (item.show(at))
+                    }
                 }
             }
-            @for problem in &unanswered { (problem) }
-            @if unanswered.is_empty() && !coverage.is_some_and(Coverage::is_complete) { p.muted { "Severe findings may be missing: the index does not have every entry." } }
-            @else if unanswered.is_empty() && items.is_empty() {
-                (html::blank(Icon::Approval, "Nothing needs attention", "No pending approvals, open incidents, containments, severe findings or silent collectors."))
+            @if items.len() > ITEMS_MAX {
+                p.muted {
+                    "The newest " (ITEMS_MAX) " of " (html::number(items.len())) ". See all "
+                    a href=(at.address("/approvals", &QueryParams::default())) { "approvals" }
+                    ", and all "
+                    a href=(at.address("/incidents", &QueryParams::default())) {
+                        "incidents and containments"
+                    }
+                    "."
+                }
+            }
+            @for problem in &unanswered {
+                (problem)
+            }
+            @if unanswered.is_empty() && !coverage.is_some_and(Coverage::is_complete) {
+                p.muted { "Severe findings may be missing: the index does not have every entry." }
+            } @else if unanswered.is_empty() && items.is_empty() {
+                (html::blank(
+                    Icon::Approval,
+                    "Nothing needs attention",
+                    "No pending approvals, open incidents, containments, severe findings or silent collectors.",
+                ))
             }
         };
+
         html::panel("Needs attention", self.pending.basis(), body)
     }
 }
@@ -120,11 +144,11 @@ fn nothing<T>(_: &T) -> Markup {
 impl Item<'_> {
     fn unix_ns(&self) -> u64 {
         match self {
-            Self::Approval(it) => it.asked_unix_ns,
-            Self::Incident(it) => it.opened().map_or(0, |step| step.at_unix_ns),
-            Self::Containment(it) => it.began_unix_ns,
-            Self::Finding(it) => it.counts.last_unix_ns,
-            Self::SilentCollector(it) => it.count.last_unix_ns,
+            Self::Approval(request) => request.asked_unix_ns,
+            Self::Incident(incident) => incident.opened().map_or(0, |step| step.at_unix_ns),
+            Self::Containment(containment) => containment.began_unix_ns,
+            Self::Finding(rule) => rule.counts.last_unix_ns,
+            Self::SilentCollector(collector) => collector.count.last_unix_ns,
         }
     }
 
@@ -138,43 +162,65 @@ impl Item<'_> {
             html! {
                 li data-key=(key) {
                     span class={ "mark " (tone) } { (icon) }
-                    div { a.title href=(address) { (title.render()) } div.muted { (detail) } }
-                    @if self.unix_ns() > 0 { small.muted { (html::ago(self.unix_ns())) } }
+                    div {
+                        a.title href=(address) { (title.render()) }
+                        div.muted { (detail) }
+                    }
+                    @if self.unix_ns() > 0 {
+                        small.muted { (html::ago(self.unix_ns())) }
+                    }
                 }
             }
         };
+
         match self {
-            Self::Approval(it) => row(
-                &it.intent_index.to_string(),
-                if it.is_pending() {
+            Self::Approval(request) => row(
+                &request.intent_index.to_string(),
+                if request.is_pending() {
                     Tone::Open
                 } else {
                     Tone::Plain
                 },
                 Icon::Waiting,
-                at.link("/approvals", "entry", it.intent_index),
-                &html! { "Approval: " (text(&it.call.tool)) },
-                html! { (text(&it.agent_id)) " for " (at.person_name(it.requester.as_ref())) @if !it.is_pending() { " · no longer pending" } },
+                at.link("/approvals", "entry", request.intent_index),
+                &html! { "Approval: " (text(&request.call.tool)) },
+                html! {
+                    (text(&request.agent_id)) " for " (at.person_name(request.requester.as_ref()))
+                    @if !request.is_pending() { " · no longer pending" }
+                },
             ),
-            Self::Incident(it) => row(
-                &format!("incident {}", it.incident_id),
+            Self::Incident(incident) => row(
+                &format!("incident {}", incident.incident_id),
                 Tone::Bad,
                 Icon::Incident,
-                at.link("/incident", "id", &it.incident_id),
-                &html! { "Incident: " (text(&it.title)) },
-                html! { (html::severity(it.severity())) " Next stage: " (words(it.next())) @if let Some(deadline) = it.deadline() { ", " (html::due(deadline)) } },
+                at.link("/incident", "id", &incident.incident_id),
+                &html! { "Incident: " (text(&incident.title)) },
+                html! {
+                    (html::severity(incident.severity())) " Next stage: " (words(incident.next()))
+                    @if let Some(deadline) = incident.deadline() {
+                        ", " (html::due(deadline))
+                    }
+                },
             ),
-            Self::Containment(it) => row(
-                &format!("containment {}", it.containment_id),
-                if it.is_in_force() {
+            Self::Containment(containment) => row(
+                &format!("containment {}", containment.containment_id),
+                if containment.is_in_force() {
                     Tone::Bad
                 } else {
                     Tone::Plain
                 },
                 Icon::Blocked,
-                at.link("/incident", "containment", it.containment_id),
-                &html! { "Contained: " @if let Some(target) = it.subject() { (html::target(target)) } },
-                html! { (text(&it.reason)) @if !it.is_in_force() { " · released" } },
+                at.link("/incident", "containment", containment.containment_id),
+                &html! {
+                    "Contained: "
+                    @if let Some(target) = containment.subject() {
+                        (html::target(target))
+                    }
+                },
+                html! {
+                    (text(&containment.reason))
+                    @if !containment.is_in_force() { " · released" }
+                },
             ),
             Self::Finding(Ranked { name, counts }) => row(
                 &format!("rule {name}"),
@@ -182,14 +228,17 @@ impl Item<'_> {
                 Icon::Rule,
                 at.link("/incident", "entry", counts.last_index),
                 &html! { "Finding: " (text(name)) },
-                html! { (html::severity(counts.severity)) " " (html::count(counts.findings, "time")) " in the last day" },
+                html! {
+                    (html::severity(counts.severity)) " " (html::count(counts.findings, "time"))
+                    " in the last day"
+                },
             ),
-            Self::SilentCollector(it) => row(
-                &format!("collector {}", it.registration.collector_id),
+            Self::SilentCollector(collector) => row(
+                &format!("collector {}", collector.registration.collector_id),
                 Tone::Open,
                 Icon::Cluster,
-                at.address_of(Dimension::Collector, &it.registration.collector_id),
-                &html! { "Silent collector: " (text(&it.registration.collector_id)) },
+                at.address_of(Dimension::Collector, &collector.registration.collector_id),
+                &html! { "Silent collector: " (text(&collector.registration.collector_id)) },
                 html! { "No entry in the last " (html::duration(SILENCE_MAX_NS)) },
             ),
         }

@@ -55,17 +55,15 @@ impl RecentUnasked {
                 later: 0,
             })
         };
+
         if reporters.targets.is_empty() {
             return Ok(over(0, UnaskedCount::NoTargets));
         }
+
         for window_s in WINDOWS_S {
             let since = loaded_ns - window_s * SECOND_NS;
-            match views::lineage::count(&reporters.targets, since, at.connection())
-                .await?
-                .iter()
-                .map(|it| it.recent)
-                .sum()
-            {
+            let counts = views::lineage::count(&reporters.targets, since, at.connection()).await?;
+            match counts.iter().map(|count| count.recent).sum() {
                 0 if window_s == WINDOWS_S[0] => {
                     return Ok(over(window_s, UnaskedCount::NoReports));
                 }
@@ -91,6 +89,7 @@ impl RecentUnasked {
                 _ => (),
             }
         }
+
         Ok(over(WINDOWS_S[0], UnaskedCount::TooMany))
     }
 
@@ -113,37 +112,62 @@ impl RecentUnasked {
         let window = html::duration(self.window_ns);
         html! {
             @match &self.count {
-                UnaskedCount::NoTargets => (html::empty("No collector reports for a target system, so an agent that skips authorization is not detected.")),
-                UnaskedCount::NoReports => (html::empty(&format!("No reports from target systems in the last {window}."))),
-                UnaskedCount::TooMany => (html::note(Tone::Open, "Not counted: there are too many entries for this page. The command below counts them.")),
+                UnaskedCount::NoTargets => (html::empty(
+                    "No collector reports for a target system, so an agent that skips authorization is not detected.",
+                )),
+                UnaskedCount::NoReports => (html::empty(&format!(
+                    "No reports from target systems in the last {window}."
+                ))),
+                UnaskedCount::TooMany => (html::note(
+                    Tone::Open,
+                    "Not counted: there are too many entries for this page. The command below counts them.",
+                )),
                 UnaskedCount::Of(found) => {
                     p {
-                        strong { (number(found.accesses.len())) " without authorization" } " of " (number(found.reported.0)) " that targets reported in the last "
-                        (window) "; " (number(found.of_unregistered_agents.0)) " by unregistered agents. "
+                        strong { (number(found.accesses.len())) " without authorization" }
+                        " of " (number(found.reported.0)) " that targets reported in the last "
+                        (window) "; " (number(found.of_unregistered_agents.0))
+                        " by unregistered agents. "
                         @if found.accesses.len() > ROWS_MAX { "The command below lists all." }
                     }
-                    @if let Some(gap) = &found.gap { (html::note(Tone::Open, format!("Incomplete: {gap}."))) }
-                    @if !found.accesses.is_empty() { (rows(at, found)) }
+                    @if let Some(gap) = &found.gap {
+                        (html::note(Tone::Open, format!("Incomplete: {gap}.")))
+                    }
+                    @if !found.accesses.is_empty() {
+                        (rows(at, found))
+                    }
                 }
             }
-            @if self.later > 0 { p { (number(self.later)) " reported since. " a href=(at.refresh_address()) { "Recount" } } }
+            @if self.later > 0 {
+                p {
+                    (number(self.later)) " reported since. "
+                    a href=(at.refresh_address()) { "Recount" }
+                }
+            }
         }
     }
 }
 
 fn rows(at: &RequestContext, found: &UnexplainedAccesses) -> Markup {
     let rows = html! {
-        @for it in found.accesses.iter().take(ROWS_MAX) {
+        @for access in found.accesses.iter().take(ROWS_MAX) {
             tr {
-                td.tight { (at.entry(it.index.0)) }
+                td.tight { (at.entry(access.index.0)) }
                 td {
-                    @if it.actor == ActorKind::Unnamed { "not named" } @else { (at.name(Dimension::Agent, &it.agent_id)) }
-                    @if it.actor == ActorKind::Unregistered { " " (badge(Tone::Bad, "unregistered")) }
+                    @if access.actor == ActorKind::Unnamed {
+                        "not named"
+                    } @else {
+                        (at.name(Dimension::Agent, &access.agent_id))
+                    }
+                    @if access.actor == ActorKind::Unregistered {
+                        " " (badge(Tone::Bad, "unregistered"))
+                    }
                 }
-                td { (text(&it.resource)) }
-                td { (time(it.happened_unix_ns.0)) }
+                td { (text(&access.resource)) }
+                td { (time(access.happened_unix_ns.0)) }
             }
         }
     };
+
     table(&["Entry", "Agent", "Resource", "Happened"], "", rows)
 }

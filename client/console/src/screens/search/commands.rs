@@ -25,7 +25,7 @@ pub(super) struct CommandSearch(Option<Loadable<SearchResult>>);
 
 fn days(at: &RequestContext) -> u64 {
     DAYS.into_iter()
-        .find(|it| it.to_string() == at.query.text("days"))
+        .find(|days| days.to_string() == at.query.text("days"))
         .unwrap_or(DAYS[0])
 }
 
@@ -52,34 +52,54 @@ impl CommandSearch {
 
     pub(super) fn show(&self, at: &RequestContext) -> Markup {
         if let Some(found) = &self.0 {
-            return found.panel(TITLE, |it| html! { (results(at, it)) (longer(at)) });
+            return found.panel(TITLE, |result| {
+                html! {
+                    (results(at, result))
+                    (longer(at))
+                }
+            });
         }
+
         let back = at.part("page", 0);
         let offer = html! {
             @if at.roles.reads_payloads(&at.tenant) {
                 form.actions method="post" action="/content" data-key=(back) {
-                    (html::hidden(&QueryParams::of("view", &at.view).and("tenant", &at.tenant).and("back", &back)))
-                    button { "Search the last " (days(at)) " days" } span.muted { "The log records that you searched, but not for what." }
+                    (html::hidden(
+                        &QueryParams::of("view", &at.view)
+                            .and("tenant", &at.tenant)
+                            .and("back", &back),
+                    ))
+                    button { "Search the last " (days(at)) " days" }
+                    span.muted { "The log records that you searched, but not for what." }
                 }
-            } @else { (html::empty("You may not read this tenant's content.")) }
+            } @else {
+                (html::empty("You may not read this tenant's content."))
+            }
         };
+
         html::panel(TITLE, html! {}, offer)
     }
 }
 
 fn results(at: &RequestContext, found: &SearchResult) -> Markup {
     let rows = html! {
-        @for it in &found.matches {
-            tr data-key=(it.index) {
-                td { (at.entry(it.index.0)) } td { (parse_time(&it.time).map_or_else(|| text(&it.time), html::time)) } td { (at.name(Dimension::Session, &it.session)) }
+        @for hit in &found.matches {
+            tr data-key=(hit.index) {
+                td { (at.entry(hit.index.0)) }
+                td { (parse_time(&hit.time).map_or_else(|| text(&hit.time), html::time)) }
+                td { (at.name(Dimension::Session, &hit.session)) }
                 td {
-                    (html::text_or(it.tool.as_deref().unwrap_or_default(), "prompt"))
-                    @if it.verdict == "DENY" { " " (badge(Tone::Bad, "denied")) }
-                    br; code { (text(&it.excerpt)) }
+                    (html::text_or(hit.tool.as_deref().unwrap_or_default(), "prompt"))
+                    @if hit.verdict == "DENY" {
+                        " " (badge(Tone::Bad, "denied"))
+                    }
+                    br;
+                    code { (text(&hit.excerpt)) }
                 }
             }
         }
     };
+
     let none = format!(
         "No match in {} of the last {} days.",
         html::count(found.searched.0, "text"),
@@ -93,8 +113,9 @@ fn results(at: &RequestContext, found: &SearchResult) -> Markup {
 
 fn longer(at: &RequestContext) -> Markup {
     html! {
-        @if let Some(more) = DAYS.into_iter().find(|it| *it > days(at)) {
-            p { a href=(at.address("/search", &QueryParams::of("q", at.query.text("q")).and("days", more))) { "Extend to " (more) " days" } }
+        @if let Some(more) = DAYS.into_iter().find(|longer| *longer > days(at)) {
+            @let query = QueryParams::of("q", at.query.text("q")).and("days", more);
+            p { a href=(at.address("/search", &query)) { "Extend to " (more) " days" } }
         }
     }
 }

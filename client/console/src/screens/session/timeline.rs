@@ -59,15 +59,18 @@ pub(super) struct Details<'a> {
 
 impl<'a> Timeline<'a> {
     pub(super) fn new(lineage: &'a LineageTrace, tenant: &str, id: &str) -> Self {
-        let tree = lineage.tree(|of, _| of == id);
-        let (mut children, mut path) = (BTreeMap::<&str, Vec<&str>>::new(), Vec::new());
+        let tree = lineage.tree(|session, _| session == id);
+
+        let mut children = BTreeMap::<&str, Vec<&str>>::new();
+        let mut path = Vec::new();
         for (depth, session, _) in &tree {
             path.truncate(*depth);
-            path.last()
-                .into_iter()
-                .for_each(|parent| children.entry(*parent).or_default().push(session));
+            if let Some(parent) = path.last() {
+                children.entry(*parent).or_default().push(session);
+            }
             path.push(*session);
         }
+
         let mut entries: BTreeMap<_, Vec<_>> = tree
             .iter()
             .map(|(_, session, _)| (*session, Vec::new()))
@@ -77,20 +80,21 @@ impl<'a> Timeline<'a> {
                 entry_core::Body::Containment(change) => change
                     .targets
                     .first()
-                    .filter(|it| it.kind() == TargetKind::Session),
+                    .filter(|target| target.kind() == TargetKind::Session),
                 _ => None,
             };
-            entries
-                .get_mut(contained.map_or(session_of(entry), |it| &it.id))
-                .into_iter()
-                .for_each(|own| own.push(entry));
+            let session = contained.map_or(session_of(entry), |target| &target.id);
+            if let Some(own) = entries.get_mut(session) {
+                own.push(entry);
+            }
         }
+
         let times = || {
             entries
                 .values()
                 .flatten()
-                .filter(|it| it.event.is_some())
-                .map(|it| happened(it))
+                .filter(|entry| entry.event.is_some())
+                .map(|entry| happened(entry))
         };
         let mut timeline = Self {
             lineage,
@@ -111,7 +115,7 @@ impl<'a> Timeline<'a> {
     pub(super) fn gaps(&self) -> usize {
         self.rows
             .iter()
-            .filter(|it| matches!(it.step, Step::Gap { .. }))
+            .filter(|row| matches!(row.step, Step::Gap { .. }))
             .count()
     }
 
@@ -128,64 +132,65 @@ impl<'a> Timeline<'a> {
     ) {
         let own = self.entries.get(id).cloned().unwrap_or_default();
         let shown = self.with_own_row(&own);
-        let mut watched = WatchCoverage::default();
-        own.iter().for_each(|entry| watched.add(entry));
+
+        let mut coverage = WatchCoverage::default();
+        own.iter().for_each(|entry| coverage.add(entry));
         // Until the last page is read, an apparent silence of a connector is not a gap.
         if self.lineage.is_complete() {
-            watched.read_at(now_ns());
+            coverage.read_at(now_ns());
         }
-        // By the number of own rows before them.
-        let (mut gaps, mut nested) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
-        for gap in watched.gaps(&(tenant.to_owned(), id.to_owned())) {
+
+        // Gaps and sub-agents are both keyed by the number of the session's own rows before them.
+        let mut gaps = BTreeMap::<_, Vec<_>>::new();
+        for gap in coverage.gaps(&(tenant.to_owned(), id.to_owned())) {
             let before = shown
                 .iter()
-                .rposition(|it| happened(it) <= gap.from_unix_ns)
-                .map_or(0, |it| it + 1);
+                .rposition(|entry| happened(entry) <= gap.from_unix_ns)
+                .map_or(0, |position| position + 1);
             gaps.entry(before).or_default().push(Step::Gap {
                 from_unix_ns: gap.from_unix_ns,
                 to_unix_ns: gap.to_unix_ns,
             });
         }
+
+        let mut nested = BTreeMap::<_, Vec<_>>::new();
         let spawned = |(position, entry): (usize, &&'a LogEntry)| match event_body(entry) {
-            Some(Body::SubAgentSpawned(it)) => Some((it.child_session_id.as_str(), position + 1)),
+            Some(Body::SubAgentSpawned(spawn)) => {
+                Some((spawn.child_session_id.as_str(), position + 1))
+            }
             _ => None,
         };
+        // Reversed, so that the first spawn of a session is the one that stays in the map.
         let spawns: BTreeMap<_, _> = shown.iter().enumerate().rev().filter_map(spawned).collect();
         for child in children.get(id).into_iter().flatten() {
             let first = self
                 .entries
                 .get(child)
-                .and_then(|it| it.first())
-                .map_or(u64::MAX, |it| it.index.0);
+                .and_then(|entries| entries.first())
+                .map_or(u64::MAX, |entry| entry.index.0);
             let before = spawns.get(child).copied().unwrap_or_else(|| {
                 shown
                     .iter()
-                    .rposition(|it| it.index.0 < first)
-                    .map_or(0, |it| it + 1)
+                    .rposition(|entry| entry.index.0 < first)
+                    .map_or(0, |position| position + 1)
             });
             nested.entry(before).or_default().push((first, *child));
         }
+
         let row = |step| Row {
             path: Rc::clone(path),
             step,
         };
-        self.rows
-            .extend((own.is_empty() && !path.is_empty()).then(|| row(Step::Nothing)));
+        if own.is_empty() && !path.is_empty() {
+            self.rows.push(row(Step::Nothing));
+        }
         for position in 0..=shown.len() {
             self.rows
                 .extend(gaps.remove(&position).into_iter().flatten().map(row));
-            for (_, child) in nested
-                .remove(&position)
-                .into_iter()
-                .flatten()
-                .collect::<BTreeSet<_>>()
-            {
-                self.add_session(
-                    tenant,
-                    child,
-                    &path.iter().copied().chain([child]).collect(),
-                    children,
-                );
+            let sub_agents: BTreeSet<_> = nested.remove(&position).into_iter().flatten().collect();
+            for (_, child) in sub_agents {
+                let child_path: Rc<[&'a str]> = path.iter().copied().chain([child]).collect();
+                self.add_session(tenant, child, &child_path, children);
             }
             self.rows
                 .extend(shown.get(position).map(|entry| row(Step::Entry(entry))));
@@ -197,26 +202,27 @@ impl<'a> Timeline<'a> {
     fn with_own_row(&self, own: &[&'a LogEntry]) -> Vec<&'a LogEntry> {
         let beside: BTreeSet<_> = own
             .iter()
-            .filter_map(|it| Some(self.lineage.action(it).value.outcome?.index))
+            .filter_map(|entry| Some(self.lineage.action(entry).value.outcome?.index))
             .collect();
         let has_rule = |entry: &LogEntry| {
             entry
                 .decision
                 .iter()
-                .flat_map(|it| &it.findings)
-                .any(|it| it.kind() != v1::FindingKind::BuiltIn)
+                .flat_map(|decision| &decision.findings)
+                .any(|finding| finding.kind() != v1::FindingKind::BuiltIn)
         };
+
         let mut shown = Vec::<&LogEntry>::new();
         for entry in own
             .iter()
-            .filter(|it| !beside.contains(&it.index.0) || has_rule(it))
+            .filter(|entry| !beside.contains(&entry.index.0) || has_rule(entry))
         {
             // Telemetry may report a prompt after its calls.
             let is_prompt = matches!(event_body(entry), Some(Body::IntentDeclared(_)));
             let later = shown
                 .iter()
                 .rev()
-                .take_while(|it| is_prompt && happened(it) > happened(entry))
+                .take_while(|earlier| is_prompt && happened(earlier) > happened(entry))
                 .count();
             shown.insert(shown.len() - later, entry);
         }
@@ -227,20 +233,36 @@ impl<'a> Timeline<'a> {
         if self.rows.is_empty() {
             return html::empty(self.lineage.none("No entries in this session."));
         }
+
         let (shown, links) = details.at.pages("page", self.rows.len());
-        html! { (links) (self.list(details, self.rows.get(shown).unwrap_or_default(), 0)) (links) }
+        html! {
+            (links)
+            (self.list(details, self.rows.get(shown).unwrap_or_default(), 0))
+            (links)
+        }
     }
 
     fn list(&self, details: &Details<'_>, rows: &[Row<'a>], depth: usize) -> Markup {
         html! {
             ol.timeline {
-                @for group in rows.chunk_by(|one, other| one.path.get(depth) == other.path.get(depth)) {
-                    @if let Some(session) = group.first().and_then(|it| it.path.get(depth)) {
+                @for group in
+                    rows.chunk_by(|one, other| one.path.get(depth) == other.path.get(depth))
+                {
+                    @if let Some(session) = group.first().and_then(|row| row.path.get(depth)) {
                         li.nested data-key={ "session " (session) } {
-                            a.open-session href=(details.at.link("/session", "id", session)) { "Open session" }
-                            details open { summary { (self.sub_agent(session)) } (self.list(details, group, depth + 1)) }
+                            a.open-session href=(details.at.link("/session", "id", session)) {
+                                "Open session"
+                            }
+                            details open {
+                                summary { (self.sub_agent(session)) }
+                                (self.list(details, group, depth + 1))
+                            }
                         }
-                    } @else { @for row in group { (self.step(details, &row.step)) } }
+                    } @else {
+                        @for row in group {
+                            (self.step(details, &row.step))
+                        }
+                    }
                 }
             }
         }
@@ -252,13 +274,18 @@ impl<'a> Timeline<'a> {
                 .get(session)
                 .into_iter()
                 .flatten()
-                .filter(|it| is_action(it))
+                .filter(|entry| is_action(entry))
         };
-        let blocked = actions().filter(|it| is_blocked(it)).count();
+        let blocked = actions().filter(|entry| is_blocked(entry)).count();
+
         html! {
-            "Sub-agent " strong { (text(self.lineage.sessions.get(session).map_or("", |it| &it.agent))) } " "
+            "Sub-agent "
+            strong { (text(self.lineage.sessions.get(session).map_or("", |node| &node.agent))) }
+            " "
             span.muted { (text(session)) " · " (html::count(actions().count(), "action")) }
-            @if blocked > 0 { " " (badge(Tone::Bad, format!("{} not allowed", html::number(blocked)))) }
+            @if blocked > 0 {
+                " " (badge(Tone::Bad, format!("{} not allowed", html::number(blocked))))
+            }
         }
     }
 
@@ -266,7 +293,12 @@ impl<'a> Timeline<'a> {
         match step {
             Step::Entry(entry) => self.entry(details, entry),
             Step::Nothing => {
-                html! { li.step.quiet { span.mark { (Icon::Dot) } div.what { (self.lineage.none("No entries.")) } } }
+                html! {
+                    li.step.quiet {
+                        span.mark { (Icon::Dot) }
+                        div.what { (self.lineage.none("No entries.")) }
+                    }
+                }
             }
             Step::Gap {
                 from_unix_ns,
@@ -274,18 +306,31 @@ impl<'a> Timeline<'a> {
             } => html! {
                 li.step.gap data-key={ "gap" (from_unix_ns) } {
                     span.mark.open { (Icon::Incident) }
-                    div.what { strong { "Gap. " } "Not monitored from " (time(*from_unix_ns)) @if let Some(to) = to_unix_ns { " to " (time(*to)) } @else { " onward" } "." }
+                    div.what {
+                        strong { "Gap. " }
+                        "Not monitored from " (time(*from_unix_ns))
+                        @if let Some(to) = to_unix_ns {
+                            " to " (time(*to))
+                        } @else {
+                            " onward"
+                        }
+                        "."
+                    }
                 }
             },
         }
     }
 
     fn entry(&self, Details { at, content, rules }: &Details<'_>, entry: &'a LogEntry) -> Markup {
-        let (action, verdict) = (
-            self.lineage.action(entry),
-            entry.decision.as_ref().map(v1::Decision::verdict),
-        );
-        let findings = || entry.decision.iter().flat_map(|it| &it.findings);
+        let action = self.lineage.action(entry);
+        let verdict = entry.decision.as_ref().map(v1::Decision::verdict);
+        let findings = || {
+            entry
+                .decision
+                .iter()
+                .flat_map(|decision| &decision.findings)
+        };
+
         let (icon, tone) = match (event_body(entry), verdict) {
             (_, Some(Verdict::Deny)) => (Icon::Blocked, "bad"),
             (_, Some(Verdict::RequireApproval | Verdict::StepUp)) => (Icon::Waiting, "open"),
@@ -296,40 +341,92 @@ impl<'a> Timeline<'a> {
             _ if matches!(entry.body, entry_core::Body::Containment(_)) => (Icon::Rule, "bad"),
             _ => (Icon::Dot, ""),
         };
+
         let answers = (verdict == Some(Verdict::RequireApproval))
             .then(|| ApprovalAnswer::all(entry, self.lineage.entries.values()));
+
         let ended = action
             .outcome
             .as_ref()
-            .and_then(|it| self.lineage.entries.get(&it.index))
+            .and_then(|outcome| self.lineage.entries.get(&outcome.index))
             .map(happened);
         let reported = action
             .outcome
             .as_ref()
-            .map(|it| it.report.duration_ms.saturating_mul(1_000_000))
-            .filter(|it| *it > 0);
+            .map(|outcome| outcome.report.duration_ms.saturating_mul(1_000_000))
+            .filter(|duration_ns| *duration_ns > 0);
         let took = reported.or_else(|| ended?.checked_sub(happened(entry)));
+
+        let has_verdict = is_action(entry)
+            || is_blocked(entry)
+            || findings().next().is_some()
+            || entry.same_call_as().is_some();
+        let rule_descriptions = findings()
+            .filter(|finding| {
+                finding.kind() != v1::FindingKind::BuiltIn
+                    || finding.severity() >= v1::Severity::Medium
+            })
+            .map(|finding| rules.of(&finding.rule_id))
+            .filter(|description| !description.is_empty());
+        let texts = || {
+            [entry.index.0]
+                .into_iter()
+                .chain(action.outcome.as_ref().map(|outcome| outcome.index))
+                .filter_map(|index| content.of(index))
+        };
+
         html! {
             li.step.quiet[tone.is_empty()] data-key=(entry.index) {
                 span class={ "mark " (tone) } { (icon) }
                 div.what {
-                    div { (title(at, entry)) @if is_action(entry) || is_blocked(entry) || findings().next().is_some() || entry.same_call_as().is_some() { " " (at.verdict(entry)) } }
-                    @for meaning in findings().filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.severity() >= v1::Severity::Medium).map(|it| rules.of(&it.rule_id)).filter(|it| !it.is_empty()) { div.muted { (text(meaning)) } }
-                    @for ApprovalAnswer { answer, decision } in answers.iter().flatten() {
-                        div {
-                            "Approval: " strong { (answer) } " by " (at.named_subject("", &decision.operator_ids.join(", "))) ", " (text(&decision.reason))
-                            " " small.muted { "(entry " (at.entry(decision.index)) ")" }
+                    div {
+                        (title(at, entry))
+                        @if has_verdict {
+                            " " (at.verdict(entry))
                         }
                     }
-                    @if action.outcome.is_some() || action.lacks_outcome() { div.result { span.muted { "Result: " } (self.lineage.outcome(at, &action, self.lineage.none("none recorded"))) } }
+                    @for description in rule_descriptions {
+                        div.muted { (text(description)) }
+                    }
+                    @for ApprovalAnswer { answer, decision } in answers.iter().flatten() {
+                        div {
+                            "Approval: "
+                            strong { (answer) }
+                            " by " (at.named_subject("", &decision.operator_ids.join(", "))) ", "
+                            (text(&decision.reason)) " "
+                            small.muted { "(entry " (at.entry(decision.index)) ")" }
+                        }
+                    }
+                    @if action.outcome.is_some() || action.lacks_outcome() {
+                        div.result {
+                            span.muted { "Result: " }
+                            (self.lineage.outcome(at, &action, self.lineage.none("none recorded")))
+                        }
+                    }
                 }
                 div.when {
                     (self.bar(happened(entry), took.unwrap_or(0), tone))
-                    small.muted { (html::clock(happened(entry))) @if let Some(took) = took { " · " (html::elapsed(took)) } }
-                    small { (at.entry(entry.index.0)) @if !action.basis.is_verified() { " " span.muted { "unverified" } } }
+                    small.muted {
+                        (html::clock(happened(entry)))
+                        @if let Some(took) = took {
+                            " · " (html::elapsed(took))
+                        }
+                    }
+                    small {
+                        (at.entry(entry.index.0))
+                        @if !action.basis.is_verified() {
+                            " "
+                            span.muted { "unverified" }
+                        }
+                    }
                 }
-                @let texts = || [entry.index.0].into_iter().chain(action.outcome.as_ref().map(|it| it.index)).filter_map(|index| content.of(index));
-                @if texts().next().is_some() { div.content { @for it in texts() { (content::excerpt(at, it)) } } }
+                @if texts().next().is_some() {
+                    div.content {
+                        @for opened in texts() {
+                            (content::excerpt(at, opened))
+                        }
+                    }
+                }
             }
         }
     }
@@ -338,33 +435,57 @@ impl<'a> Timeline<'a> {
     fn bar(&self, unix_ns: u64, took_ns: u64, tone: &str) -> Markup {
         const WIDTH: u128 = 200;
         const MARK: u128 = 4;
+
         let (first, last) = self.span.unwrap_or((unix_ns, unix_ns));
         let along = |ns: u64| {
             u128::from(ns.clamp(first, last) - first) * (WIDTH - MARK)
                 / u128::from(last - first).max(1)
         };
-        let (from, to) = (along(unix_ns), along(unix_ns.saturating_add(took_ns)));
-        html! { svg.span viewBox={ "0 0 " (WIDTH) " 6" } preserveAspectRatio="none" aria-hidden="true" { rect class=(tone) x=(from) width=(to - from + MARK) height="6" {} } }
+        let from = along(unix_ns);
+        let to = along(unix_ns.saturating_add(took_ns));
+
+        html! {
+            svg.span viewBox={ "0 0 " (WIDTH) " 6" } preserveAspectRatio="none" aria-hidden="true" {
+                rect class=(tone) x=(from) width=(to - from + MARK) height="6" {}
+            }
+        }
     }
 }
 
 fn title(at: &RequestContext, entry: &LogEntry) -> Markup {
     match event_body(entry) {
-        Some(Body::IntentDeclared(it)) => {
-            html! { strong { "Prompt" } " " (text(if it.declared_purpose.is_empty() { &it.template } else { &it.declared_purpose })) }
+        Some(Body::IntentDeclared(prompt)) => {
+            let purpose = if prompt.declared_purpose.is_empty() {
+                &prompt.template
+            } else {
+                &prompt.declared_purpose
+            };
+            html! {
+                strong { "Prompt" }
+                " " (text(purpose))
+            }
         }
         Some(Body::ActionIntent(v1::ActionIntent {
             tool: Some(tool), ..
         })) if !tool.name.is_empty() => {
             let summary = DecodedEntry::of(entry).action();
-            html! { strong { (text(&tool.name)) } span.target { (text(summary.strip_prefix(&tool.name).unwrap_or(&summary))) } }
+            let target = summary.strip_prefix(&tool.name).unwrap_or(&summary);
+            html! {
+                strong { (text(&tool.name)) }
+                span.target { (text(target)) }
+            }
         }
-        Some(Body::SubAgentSpawned(it)) => {
-            html! { strong { "Starts a sub-agent" } " " (at.name(Dimension::Agent, &it.child_agent_id)) }
+        Some(Body::SubAgentSpawned(spawn)) => {
+            html! {
+                strong { "Starts a sub-agent" }
+                " " (at.name(Dimension::Agent, &spawn.child_agent_id))
+            }
         }
         _ => match &entry.body {
-            entry_core::Body::Containment(it) => html! {
-                strong { "Containment " (it.containment_id) " " (html::words(it.change())) } " " span.muted { (html::words(it.action())) ": " (text(&it.reason)) }
+            entry_core::Body::Containment(change) => html! {
+                strong { "Containment " (change.containment_id) " " (html::words(change.change())) }
+                " "
+                span.muted { (html::words(change.action())) ": " (text(&change.reason)) }
             },
             _ => html::what(entry),
         },
