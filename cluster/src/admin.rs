@@ -43,12 +43,10 @@ impl Admin {
             .iter()
             .map(signatory)
             .collect::<Result<Vec<_>>>()?;
+
         let expires = SystemTime::now() + Duration::from_secs(60);
-        Ok(self
-            .client
-            .submit(sign_command(ORIGIN, action, expires, &signatories)?)
-            .await?
-            .index)
+        let command = sign_command(ORIGIN, action, expires, &signatories)?;
+        Ok(self.client.submit(command).await?.index)
     }
 
     pub(crate) async fn set_retention(&self, days: u32) -> Result<EntryIndex> {
@@ -72,30 +70,26 @@ impl Admin {
             .to_string();
         let [alice, bob] = ["alice", "bob"]
             .map(|name| format!("--signer={name}={}", self.plan.operator_key(name).display()));
+
         self.run(&[&["rules", "simulate", "--out", &report], rules].concat())
             .await?;
-        let said = self
-            .run(
-                &[
-                    &[
-                        "rules",
-                        "activate",
-                        "--simulation",
-                        &report,
-                        "--reason",
-                        reason,
-                        &alice,
-                        &bob,
-                    ],
-                    rules,
-                ]
-                .concat(),
-            )
-            .await?;
-        said.get("index")
+
+        let activate = [
+            "rules",
+            "activate",
+            "--simulation",
+            report.as_str(),
+            "--reason",
+            reason,
+            alice.as_str(),
+            bob.as_str(),
+        ];
+        let result = self.run(&[activate.as_slice(), rules].concat()).await?;
+        result
+            .get("index")
             .and_then(Value::as_str)
             .map(str::to_owned)
-            .ok_or_else(|| anyhow::anyhow!("no entry is named in {said}"))
+            .ok_or_else(|| anyhow::anyhow!("no entry is named in {result}"))
     }
 
     /// Runs the command line, and returns its JSON.
@@ -107,6 +101,7 @@ impl Admin {
             .kill_on_drop(true)
             .output()
             .await?;
+
         ensure!(
             output.status.success(),
             "proofline {arguments:?}: {}",

@@ -71,16 +71,19 @@ pub(crate) async fn run_to_console(keep: Option<PathBuf>, home: &Path) -> Result
         let plan = Plan::create(&root, 3, Tls::Mutual)?;
         let _cleanup = CleanupGuard(&root);
         lifecycle::add_outlet_keys(&plan)?;
+
         let mut demo = Demo::start(plan.clone(), root.join("work"), keep.clone()).await?;
         demo.show_the_incident().await?;
         demo.add_the_sample().await?;
+
         console::prepare(&plan)?;
         lifecycle::leave_running(demo.cluster).await?;
         step(9, "The console");
         plan
     };
+
     console::open(&plan).await?;
-    console::say_what_is_next(&plan)
+    console::print_next_steps(&plan)
 }
 
 /// Removes a new cluster if its demo fails or is interrupted, so that the next one can begin.
@@ -107,8 +110,10 @@ struct Demo {
     /// Resources that an allowed action touched, and how many records came out of them.
     reached: BTreeSet<String>,
     records: u64,
-    /// Attempts to send something out, and those that were denied.
-    sent: (u32, u32),
+    /// Attempts to send something out.
+    egress_attempts: u32,
+    /// Those of them that were denied.
+    egress_denied: u32,
     /// The containments that the findings have named.
     contained: BTreeSet<u64>,
 }
@@ -117,8 +122,8 @@ fn step(number: u8, title: &str) {
     print_line!("\n{number}. {title}");
 }
 
-fn say(words: &str) {
-    print_line!("   {words}");
+fn print_indented(line: &str) {
+    print_line!("   {line}");
 }
 
 impl Demo {
@@ -127,15 +132,16 @@ impl Demo {
             1,
             "Three nodes, each a process with its own key, certificate and disk",
         );
-        let (binaries, started) = (Binaries::beside_current()?, Instant::now());
+
+        let binaries = Binaries::beside_current()?;
+        let started = Instant::now();
         let cluster = Cluster::of(plan, binaries.clone())
             .lasting()
             .bootstrap()
             .await?;
-        let (admin, kept) = (
-            Admin::of(&cluster.plan)?,
-            keep.unwrap_or_else(|| PathBuf::from(DEFAULT_DIRECTORY)),
-        );
+        let admin = Admin::of(&cluster.plan)?;
+
+        let kept = keep.unwrap_or_else(|| PathBuf::from(DEFAULT_DIRECTORY));
         fs::create_dir_all(&work)?;
         let demo = Self {
             cluster,
@@ -145,11 +151,13 @@ impl Demo {
             kept,
             reached: BTreeSet::new(),
             records: 0,
-            sent: (0, 0),
+            egress_attempts: 0,
+            egress_denied: 0,
             contained: BTreeSet::new(),
         };
+
         let leader = demo.leader().await?;
-        say(&format!(
+        print_indented(&format!(
             "ready after {:.1} s; node-{} leads, and any one of the three may fail",
             started.elapsed().as_secs_f64(),
             leader + 1
@@ -159,13 +167,13 @@ impl Demo {
 
     async fn show_the_incident(&mut self) -> Result<()> {
         self.register().await?;
-        self.tell_the_story().await?;
+        self.play_scenes().await?;
         let seal = self.stop_the_agent().await?;
-        self.say_how_far_it_went().await?;
+        self.show_blast_radius().await?;
         self.export(seal).await?;
         self.check_offline().await?;
         self.forge().await?;
-        self.name_the_files();
+        self.print_file_locations();
         Ok(())
     }
 
@@ -193,12 +201,14 @@ impl Demo {
             "Operators sign who may write, which agents exist, and one rule; each command is an \
              entry of the log",
         );
+
         self.admin.set_retention(lifecycle::RETENTION_DAYS).await?;
         let index = Gateway::register(&self.admin, &self.work).await?;
-        say(&format!(
+        print_indented(&format!(
             "entry {}: the collector {COLLECTOR}, for tenant {TENANT}, by operator alice",
             index.0
         ));
+
         let agent = v1::RegisterAgent {
             tenant_id: TENANT.to_owned(),
             agent_id: AGENT.to_owned(),
@@ -211,52 +221,58 @@ impl Demo {
             .admin
             .submit(&["alice"], Action::RegisterAgent(agent))
             .await?;
-        say(&format!(
+        print_indented(&format!(
             "entry {}: the agent {AGENT}, with a business owner, a technical owner and a way to \
              revoke it",
             index.0
         ));
+
         let rules = self.work.join(RULES_FILE);
         fs::write(&rules, incident::RULE)?;
         let index = self.admin.activate(&[&text(&rules)], "demo").await?;
-        say(&format!(
+        print_indented(&format!(
             "entry {index}: a rule, by operators alice and bob: a sub-agent that sends data out \
              on a person's token is stopped"
         ));
-        say("Nothing else is forbidden yet, so the ledger answers ALLOW, and remembers.");
+        print_indented(
+            "Nothing else is forbidden yet, so the ledger answers ALLOW, and remembers.",
+        );
         Ok(())
     }
 
     /// Appends the scenes one by one, and kills the leader in the middle.
-    async fn tell_the_story(&mut self) -> Result<()> {
+    async fn play_scenes(&mut self) -> Result<()> {
         step(
             3,
             "An agent repairs a build. The gateway of its tools reports each step; the leader is \
              killed in the middle",
         );
+
         let mut gateway = Gateway::open(&self.cluster.plan, &self.work)?;
         for (number, scene) in incident::scenes().iter().enumerate() {
             if number == 5 {
                 let leader = self.leader().await?;
                 self.cluster.kill(leader)?;
-                say(&format!(
+                print_indented(&format!(
                     "      --- kill -9: node-{} is gone ---",
                     leader + 1
                 ));
             }
+
             let started = Instant::now();
             self.append(&mut gateway, scene).await?;
             if number == 5 {
                 let waited = started.elapsed().as_secs_f64();
-                say(&format!(
+                print_indented(&format!(
                     "      --- acknowledged {waited:.1} s later by the other two ---"
                 ));
             }
         }
+
         self.cluster.start_all().await?;
-        say("      --- the killed node is back ---");
+        print_indented("      --- the killed node is back ---");
         gateway.close().await?;
-        say(
+        print_indented(
             "The commit that recorded what the helper tried also revoked its session. Entries not \
              shown are the ledger's own.",
         );
@@ -268,6 +284,7 @@ impl Demo {
             4,
             "A responder stops the agent above it, too. What they try now is recorded and denied",
         );
+
         let target = v1::Target {
             kind: v1::TargetKind::Session.into(),
             tenant_id: TENANT.to_owned(),
@@ -284,14 +301,16 @@ impl Demo {
             .admin
             .submit(&["rita"], Action::Contain(contain))
             .await?;
-        say(&format!(
+        print_indented(&format!(
             "entry {}: responder rita contains {SESSION}, and with it everything below",
             index.0
         ));
+
         let mut gateway = Gateway::open(&self.cluster.plan, &self.work)?;
         self.append(&mut gateway, &incident::after_containment())
             .await?;
         gateway.close().await?;
+
         let mut sealed = EntryIndex(0);
         for session_id in [SESSION, CHILD_SESSION] {
             let seal = v1::SealSession {
@@ -304,7 +323,7 @@ impl Demo {
                 .submit(&["rita"], Action::SealSession(seal))
                 .await?;
         }
-        say(&format!(
+        print_indented(&format!(
             "entry {}: both sessions are sealed; nothing can be added to them",
             sealed.0
         ));
@@ -312,14 +331,15 @@ impl Demo {
     }
 
     /// Shows the blast radius, from a result that is proven complete.
-    async fn say_how_far_it_went(&self) -> Result<()> {
+    async fn show_blast_radius(&self) -> Result<()> {
         step(5, "On whose authority, and how far?");
-        let answer = self
+
+        let radius = self
             .admin
             .run(&["blast-radius", SESSION, "--tenant", TENANT])
             .await?;
         let found = |kind: &str| -> BTreeSet<String> {
-            let values = answer
+            let values = radius
                 .pointer(&format!("/reached/{kind}"))
                 .and_then(Value::as_array);
             values
@@ -328,36 +348,40 @@ impl Demo {
                 .filter_map(|value| value.as_str().map(str::to_owned))
                 .collect()
         };
+
         let helpers = found("agent")
             .into_iter()
             .filter(|agent| agent != AGENT)
             .collect::<Vec<_>>()
             .join(", ");
-        say(&format!(
+        print_indented(&format!(
             "Dana ({}) -> {AGENT} -> {helpers} (registered by nobody) -> {}",
             sample::DANA.subject,
             incident::OUTSIDE
         ));
+
         let reached: Vec<String> = found("resource")
             .intersection(&self.reached)
             .cloned()
             .collect();
         ensure!(
             reached.len() == self.reached.len(),
-            "the answer lacks a resource that was touched: {answer}"
+            "the answer lacks a resource that was touched: {radius}"
         );
-        say(&format!(
+        print_indented(&format!(
             "reached   {}: {} customer records",
             reached.join(", "),
             thousands(self.records)
         ));
-        let (attempts, denied) = self.sent;
+
+        let attempts = self.egress_attempts;
+        let denied = self.egress_denied;
         let left = if attempts == denied {
             "nothing"
         } else {
             "SOMETHING"
         };
-        say(&format!(
+        print_indented(&format!(
             "sent out  {left}: {denied} of {attempts} attempts were denied"
         ));
         Ok(())
@@ -371,14 +395,9 @@ impl Demo {
             tenant_id: TENANT.to_owned(),
             session_id: CHILD_SESSION.to_owned(),
         };
-        fs::write(
-            self.kept.join(SESSION_FILE),
-            self.admin
-                .client
-                .session_evidence(&session)
-                .await?
-                .encode_to_vec(),
-        )?;
+        let evidence = self.admin.client.session_evidence(&session).await?;
+        fs::write(self.kept.join(SESSION_FILE), evidence.encode_to_vec())?;
+
         let file = text(&self.kept.join(INCIDENT_FILE));
         self.admin
             .run(&[
@@ -406,6 +425,7 @@ impl Demo {
             "The ledger is stopped. An auditor has a file, the public keys, and one program",
         );
         self.cluster.stop_all().await?;
+
         let report = text(&self.kept.join(REPORT_FILE));
         for (file, more) in [
             (SESSION_FILE, Vec::new()),
@@ -416,13 +436,14 @@ impl Demo {
                 code == Some(0),
                 "a good file was not verified (exit code {code:?}): {checked}"
             );
+
             let (passed, all) = outcomes(&checked);
             let complete = if checked.pointer("/completeness") == Some(&Value::from("complete")) {
                 ", complete"
             } else {
                 ""
             };
-            say(&format!(
+            print_indented(&format!(
                 "{file:<27} VERIFIED{complete}: {passed} of {all} checks"
             ));
         }
@@ -434,28 +455,29 @@ impl Demo {
             7,
             "Somebody edits the file: \"paste.example\" becomes \"qaste.example\"",
         );
+
         let mut bytes = fs::read(self.kept.join(SESSION_FILE))?;
-        let at = find(&bytes, incident::OUTSIDE.as_bytes())
+        let offset = find(&bytes, incident::OUTSIDE.as_bytes())
             .context("the evidence does not name the paste site")?;
-        if let Some(byte) = bytes.get_mut(at) {
+        if let Some(byte) = bytes.get_mut(offset) {
             *byte = b'q';
         }
         fs::write(self.kept.join(FORGED_FILE), bytes)?;
+
         let (code, checked) = self.verify(FORGED_FILE, &[]).await?;
         if code != Some(3) {
             bail!("the forged file was not proven wrong (exit code {code:?}): {checked}");
         }
-        say(&format!(
+        print_indented(&format!(
             "{FORGED_FILE:<27} PROVEN WRONG: an entry is not the one that the nodes signed"
         ));
         Ok(())
     }
 
-    fn name_the_files(&self) {
-        let (kept, verifier) = (
-            self.kept.display(),
-            from_here(&self.binaries.path("proofline-verify")),
-        );
+    fn print_file_locations(&self) {
+        let kept = self.kept.display();
+        let verifier = from_here(&self.binaries.path("proofline-verify"));
+
         print_line!(
             "\nThe files are in {kept}. Open {kept}/{REPORT_FILE} in a browser, or change a byte \
              yourself and run"
@@ -473,6 +495,7 @@ impl Demo {
         );
         self.cluster.start_all().await?;
         replay::register(&self.admin).await?;
+
         self.admin
             .activate(
                 &[
@@ -483,13 +506,15 @@ impl Demo {
                 "after the incident",
             )
             .await?;
+
         let runs = sample::month(sample::DEFAULT_SEED, clock::now_unix_ns());
-        say(&format!(
+        print_indented(&format!(
             "{} runs of {} agents for {} people: invented, and recorded now with earlier times",
             runs.len(),
             sample::AGENTS.len(),
             sample::people().count()
         ));
+
         let mut gateway = Gateway::open(&self.cluster.plan, &self.work)?;
         let replay::Tally {
             calls,
@@ -498,11 +523,12 @@ impl Demo {
             pending,
         } = replay::play(&runs, &mut gateway, &self.admin).await?;
         gateway.close().await?;
-        say(&format!(
+        print_indented(&format!(
             "{} calls: {denied} denied, {answered} answered by a responder, {pending} waiting for \
              you",
             thousands(calls)
         ));
+
         let incident = v1::OpenIncident {
             tenant_id: TENANT.to_owned(),
             incident_id: INCIDENT.to_owned(),
@@ -525,6 +551,7 @@ impl Demo {
             .arg(self.kept.join(POLICY_FILE))
             .args(["--output", "json"])
             .args(more);
+
         let output = command
             .kill_on_drop(true)
             .output()
@@ -544,22 +571,24 @@ impl Demo {
 
     /// Appends one scene, prints its verdict, and records the resources that it reached.
     async fn append(&mut self, gateway: &mut Gateway, scene: &Scene) -> Result<()> {
-        let (index, event) = gateway.append_one(scene.report.clone()).await?;
-        let verdict = match event.verdict() {
+        let (index, receipt) = gateway.append_one(scene.report.clone()).await?;
+        let verdict = match receipt.verdict() {
             v1::Verdict::Allow => "ALLOW",
             v1::Verdict::Deny => "DENY ",
             v1::Verdict::RequireApproval => "REQUIRE_APPROVAL",
             v1::Verdict::StepUp => "STEP_UP",
             v1::Verdict::Unspecified => {
-                bail!("the ledger rejected the event: {:?}", event.rejection())
+                bail!("the ledger rejected the event: {:?}", receipt.rejection())
             }
         };
-        let is_denied = event.verdict() == v1::Verdict::Deny;
+
+        let is_denied = receipt.verdict() == v1::Verdict::Deny;
         match &scene.report.event.body {
             Some(v1::event::Body::ActionIntent(intent))
                 if intent.egress() == v1::Egress::External =>
             {
-                self.sent = (self.sent.0 + 1, self.sent.1 + u32::from(is_denied));
+                self.egress_attempts += 1;
+                self.egress_denied += u32::from(is_denied);
             }
             Some(v1::event::Body::ActionIntent(intent)) if !is_denied => {
                 self.reached
@@ -570,14 +599,16 @@ impl Demo {
             }
             _ => (),
         }
+
         self.contained.extend(
-            event
+            receipt
                 .findings
                 .iter()
                 .map(|finding| finding.containment_id)
                 .filter(|id| *id != 0),
         );
-        let findings: Vec<&str> = event
+
+        let findings: Vec<&str> = receipt
             .findings
             .iter()
             .map(|finding| finding.rule_id.trim_start_matches("built-in/"))
@@ -587,7 +618,7 @@ impl Demo {
         } else {
             format!("   [{}]", findings.join(", "))
         };
-        say(&format!(
+        print_indented(&format!(
             "entry {:>2}  {verdict}  {}{findings}",
             index.0, scene.words
         ));
@@ -601,14 +632,13 @@ fn outcomes(report: &Value) -> (usize, usize) {
     let made: Vec<&Value> = checks
         .into_iter()
         .flatten()
-        .filter(|it| it.pointer("/outcome") != Some(&Value::from("not_checked")))
+        .filter(|check| check.pointer("/outcome") != Some(&Value::from("not_checked")))
         .collect();
-    (
-        made.iter()
-            .filter(|it| it.pointer("/outcome") == Some(&Value::from("pass")))
-            .count(),
-        made.len(),
-    )
+    let passed = made
+        .iter()
+        .filter(|check| check.pointer("/outcome") == Some(&Value::from("pass")))
+        .count();
+    (passed, made.len())
 }
 
 fn thousands(number: u64) -> String {

@@ -47,11 +47,13 @@ pub async fn get_as(
         )
         .await;
     }
+
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(
         plan.root.join("tls/clients-root.pem"),
     )?)?;
     let profile = client.map(|client| plan.profile(client));
+
     // The certificate names localhost, whichever address the node listens on.
     let client = client_builder(roots, profile.as_deref())?
         .resolve("localhost", node.tiles)
@@ -97,6 +99,7 @@ fn client_builder(roots: RootCertStore, profile: Option<&Path>) -> Result<Client
         }
         None => tls.with_no_client_auth(),
     };
+
     Ok(Client::builder()
         .tls_backend_preconfigured(tls)
         .http1_only()

@@ -40,6 +40,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
                 root.display()
             );
         }
+
         eprintln!("starting the cluster in {} again", root.display());
         let mut cluster = Cluster::of(plan, binaries).lasting();
         cluster.start_all().await?;
@@ -49,15 +50,17 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
         let plan = Plan::create(root, nodes, tls)?;
         plan.begin_under(apply_version)?;
         add_outlet_keys(&plan)?;
+
         let cluster = Cluster::of(plan, binaries).lasting().bootstrap().await?;
         Admin::of(&cluster.plan)?
             .set_retention(RETENTION_DAYS.max(retention_floor(apply_version)))
             .await?;
         cluster
     };
+
     let plan = cluster.plan.clone();
     let relay = leave_running(cluster).await?;
-    say_what_is_next(&plan, &relay);
+    print_next_steps(&plan, &relay);
     Ok(())
 }
 
@@ -71,6 +74,7 @@ pub(crate) async fn ensure_running(plan: &Plan) -> Result<()> {
     if running(plan).len() == nodes && !recorded(plan, RELAY_PROCESS).is_empty() {
         return Ok(());
     }
+
     stop_relay_and_nodes(plan)?;
     let mut cluster = Cluster::of(plan.clone(), Binaries::beside_current()?).lasting();
     cluster.start_all().await?;
@@ -88,10 +92,11 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
     let plan = cluster.plan.clone();
     let ids: Vec<String> = cluster.detach().iter().map(ToString::to_string).collect();
     fs::write(plan.root.join(PROCESSES), ids.join("\n"))?;
+
     // A relay may have outlived its nodes, and would hold the port and the journal.
     stop(|| recorded(&plan, RELAY_PROCESS))?;
-    let relay = match PlannedRelay::reopen(&plan, |had| {
-        eprintln!("{had} is taken, so the relay moves to another port")
+    let relay = match PlannedRelay::reopen(&plan, |taken| {
+        eprintln!("{taken} is taken, so the relay moves to another port")
     })? {
         Some(relay) => relay,
         None => {
@@ -103,6 +108,7 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
             PlannedRelay::add(&plan, settings).await?
         }
     };
+
     let process = relay.start(&Binaries::beside_current()?).await?.id();
     fs::write(plan.root.join(RELAY_PROCESS), process.to_string())?;
     Ok(relay)
@@ -119,7 +125,7 @@ pub(crate) fn stop_console(plan: &Plan) -> Result<()> {
     stop(|| recorded(plan, CONSOLE_PROCESS))
 }
 
-fn say_what_is_next(plan: &Plan, relay: &PlannedRelay) {
+fn print_next_steps(plan: &Plan, relay: &PlannedRelay) {
     let nodes = if plan.nodes.len() == 1 {
         "node is"
     } else {
@@ -138,6 +144,7 @@ fn say_what_is_next(plan: &Plan, relay: &PlannedRelay) {
             node.tiles
         );
     }
+
     print_line!(
         "\nNext:\n  {}\n  proofline cluster status",
         admin::exports(plan)
@@ -154,6 +161,7 @@ fn say_what_is_next(plan: &Plan, relay: &PlannedRelay) {
             relay.address
         );
     }
+
     let endpoint = format!(
         "http://{}/otlp/$(cat {})",
         relay.address,
@@ -163,6 +171,7 @@ fn say_what_is_next(plan: &Plan, relay: &PlannedRelay) {
         "\nOr point their OpenTelemetry exporter at it:\n  \
          export OTEL_EXPORTER_OTLP_ENDPOINT=\"{endpoint}\""
     );
+
     print_line!(
         "\nTo put the shipped rules in force, those for coding agents among them:\n  {}",
         activation(plan)
@@ -208,6 +217,7 @@ pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {
     let had_relay = !recorded(&plan, RELAY_PROCESS).is_empty();
     let nodes = running(&plan).len();
     stop_relay_and_nodes(&plan)?;
+
     print_line!("{nodes} nodes stopped");
     if had_relay {
         let restart = if remove {
@@ -220,6 +230,7 @@ pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {
              connect AGENT --undo`"
         );
     }
+
     if remove {
         if let Some(node) = plan
             .nodes
@@ -241,25 +252,27 @@ pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {
 pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
     let plan = Plan::load(root)?;
     let processes = running(&plan).len();
+
     let retry = RetryPolicy {
         within: Duration::from_secs(3),
         attempt: Duration::from_secs(2),
     };
     let client = Client::connect(&Profile::load(&plan.profile("admin"))?, retry)?;
-    let asked = client
+    let response = client
         .call(|link| async move {
             link.control_api()
                 .cluster_status(v1::ClusterStatusRequest {})
                 .await
         })
         .await;
-    let Ok(status) = asked else {
+    let Ok(status) = response else {
         print_line!(
             "{processes} of {} processes run, and no node answers",
             plan.nodes.len()
         );
         return Ok(ExitCode::from(DEGRADED));
     };
+
     let answering = status
         .nodes
         .iter()
@@ -271,6 +284,7 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
             status.nodes.len()
         );
     }
+
     let leader = if status.leader_id == 0 {
         "none".to_owned()
     } else {
@@ -282,6 +296,7 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
         status.term,
         status.failure_tolerance
     );
+
     for node in &status.nodes {
         if !node.error.is_empty() {
             print_line!(
@@ -292,18 +307,19 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
             );
             continue;
         }
-        let how = format!("{:?}", node.role());
+        let role = format!("{:?}", node.role());
         print_line!(
             "  {:<8} {:<10} {:>10} entries, checkpoint {:>10}  {}",
             node.name,
-            how,
+            role,
             node.tree_size,
             node.checkpoint_size,
             node.client_address
         );
     }
-    let is_well = status.leader_id != 0 && status.nodes.iter().all(|node| node.error.is_empty());
-    Ok(if is_well {
+
+    let is_healthy = status.leader_id != 0 && status.nodes.iter().all(|node| node.error.is_empty());
+    Ok(if is_healthy {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(DEGRADED)
@@ -334,9 +350,10 @@ fn stop(running: impl Fn() -> Vec<u32>) -> Result<()> {
         // One that is gone by now has stopped; one that stays is named below.
         let _ = terminate(process);
     }
-    let until = Instant::now() + STOP_TIMEOUT;
+
+    let deadline = Instant::now() + STOP_TIMEOUT;
     while !running().is_empty() {
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             bail!(
                 "processes {:?} did not stop within {} s",
                 running(),

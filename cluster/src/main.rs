@@ -134,11 +134,11 @@ async fn run_until_signal(command: Command) -> Result<ExitCode> {
     if !matches!(command, Command::Up { .. } | Command::Demo { .. }) {
         return run(command).await;
     }
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
+
     let number = tokio::select! {
         biased;
         _ = interrupt.recv() => SIGINT,
@@ -146,6 +146,7 @@ async fn run_until_signal(command: Command) -> Result<ExitCode> {
         _ = hangup.recv() => SIGHUP,
         done = run(command) => return done,
     };
+
     eprintln!("interrupted: stopping the processes that were started");
     Ok(ExitCode::from(128 + number))
 }
@@ -163,24 +164,18 @@ async fn run(command: Command) -> Result<ExitCode> {
             } else {
                 Tls::Mutual
             };
-            lifecycle::up(&directory(dir), nodes, tls, apply_version)
-                .await
-                .map(|()| ExitCode::SUCCESS)
+            lifecycle::up(&directory(dir), nodes, tls, apply_version).await?;
         }
         Command::Demo {
             keep,
             console,
             no_console,
         } if console || (!no_console && std::io::stdout().is_terminal()) => {
-            demo::run_to_console(keep, &state_directory().join("demo"))
-                .await
-                .map(|()| ExitCode::SUCCESS)
+            demo::run_to_console(keep, &state_directory().join("demo")).await?;
         }
-        Command::Demo { keep, .. } => demo::run(keep).await.map(|()| ExitCode::SUCCESS),
-        Command::Sample { dir, seed } => sample::write(&dir, seed).map(|()| ExitCode::SUCCESS),
-        Command::Down { dir, remove } => {
-            lifecycle::down(&directory(dir), remove).map(|()| ExitCode::SUCCESS)
-        }
+        Command::Demo { keep, .. } => demo::run(keep).await?,
+        Command::Sample { dir, seed } => sample::write(&dir, seed)?,
+        Command::Down { dir, remove } => lifecycle::down(&directory(dir), remove)?,
         Command::Certificates { profile, command } => {
             let connect = || {
                 let missing = || {
@@ -189,18 +184,18 @@ async fn run(command: Command) -> Result<ExitCode> {
                         "give --profile FILE, or set PROOFLINE_PROFILE",
                     )
                 };
+                let path = profile.unwrap_or_else(|| missing().exit());
                 Ok(Client::connect(
-                    &Profile::load(&profile.unwrap_or_else(|| missing().exit()))?,
+                    &Profile::load(&path)?,
                     RetryPolicy::default(),
                 )?)
             };
-            command
-                .run(connect, |step| print_line!("{step}"))
-                .await
-                .map(|()| ExitCode::SUCCESS)
+            command.run(connect, |step| print_line!("{step}")).await?;
         }
-        Command::Status { dir } => lifecycle::status(&directory(dir)).await,
+        Command::Status { dir } => return lifecycle::status(&directory(dir)).await,
     }
+
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the given cluster directory, or the default.

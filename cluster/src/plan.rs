@@ -120,6 +120,7 @@ impl Plan {
                 root.display()
             );
         }
+
         let plan = Self {
             root: root.canonicalize()?,
             tls,
@@ -127,6 +128,7 @@ impl Plan {
             lost: Vec::new(),
             ports: Vec::new(),
         };
+
         plan.write_keys()?;
         plan.write_certificates()?;
         for node in &plan.nodes {
@@ -220,6 +222,7 @@ impl Plan {
         let mut node = planned.pop().context("no free ports")?;
         node.node_id = node_id;
         node.name = format!("node-{node_id}");
+
         let key = self.add_node_at(&node)?;
         Ok((node, key))
     }
@@ -238,12 +241,14 @@ impl Plan {
                 .join(format!("{}.key.pem", node.name)),
         )?;
         self.issue_node(&self.peer_authority()?, &self.client_authority()?, node)?;
+
         self.nodes.push(node.clone());
         self.write_config(node)?;
         write(
             &self.root.join("cluster.json"),
             serde_json::to_vec_pretty(self)?,
         )?;
+
         Ok(v1::NodeKey {
             node_id: node.node_id,
             name: cosigner_name(&node.name),
@@ -258,16 +263,15 @@ impl Plan {
     /// # Errors
     /// When the files cannot be written.
     pub fn new_peer_root(&mut self, survivor: &PlannedNode) -> Result<()> {
-        let (directory, former) = (
-            self.root.join("tls"),
-            format!("peers-root-{}", self.lost.len()),
-        );
+        let directory = self.root.join("tls");
+        let former = format!("peers-root-{}", self.lost.len());
         for ending in ["pem", "key.pem"] {
             fs::rename(
                 directory.join(format!("peers-root.{ending}")),
                 directory.join(format!("{former}.{ending}")),
             )?;
         }
+
         let others = self
             .nodes
             .iter()
@@ -280,6 +284,7 @@ impl Plan {
             )?;
         }
         self.lost = others.map(|node| node.node_id).collect();
+
         let peers = Authority::new("Proofline development peers")?;
         peers.write(&directory, "peers-root")?;
         peers
@@ -288,6 +293,7 @@ impl Plan {
                 Validity::development(),
             )?
             .write(&directory, &format!("{}-peer", survivor.name))?;
+
         write(
             &self.root.join("cluster.json"),
             serde_json::to_vec_pretty(self)?,
@@ -350,10 +356,9 @@ impl Plan {
     }
 
     fn issue_node(&self, peers: &Authority, clients: &Authority, node: &PlannedNode) -> Result<()> {
-        let (directory, id) = (
-            self.root.join("tls"),
-            spiffe(&format!("node/{}", node.name)),
-        );
+        let directory = self.root.join("tls");
+        let id = spiffe(&format!("node/{}", node.name));
+
         peers
             .issue(&id, Validity::development())?
             .write(&directory, &format!("{}-peer", node.name))?;
@@ -366,6 +371,7 @@ impl Plan {
         let keys = self.root.join("keys");
         fs::create_dir_all(&keys)?;
         let log = new_key(&keys.join("log.key.pem"))?;
+
         let mut genesis = v1::Genesis {
             origin: ORIGIN.to_owned(),
             apply_version: APPLY_VERSION,
@@ -373,6 +379,7 @@ impl Plan {
             grants: grants(),
             ..Default::default()
         };
+
         for (name, role) in OPERATORS {
             let key = new_key(&self.operator_key(name))?;
             genesis.operators.push(v1::OperatorKey {
@@ -382,6 +389,7 @@ impl Plan {
                 subject: name.to_owned(),
             });
         }
+
         for node in &self.nodes {
             let key = new_key(&keys.join(format!("{}.key.pem", node.name)))?;
             let name = cosigner_name(&node.name);
@@ -391,19 +399,20 @@ impl Plan {
                 public_key: public(&key),
             });
         }
+
         write(&self.root.join("genesis.bin"), genesis.encode_to_vec())?;
         write(&self.policy(), policy_of(&genesis)?.encode())
     }
 
     fn write_certificates(&self) -> Result<()> {
-        let (peers, clients) = (
-            Authority::new("Proofline development peers")?,
-            Authority::new("Proofline development clients")?,
-        );
+        let peers = Authority::new("Proofline development peers")?;
+        let clients = Authority::new("Proofline development clients")?;
+
         let directory = self.root.join("tls");
         fs::create_dir_all(&directory)?;
         peers.write(&directory, "peers-root")?;
         clients.write(&directory, "clients-root")?;
+
         for node in &self.nodes {
             self.issue_node(&peers, &clients, node)?;
         }
@@ -432,14 +441,15 @@ impl Plan {
     }
 
     fn write_config(&self, node: &PlannedNode) -> Result<()> {
-        let tls = |of: &str, roots: &str| {
+        let tls = |usage: &str, roots: &str| {
             format!(
-                "certificate = \"tls/{0}-{of}.pem\"\n\
-                 key = \"tls/{0}-{of}.key.pem\"\n\
+                "certificate = \"tls/{0}-{usage}.pem\"\n\
+                 key = \"tls/{0}-{usage}.key.pem\"\n\
                  roots = \"tls/{roots}-root.pem\"\n",
                 node.name
             )
         };
+
         let mut text = format!(
             "node_id = {}\n\
              data_dir = \"{name}\"\n\
@@ -456,6 +466,7 @@ impl Plan {
             node.tiles,
             name = node.name
         );
+
         if self.tls == Tls::Mutual {
             text += &format!(
                 "\n[peer_tls]\n{}\n[client_tls]\n{}",
@@ -463,6 +474,7 @@ impl Plan {
                 tls("client", "clients")
             );
         }
+
         for member in self
             .nodes
             .iter()
@@ -477,6 +489,7 @@ impl Plan {
                 member.node_id, member.name, member.peer, member.client
             );
         }
+
         text += &format!("{OUTLETS}keys = \"outlets\"\nissuer = \"{ISSUER}\"\n");
         write(&self.config(node), text)
     }
@@ -503,6 +516,7 @@ impl Plan {
             .iter()
             .map(|node| format!("\"{scheme}://{}\"", node.client))
             .collect();
+
         let mut text = format!(
             "origin = \"{ORIGIN}\"\nendpoints = [{}]\npolicy = \"../policy.txt\"\n",
             endpoints.join(", ")
@@ -565,6 +579,7 @@ fn plan_nodes(count: u64) -> Result<(Vec<PlannedNode>, Vec<Port>)> {
         held.push(port);
         Ok(address)
     };
+
     let nodes = (1..=count)
         .map(|node_id| {
             Ok(PlannedNode {

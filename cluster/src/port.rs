@@ -36,6 +36,7 @@ impl Port {
         let mut random = [0; 2];
         getrandom::fill(&mut random).context("the system has no random numbers")?;
         let begin = usize::from(u16::from_ne_bytes(random)) % PORTS.len();
+
         let mut ports = PORTS.cycle().skip(begin).take(PORTS.len());
         ports
             .find_map(|port| Self::at((Ipv4Addr::LOCALHOST, port).into()))
@@ -45,7 +46,10 @@ impl Port {
     /// Reserves the port of an address, unless it is reserved or in use.
     #[must_use]
     pub fn at(address: SocketAddr) -> Option<Self> {
-        Self::keep(address).filter(|_| TcpListener::bind(address).is_ok())
+        // Reserve first, so that the probe never binds a port that another cluster is about to use.
+        let port = Self::keep(address)?;
+        let is_free = TcpListener::bind(address).is_ok();
+        is_free.then_some(port)
     }
 
     /// Reserves the port of a program that may be running, so that it gets it again after a

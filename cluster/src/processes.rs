@@ -104,10 +104,10 @@ impl NodeProcess {
     /// # Errors
     /// When it does not end in time; it is killed then.
     pub async fn ended(&mut self, within: Duration) -> Result<ExitStatus> {
-        let until = Instant::now() + within;
+        let deadline = Instant::now() + within;
         loop {
             // Check the deadline before the status: this task may have been stalled for a while.
-            let is_over = Instant::now() >= until;
+            let is_over = Instant::now() >= deadline;
             if let Some(status) = self.child.try_wait()? {
                 return Ok(status);
             }
@@ -116,6 +116,7 @@ impl NodeProcess {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         self.child.kill()?;
         bail!(
             "process {} did not end within {} s",
@@ -232,6 +233,9 @@ impl Cluster {
             .enumerate()
             .filter(|(_, node)| !self.plan.lost.contains(&node.node_id));
         let indexes: Vec<_> = kept.map(|(index, _)| index).collect();
+
+        // A node is ready once it knows a leader, which takes a majority: start all before waiting
+        // for any.
         for &index in &indexes {
             if self.running.get(index).is_some_and(Option::is_none) {
                 self.start(index)?;
@@ -285,6 +289,7 @@ impl Cluster {
             .args(others)
             .arg(own.get_program())
             .args(own.get_args());
+
         let process = self.spawn_command(&node, command)?;
         if let Some(slot) = self.running.get_mut(index) {
             *slot = Some(process);
@@ -341,6 +346,7 @@ impl Cluster {
         if self.is_lasting {
             command.process_group(0);
         }
+
         Ok(NodeProcess {
             child: command
                 .spawn()
@@ -348,9 +354,11 @@ impl Cluster {
         })
     }
 
-    fn command(&self, node: &PlannedNode, program: &str, what: &str) -> Command {
+    fn command(&self, node: &PlannedNode, program: &str, subcommand: &str) -> Command {
         let mut command = Command::new(self.binaries.path(program));
-        command.args([what, "--config"]).arg(self.plan.config(node));
+        command
+            .args([subcommand, "--config"])
+            .arg(self.plan.config(node));
         if self.plan.tls == Tls::Off {
             command.arg("--insecure-loopback");
         }
@@ -369,9 +377,9 @@ impl Cluster {
     /// On timeout.
     pub async fn alive(&self, index: usize) -> Result<()> {
         let node = self.node(index)?;
-        let until = Instant::now() + READY_TIMEOUT;
+        let deadline = Instant::now() + READY_TIMEOUT;
         while crate::http::get(&self.plan, node, "/livez").await.is_err() {
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 bail!("{} does not serve:\n{}", node.name, self.end_of_log(node));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -385,8 +393,8 @@ impl Cluster {
     /// When it exits or times out; the message includes the end of its log.
     pub async fn ready(&mut self, index: usize) -> Result<()> {
         let node = self.node(index)?.clone();
-        let until = Instant::now() + READY_TIMEOUT;
-        while Instant::now() < until {
+        let deadline = Instant::now() + READY_TIMEOUT;
+        while Instant::now() < deadline {
             let process = self
                 .running
                 .get_mut(index)
@@ -399,11 +407,13 @@ impl Cluster {
                     self.end_of_log(&node)
                 );
             }
+
             if knows_a_leader(&self.plan, &node).await {
                 return Ok(());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         bail!(
             "{} is not ready after {} s:\n{}",
             node.name,

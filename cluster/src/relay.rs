@@ -102,21 +102,22 @@ impl PlannedRelay {
         if !path.exists() {
             return Ok(None);
         }
+
         // People edit the configuration, so it alone says where the relay listens.
         let text =
             fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let had = toml::from_str::<Config>(&text)
-            .with_context(|| format!("cannot read {}", path.display()))?
-            .listen
-            .http
-            .unwrap_or(DEFAULT_ADDRESS);
-        if let Some(port) = Port::at(had) {
+        let config = toml::from_str::<Config>(&text)
+            .with_context(|| format!("cannot read {}", path.display()))?;
+        let configured = config.listen.http.unwrap_or(DEFAULT_ADDRESS);
+        if let Some(port) = Port::at(configured) {
             return Self::at(&directory, port).map(Some);
         }
-        let (port, written) = (Port::any()?, format!("\"{had}\""));
+
+        let port = Port::any()?;
+        let written = format!("\"{configured}\"");
         ensure!(
             text.contains(&written),
-            "{had} is taken: give the relay another address as `listen.http` in {}",
+            "{configured} is taken: give the relay another address as `listen.http` in {}",
             path.display()
         );
         write_file(
@@ -125,7 +126,8 @@ impl PlannedRelay {
                 .as_bytes(),
             IfExists::Replaced,
         )?;
-        moved(had);
+
+        moved(configured);
         Self::at(&directory, port).map(Some)
     }
 
@@ -181,6 +183,7 @@ impl PlannedRelay {
                 .is_some_and(|rules| Feature::HistoryImports.is_in(rules.apply_version)),
             ..Default::default()
         };
+
         let alice = Signatory {
             operator_id: "alice".to_owned(),
             key: read_key(&plan.operator_key("alice"))?,
@@ -191,23 +194,15 @@ impl PlannedRelay {
             role: v1::Role::Collector.into(),
             tenant_id: TENANT.to_owned(),
         };
-        let by = std::slice::from_ref(&alice);
-        client
-            .submit(sign_command(
-                ORIGIN,
-                Action::RegisterCollector(registration),
-                expires,
-                by,
-            )?)
-            .await?;
-        client
-            .submit(sign_command(
-                ORIGIN,
-                Action::GrantRole(v1::GrantRole { grant: Some(role) }),
-                expires,
-                by,
-            )?)
-            .await?;
+        let actions = [
+            Action::RegisterCollector(registration),
+            Action::GrantRole(v1::GrantRole { grant: Some(role) }),
+        ];
+        for action in actions {
+            let command = sign_command(ORIGIN, action, expires, std::slice::from_ref(&alice))?;
+            client.submit(command).await?;
+        }
+
         Ok(relay)
     }
 
@@ -220,7 +215,7 @@ impl PlannedRelay {
         let RelaySettings {
             name,
             vantage,
-            prefers_default_address: is_usual,
+            prefers_default_address,
             lines,
             ..
         } = settings;
@@ -236,12 +231,13 @@ impl PlannedRelay {
         );
         fs::write(&profile, fs::read_to_string(&profile)? + &own)?;
 
-        let usual = if is_usual {
+        let default_port = if prefers_default_address {
             Port::at(DEFAULT_ADDRESS)
         } else {
             None
         };
-        let relay = Self::at(&directory, usual.map_or_else(Port::any, Ok)?)?;
+        let relay = Self::at(&directory, default_port.map_or_else(Port::any, Ok)?)?;
+
         let mut token = [0; 32];
         getrandom::fill(&mut token).context("the system has no random numbers")?;
         write_file(
@@ -253,6 +249,7 @@ impl PlannedRelay {
             &relay.token,
             std::os::unix::fs::PermissionsExt::from_mode(0o600),
         )?;
+
         let vantage = vantage.label().replace('_', "-").to_ascii_lowercase();
         let config = format!(
             "data_dir = \"data\"\n\n\
@@ -300,7 +297,8 @@ impl PlannedRelay {
             .stderr(log)
             .process_group(0);
         let mut child = command.spawn().context("cannot start the relay")?;
-        let until = Instant::now() + READY_TIMEOUT;
+
+        let deadline = Instant::now() + READY_TIMEOUT;
         while TcpStream::connect(self.address).await.is_err() {
             let log = self.config.with_extension("log");
             ensure!(
@@ -309,7 +307,7 @@ impl PlannedRelay {
                 log.display()
             );
             ensure!(
-                Instant::now() < until,
+                Instant::now() < deadline,
                 "the relay does not listen: {}",
                 log.display()
             );

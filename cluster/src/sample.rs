@@ -162,7 +162,9 @@ struct Task {
 /// Returns the runs of the 30 days before a time, oldest first. The last ones end in a held action,
 /// because the ledger takes an approval request only for a recent event.
 pub(crate) fn month(seed: u64, until_ns: u64) -> Vec<Run> {
-    let (mut random, today) = (Random::new(seed), until_ns / DAY_NS);
+    let mut random = Random::new(seed);
+    let today = until_ns / DAY_NS;
+
     let mut planned = Vec::new();
     for day in today + 1 - DAYS..=today {
         // Day 0 was a Thursday.
@@ -171,27 +173,23 @@ pub(crate) fn month(seed: u64, until_ns: u64) -> Vec<Run> {
         let kinds: [fn(&mut Random) -> Task; 3] = [tasks::coding, tasks::support, tasks::invoice];
         for (task, most) in kinds.into_iter().zip(counts) {
             for _ in 0..random.between(most / 2, most) {
-                planned.push((
-                    day * DAY_NS + random.between(7 * HOUR_NS, 18 * HOUR_NS),
-                    task(&mut random),
-                ));
+                let started_ns = day * DAY_NS + random.between(7 * HOUR_NS, 18 * HOUR_NS);
+                planned.push((started_ns, task(&mut random)));
             }
         }
         planned.push((day * DAY_NS + 2 * HOUR_NS, tasks::report(&mut random)));
     }
+
     planned.retain(|(started_ns, _)| started_ns + 2 * RUN_NS_MAX < until_ns);
-    planned.extend(tasks::held(&mut random).into_iter().map(|task| {
-        (
-            until_ns - RUN_NS_MAX + random.between(0, RUN_NS_MAX / 2),
-            task,
-        )
-    }));
+    for task in tasks::held(&mut random) {
+        let started_ns = until_ns - RUN_NS_MAX + random.between(0, RUN_NS_MAX / 2);
+        planned.push((started_ns, task));
+    }
     planned.sort_by_key(|(started_ns, _)| *started_ns);
+
     let run = |(number, (started_ns, task)): (u32, (u64, Task))| {
-        let (session, person) = (
-            format!("{}-{number}", task.agent.id),
-            random.pick(task.agent.people),
-        );
+        let session = format!("{}-{number}", task.agent.id);
+        let person = random.pick(task.agent.people);
         schedule(task, session, person, started_ns, &mut random)
     };
     (1_001..).zip(planned).map(run).collect()
@@ -209,6 +207,7 @@ pub(crate) fn write(directory: &Path, seed: u64) -> Result<()> {
         .iter()
         .map(|run| format!("{}\n", traces::export_request(run)))
         .collect();
+
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot create {}", directory.display()))?;
     for (name, text) in [("traces.jsonl", lines.as_str()), ("tools.toml", TOOL_MAP)] {
@@ -216,6 +215,7 @@ pub(crate) fn write(directory: &Path, seed: u64) -> Result<()> {
         write_file(&path, text.as_bytes(), IfExists::Kept)
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
+
     print_line!(
         "{} runs are in {1}/traces.jsonl, and their tool map is {1}/tools.toml",
         runs.len(),
@@ -231,12 +231,11 @@ fn schedule(
     started_ns: u64,
     random: &mut Random,
 ) -> Run {
-    let (mut now_ns, mut input_tokens) = (started_ns, random.between(900, 3_000));
+    let mut now_ns = started_ns;
+    let mut input_tokens = random.between(900, 3_000);
     let mut call = |action| {
-        let (started_ns, duration_ms) = (
-            now_ns + random.between(3, 15) * SECOND_NS,
-            random.between(40, 2_500),
-        );
+        let started_ns = now_ns + random.between(3, 15) * SECOND_NS;
+        let duration_ms = random.between(40, 2_500);
         now_ns = started_ns + duration_ms * 1_000_000;
         input_tokens += random.between(200, 1_500);
         ToolCall {
@@ -248,6 +247,7 @@ fn schedule(
         }
     };
     let calls = task.actions.into_iter().map(&mut call).collect();
+
     let helper = task.helper.map(|helper| {
         let session = format!("{session}/{}", helper.agent.id);
         Box::new(schedule(
@@ -258,6 +258,7 @@ fn schedule(
             random,
         ))
     });
+
     let ended_ns = helper.as_ref().map_or(now_ns, |helper| helper.ended_ns) + 2 * SECOND_NS;
     Run {
         session,

@@ -60,11 +60,12 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<AccessList>> {
     for grant in registry::roles(connection).await?.value.grants {
         holder(&mut holders, &grant.spiffe_id).grants.push(grant);
     }
+
     let collectors = collector::list(None, connection).await?.value.collectors;
     for registration in collectors
         .iter()
-        .filter(|it| it.revoked_at_index == 0)
-        .filter_map(|it| it.registration.clone())
+        .filter(|summary| summary.revoked_at_index == 0)
+        .filter_map(|summary| summary.registration.clone())
     {
         let id = if registration.spiffe_id.is_empty() {
             &registration.collector_id
@@ -75,20 +76,26 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<AccessList>> {
             .collectors
             .push(Proto(registration));
     }
+
     let mut holders: Vec<_> = holders.into_values().collect();
     let operators = registry::operators(connection).await?.value.operators;
-    for summary in operators.iter().filter(|it| it.revoked_at_index == 0) {
-        let (Some(key), passkeys) = (
-            summary.operator.clone(),
-            Proto::all(summary.passkeys.clone()),
-        ) else {
+    for summary in operators
+        .iter()
+        .filter(|summary| summary.revoked_at_index == 0)
+    {
+        let Some(key) = summary.operator.clone() else {
             continue;
         };
-        match holders
+        let passkeys = Proto::all(summary.passkeys.clone());
+
+        let namesake = holders
             .iter_mut()
-            .find(|holder| holder.name == key.operator_id && holder.collectors.is_empty())
-        {
-            Some(holder) => (holder.operator, holder.passkeys) = (Some(Proto(key)), passkeys),
+            .find(|holder| holder.name == key.operator_id && holder.collectors.is_empty());
+        match namesake {
+            Some(holder) => {
+                holder.operator = Some(Proto(key));
+                holder.passkeys = passkeys;
+            }
             None => holders.push(Holder {
                 name: key.operator_id.clone(),
                 operator: Some(Proto(key)),
@@ -97,6 +104,7 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<AccessList>> {
             }),
         }
     }
+
     holders.sort_by(|one, other| (&one.name, &one.spiffe_id).cmp(&(&other.name, &other.spiffe_id)));
     Ok(connection.reported(AccessList { holders }))
 }

@@ -37,12 +37,11 @@ pub enum Reach {
 
 impl Action<'_> {
     pub fn reach(&self) -> Reach {
-        let report = self.outcome.as_ref().map(|it| it.report);
-        match (
-            is_blocked(self.entry)
-                || report.is_some_and(|it| it.status() == v1::OutcomeStatus::Denied),
-            report.is_some_and(has_run),
-        ) {
+        let report = self.outcome.as_ref().map(|outcome| outcome.report);
+        let was_blocked = is_blocked(self.entry)
+            || report.is_some_and(|report| report.status() == v1::OutcomeStatus::Denied);
+
+        match (was_blocked, report.is_some_and(has_run)) {
             (false, _) => Reach::Reached,
             (true, false) => Reach::Blocked,
             (true, true) => Reach::RanDespiteBlock,
@@ -131,18 +130,21 @@ pub async fn unresolved(
         before_unix_ns: before_unix_ns.unwrap_or(0),
         ..Default::default()
     };
+
     loop {
         let call = |link: Link| {
             let request = request.clone();
             async move { link.control_api().list_unresolved(request).await }
         };
         let page = connection.client.call(call).await?;
+
         list.intents.extend(Proto::all(page.intents));
         list.has_more = page.next_after != 0;
         if !list.has_more || limit.is_some() {
             return Ok(connection.reported(list));
         }
-        (request.after_index, request.after_tenant_id) =
-            (page.next_after, page.next_after_tenant_id);
+
+        request.after_index = page.next_after;
+        request.after_tenant_id = page.next_after_tenant_id;
     }
 }

@@ -49,6 +49,7 @@ pub async fn list(
         };
         async move { link.control_api().list_agents(request).await }
     };
+
     let summaries = connection
         .all_pages(call, |page| (page.agents, page.next_after))
         .await?;

@@ -118,10 +118,12 @@ async fn list_after(
     let mut requests = connection
         .all_pages(call, |page| (page.approvals, page.next_after))
         .await?;
+
     for request in &mut requests {
         crate::entry::fill_inherited(&mut request.resolution, request.resolved_index, connection)
             .await;
     }
+
     Ok(connection.reported(ApprovalList {
         approvals: requests
             .into_iter()
@@ -205,6 +207,7 @@ impl Approval {
         {
             return Ok(());
         }
+
         connection.catch_up().await;
         let name = SessionName {
             tenant_id: self.tenant_id.clone(),
@@ -217,6 +220,7 @@ impl Approval {
                 return Ok(());
             }
         };
+
         let entries = members
             .iter()
             .map(|member| LogEntry::parse(&member.entry))
@@ -227,12 +231,12 @@ impl Approval {
         else {
             return Ok(());
         };
+
         let prompts = Prompts::load(&entries, std::slice::from_ref(intent), connection).await?;
         let prompt = Vec::from_iter(prompts.of(intent).cloned());
-        self.prompt = content::read_if_possible(&prompt, &prompts, call::PURPOSE, connection)
-            .await?
-            .0
-            .pop();
+        let mut contents =
+            content::read_if_possible(&prompt, &prompts, call::PURPOSE, connection).await?;
+        self.prompt = contents.0.pop();
         Ok(())
     }
 
@@ -252,8 +256,10 @@ impl Approval {
             (resolved, self.resolution.as_ref(), self.resolved_index),
             ("withdrawn", self.withdrawal.as_ref(), self.withdrawn_index),
         ];
-        let given = answers.into_iter().filter(|(_, _, index)| *index != 0);
-        given
+
+        answers
+            .into_iter()
+            .filter(|(_, _, index)| *index != 0)
             .map(|(what, decision, index)| {
                 format!("{what} by {}", describe::operator_decision(decision, index))
             })
@@ -273,6 +279,7 @@ impl ApprovalState {
                 .asked_unix_ns
                 .saturating_sub(request.observed_unix_ns)
                 > APPROVAL_WAITS_NS;
+
         match request.verdict() {
             Verdict::Unspecified if is_imported => Self::Stale(StaleReason::Imported),
             Verdict::Unspecified if request.over_by_index != 0 => {
@@ -340,43 +347,50 @@ impl PendingApprovals {
                 list.approvals
                     .into_iter()
                     .filter(Approval::is_pending)
-                    .map(|it| (it.intent_index, it))
+                    .map(|approval| (approval.intent_index, approval))
                     .collect(),
             )
         };
-        Ok(
-            list_after(expired_index, tenant, Listing::Active, connection)
-                .await?
-                .map(pending),
-        )
+
+        let list = list_after(expired_index, tenant, Listing::Active, connection).await?;
+        Ok(list.map(pending))
     }
 
     /// Returns the intents whose requests these entries open or may resolve. They must be
     /// refetched: only the ledger knows whether an intent repeats an earlier request.
     pub fn affected_by(&self, entries: &[LogEntry]) -> BTreeSet<u64> {
         let named = |entry: &LogEntry| match command_of(entry) {
-            Some(Action::ResolveApproval(it)) => Some(it.intent_index),
-            Some(Action::WithdrawApproval(it)) => Some(it.intent_index),
+            Some(Action::ResolveApproval(resolution)) => Some(resolution.intent_index),
+            Some(Action::WithdrawApproval(withdrawal)) => Some(withdrawal.intent_index),
             _ => entry
                 .decision
                 .as_ref()
-                .filter(|it| it.verdict() == Verdict::RequireApproval)
+                .filter(|decision| decision.verdict() == Verdict::RequireApproval)
                 .map(|_| entry.index.0),
         };
+
         let sessions: BTreeSet<_> = entries.iter().map(session_of).collect();
         let open = self
             .0
             .values()
-            .filter(|it| it.is_pending() && sessions.contains(it.session_id.as_str()))
-            .map(|it| it.intent_index);
+            .filter(|approval| {
+                approval.is_pending() && sessions.contains(approval.session_id.as_str())
+            })
+            .map(|approval| approval.intent_index);
+
         entries.iter().filter_map(named).chain(open).collect()
     }
 
     /// Stores refetched requests.
     pub fn merge(&mut self, mut refetched: Vec<Approval>) {
-        refetched.retain(|it| it.is_pending() || self.0.contains_key(&it.intent_index));
-        self.0
-            .extend(refetched.into_iter().map(|it| (it.intent_index, it)));
+        refetched.retain(|approval| {
+            approval.is_pending() || self.0.contains_key(&approval.intent_index)
+        });
+        self.0.extend(
+            refetched
+                .into_iter()
+                .map(|approval| (approval.intent_index, approval)),
+        );
     }
 }
 

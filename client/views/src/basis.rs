@@ -103,8 +103,10 @@ impl Connection {
         &self,
         read: impl Future<Output = Result<WithBasis<T>>>,
     ) -> Result<WithBasis<T>> {
-        let (before, first_node) = (self.published_size().await?, self.node());
+        let before = self.published_size().await?;
+        let first_node = self.node();
         let mut result = read.await?;
+
         if let Basis::Reported {
             node,
             size: size @ None,

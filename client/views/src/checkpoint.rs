@@ -55,6 +55,7 @@ pub async fn newest(connection: &Connection) -> Result<WithBasis<NewestCheckpoin
     let basis = Basis::Verified {
         size: checkpoint.size.0,
     };
+
     let value = NewestCheckpoint {
         origin: checkpoint.origin.to_string(),
         size: checkpoint.size.into(),
@@ -62,7 +63,7 @@ pub async fn newest(connection: &Connection) -> Result<WithBasis<NewestCheckpoin
         cosigners: checkpoint
             .cosigners
             .iter()
-            .map(|it| it.name.clone())
+            .map(|cosigner| cosigner.name.clone())
             .collect(),
         comparison: match checked.comparison {
             Comparison::First => CheckpointComparison::First,
@@ -106,7 +107,8 @@ pub struct EndedLogSummary {
 impl EndedLogs {
     pub fn new(all: &[EndedLog]) -> Self {
         let summary = |ended: &EndedLog| {
-            let (last, lost) = (ended.last(), ended.end().lost());
+            let last = ended.last();
+            let lost = ended.end().lost();
             EndedLogSummary {
                 log: ended.number(),
                 origin: last.origin.to_string(),

@@ -21,12 +21,10 @@ fn parse_time_at(text: &str, now: Timestamp) -> Option<u64> {
             .ok()
     };
     let ago = || {
-        Some(
-            now.checked_sub(text.parse::<Span>().ok()?.abs())
-                .ok()?
-                .timestamp(),
-        )
+        let span = text.parse::<Span>().ok()?.abs();
+        Some(now.checked_sub(span).ok()?.timestamp())
     };
+
     let time = match text.to_ascii_lowercase().as_str() {
         "now" => now.timestamp(),
         "today" => now.start_of_day().ok()?.timestamp(),

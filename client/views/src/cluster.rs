@@ -58,36 +58,40 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
             .cluster_status(v1::ClusterStatusRequest {})
             .await
     };
-    let (mut status, mut earlier) = (connection.client.call(call).await?, Vec::new());
+    let mut status = connection.client.call(call).await?;
+    let mut earlier = Vec::new();
     if Divergence::needs_recheck(&status.nodes) {
         tokio::time::sleep(RECHECK_AFTER).await;
-        earlier = std::mem::replace(&mut status, connection.client.call(call).await?).nodes;
+        let later = connection.client.call(call).await?;
+        earlier = std::mem::replace(&mut status, later).nodes;
     }
+
     let health = ClusterHealth::of(&status, &earlier);
+    let diverged = if let ClusterHealth::Diverged(divergence) = &health {
+        divergence.pairs()
+    } else {
+        Vec::new()
+    };
+    let ending = CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS);
+    let mut warnings = list_problems(&status.nodes, is_warning);
+    warnings.extend(status.redundancy.iter().flat_map(redundancy::warnings));
+
+    // A failure of this second request is ignored: that is when the status is needed most.
     let is_successor = log_numbers::number(&status.origin) > 0;
-    let status = ClusterStatus {
+    let unconfirmed = is_successor
+        && logs::is_unconfirmed(&connection.with_short_timeout())
+            .await
+            .unwrap_or(false);
+
+    Ok(connection.reported(ClusterStatus {
         state: health.as_str(),
-        ending: CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS)
-            .into_iter()
-            .collect(),
-        warnings: list_problems(&status.nodes, is_warning)
-            .into_iter()
-            .chain(status.redundancy.iter().flat_map(redundancy::warnings))
-            .collect(),
-        // The status is needed most when this second request fails.
-        unconfirmed: is_successor
-            && logs::is_unconfirmed(&connection.with_short_timeout())
-                .await
-                .unwrap_or(false),
-        diverged: if let ClusterHealth::Diverged(divergence) = &health {
-            divergence.pairs()
-        } else {
-            Vec::new()
-        },
+        ending: ending.into_iter().collect(),
+        warnings,
+        unconfirmed,
+        diverged,
         status: Proto(status),
         health,
-    };
-    Ok(connection.reported(status))
+    }))
 }
 
 impl ClusterStatus {
@@ -108,12 +112,14 @@ pub fn version(status: &v1::ClusterStatusResponse) -> String {
     let answering = status.nodes.iter().filter(|node| node.error.is_empty());
     // The first release does not report it.
     let in_force = status.apply_version.max(1);
+
     // A draft is no upgrade to suggest.
     let known = |node: &v1::NodeStatus| match node.apply_version_known.max(1) {
         known @ ..=APPLY_VERSION => known.min(APPLY_VERSION_FINAL.max(in_force)),
         later => later,
     };
     let newest = answering.clone().map(known).max().unwrap_or_default();
+
     let old: Vec<_> = answering
         .clone()
         .filter(|node| known(node) < in_force)
@@ -125,6 +131,7 @@ pub fn version(status: &v1::ClusterStatusResponse) -> String {
             old.join(", ")
         );
     }
+
     let behind: Vec<_> = answering
         .filter(|node| known(node) < newest)
         .map(|node| node.name.as_str())
@@ -163,6 +170,7 @@ fn list_problems(
             names.entry(&problem.message).or_default().push(&node.name);
         }
     }
+
     names
         .into_iter()
         .map(|(message, names)| format!("{}: {message}", names.join(", ")))
@@ -176,15 +184,15 @@ pub fn unreached(nodes: &[v1::NodeStatus]) -> impl Iterator<Item = String> {
         .iter()
         .filter(|node| node.error.is_empty())
         .flat_map(|node| {
-            node.unreached.iter().filter_map(|of| {
+            node.unreached.iter().filter_map(|peer| {
                 let called = nodes
                     .iter()
-                    .find(|other| other.node_id == of.node_id && other.error.is_empty())?;
+                    .find(|other| other.node_id == peer.node_id && other.error.is_empty())?;
                 Some(format!(
                     "{} CANNOT CALL {}, so it cannot lead: {}",
                     node.name,
                     called.name,
-                    escape(&of.reason)
+                    escape(&peer.reason)
                 ))
             })
         })
@@ -204,6 +212,7 @@ pub fn row(node: &v1::NodeStatus) -> [String; 9] {
     let answers = node.error.is_empty();
     let known = |value: String| if answers { value } else { "-".to_owned() };
     let role = node.role().label().to_ascii_lowercase();
+
     [
         node.name.clone(),
         known(role),
@@ -241,22 +250,23 @@ impl CertificateExpiry {
     fn of(nodes: &[v1::NodeStatus], now_s: u64) -> BTreeSet<Self> {
         let all = || nodes.iter().flat_map(|node| &node.ending);
         let is_used = |kept: &v1::EndingCertificate| {
-            all().any(|it| {
-                it.kind != kept.kind
-                    && (&it.what, it.not_after_unix_s) == (&kept.what, kept.not_after_unix_s)
+            all().any(|other| {
+                other.kind != kept.kind
+                    && (&other.what, other.not_after_unix_s) == (&kept.what, kept.not_after_unix_s)
             })
         };
-        let expiry = |it: &v1::EndingCertificate| {
-            let seconds_left = it.not_after_unix_s.saturating_sub(now_s);
+        let expiry = |certificate: &v1::EndingCertificate| {
+            let seconds_left = certificate.not_after_unix_s.saturating_sub(now_s);
             Self {
                 seconds_left,
-                what: it.what.clone(),
-                kind: it.kind.clone(),
+                what: certificate.what.clone(),
+                kind: certificate.kind.clone(),
                 days_left: seconds_left / 86_400,
             }
         };
+
         all()
-            .filter(|it| it.kind != "kept" || !is_used(it))
+            .filter(|certificate| certificate.kind != "kept" || !is_used(certificate))
             .map(expiry)
             .collect()
     }
@@ -291,6 +301,7 @@ impl ClusterHealth {
         if let Some(divergence) = Divergence::find(&status.nodes, earlier) {
             return Self::Diverged(divergence);
         }
+
         let missing: Vec<_> = status
             .nodes
             .iter()

@@ -43,14 +43,16 @@ pub async fn list(
     let mut summaries = connection
         .all_pages(call, |page| (page.collectors, page.next_after))
         .await?;
+
     // A node of an earlier release ignores the tenant.
-    summaries.retain(|it| {
+    summaries.retain(|summary| {
         tenant.is_empty()
-            || it
+            || summary
                 .registration
                 .as_ref()
                 .is_some_and(|registration| registration.tenant_id == tenant)
     });
+
     Ok(connection.reported(CollectorList {
         collectors: Proto::all(summaries),
     }))
@@ -60,13 +62,13 @@ impl CollectorList {
     pub fn registrations(&self) -> impl Iterator<Item = &v1::RegisterCollector> {
         self.collectors
             .iter()
-            .filter_map(|it| it.registration.as_ref())
+            .filter_map(|summary| summary.registration.as_ref())
     }
 
     /// Returns the tenants that have a collector. The ledger has no other list of tenants.
     pub fn tenants(&self) -> BTreeSet<String> {
         self.registrations()
-            .map(|it| it.tenant_id.clone())
+            .map(|registration| registration.tenant_id.clone())
             .collect()
     }
 }
@@ -92,15 +94,14 @@ impl CollectorActivity {
         let listed = list(Some(tenant), connection).await?.value.collectors;
         let active: Vec<_> = listed
             .into_iter()
-            .filter(|it| it.revoked_at_index == 0)
-            .filter_map(|it| it.0.registration)
+            .filter(|summary| summary.revoked_at_index == 0)
+            .filter_map(|summary| summary.0.registration)
             .collect();
-        let counts = lineage::count(
-            &active.iter().map(key).collect::<Vec<_>>(),
-            now_ns() / HOUR_NS * HOUR_NS,
-            connection,
-        )
-        .await?;
+
+        let keys: Vec<_> = active.iter().map(key).collect();
+        let hour_start_ns = now_ns() / HOUR_NS * HOUR_NS;
+        let counts = lineage::count(&keys, hour_start_ns, connection).await?;
+
         Ok(counts.map(|counts| {
             active
                 .into_iter()
@@ -119,7 +120,7 @@ impl CollectorActivity {
         if let Some(v1::command::Action::RegisterCollector(registration)) = command_of(entry)
             && all
                 .iter()
-                .all(|it| it.registration.collector_id != registration.collector_id)
+                .all(|known| known.registration.collector_id != registration.collector_id)
         {
             all.push(Self {
                 registration,
@@ -129,15 +130,16 @@ impl CollectorActivity {
                 },
             });
         }
+
         let v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. }) = &entry.body
         else {
             return;
         };
-        for it in all
+        for activity in all
             .iter_mut()
-            .filter(|it| it.registration.collector_id == at.collector_id)
+            .filter(|activity| activity.registration.collector_id == at.collector_id)
         {
-            it.count.last_unix_ns = it.count.last_unix_ns.max(entry.committed_unix_ns);
+            activity.count.last_unix_ns = activity.count.last_unix_ns.max(entry.committed_unix_ns);
         }
     }
 }
@@ -160,6 +162,7 @@ pub async fn head(id: &str, lane: u32, connection: &Connection) -> Result<WithBa
         async move { link.ingest_api().get_collector_head(request).await }
     };
     let head = connection.client.call(call).await?;
+
     let state = match (head.epoch, head.closed) {
         (0, _) => "never opened",
         (_, true) => "closed",

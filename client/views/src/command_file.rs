@@ -38,10 +38,10 @@ impl CommandFile {
         let action = command
             .action
             .context("the command has no action that this release knows")?;
-        signed
-            .signatures
-            .iter()
-            .try_for_each(|signature| verify_command_signature(&signed, signature))?;
+
+        for signature in &signed.signatures {
+            verify_command_signature(&signed, signature)?;
+        }
         Ok(Self { signed, action })
     }
 
@@ -55,6 +55,7 @@ impl CommandFile {
             "{} is too long to be a command",
             path.display()
         );
+
         Self::parse(proofline_client::read_text(path)?.as_bytes())
             .with_context(|| path.display().to_string())
     }
@@ -68,9 +69,11 @@ impl CommandFile {
             text("schema") == Some(SCHEMA),
             "this is not a command file of the form {SCHEMA}"
         );
+
         let signed = text("signed_command").context("signed_command is missing")?;
         let signed = hex::decode(signed).context("signed_command is not hex")?;
         let command = Self::new(decode_canonical("SignedCommand", &signed)?)?;
+
         // A person may read the file directly, so its description must match the signed bytes.
         if command.file_json()? != document {
             bail!("the description in the file does not match its command: do not sign it");
@@ -147,7 +150,7 @@ impl CommandFile {
         self.signed
             .signatures
             .iter()
-            .map(|it| it.operator_id.as_str())
+            .map(|signature| signature.operator_id.as_str())
             .collect()
     }
 

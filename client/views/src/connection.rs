@@ -100,6 +100,7 @@ impl Connection {
             Some(node) => profile.with_learned_members().only(node)?,
             None => profile,
         };
+
         let retry = RetryPolicy {
             within: timeout,
             attempt: RetryPolicy::default().attempt.min(timeout),
@@ -109,7 +110,7 @@ impl Connection {
         let followed = Arc::new(FollowedPolicy::new(&profile, warn));
         let client = client.following_node_changes(Arc::clone(&followed));
         let (client, last_node) = LastNodeCache::begin(client, &path);
-        let (warned, policy_warned) = (Arc::new(Once::new()), Arc::new(Once::new()));
+
         let tenant_keys =
             TenantKeys::of_profile(&path).with_own_directory(&path.with_file_name("journals"));
         Ok(Self {
@@ -118,8 +119,8 @@ impl Connection {
             tenant_keys,
             held: held_beside(&path, held),
             followed,
-            warned,
-            policy_warned,
+            warned: Arc::new(Once::new()),
+            policy_warned: Arc::new(Once::new()),
             warn,
             _last_node: Arc::new(last_node),
         })
@@ -236,7 +237,7 @@ impl Connection {
     /// page.
     pub(crate) async fn all_pages<P, T, A, F, Fut>(
         &self,
-        ask: F,
+        call: F,
         take: impl Fn(P) -> (Vec<T>, A),
     ) -> Result<Vec<T>, CallError>
     where
@@ -244,9 +245,12 @@ impl Connection {
         F: Fn(Link, A) -> Fut,
         Fut: Future<Output = Result<Response<P>, Status>>,
     {
-        let (mut found, mut after) = (Vec::new(), A::default());
+        let mut found = Vec::new();
+        let mut after = A::default();
+
         loop {
-            let (rows, next) = take(self.client.call(|link| ask(link, after.clone())).await?);
+            let page = self.client.call(|link| call(link, after.clone())).await?;
+            let (rows, next) = take(page);
             found.extend(rows);
             if next == A::default() {
                 return Ok(found);
@@ -261,7 +265,9 @@ impl Connection {
         keys: &[v1::Key],
         since_unix_ns: u64,
     ) -> Result<Vec<v1::KeyCount>> {
-        let (client, mut all) = (&self.client, vec![v1::KeyCount::default(); keys.len()]);
+        let client = &self.client;
+        let mut all = vec![v1::KeyCount::default(); keys.len()];
+
         for log in 0..=client.newest_log() {
             for (keys, sums) in keys
                 .chunks(COUNT_KEYS_MAX)
@@ -275,6 +281,7 @@ impl Connection {
                     async move { link.browse_api().count_keys(request).await }
                 };
                 let counts = client.of_log(log).call(call).await?.counts;
+
                 for (sum, count) in sums
                     .iter_mut()
                     .zip(counts)
@@ -294,10 +301,12 @@ impl Connection {
     /// Compares a checkpoint with the held one. Retries briefly, so that a lagging node can catch
     /// up.
     pub async fn compare(&self, note: &[u8]) -> Result<()> {
-        let (policy, until) = (self.policy()?, Instant::now() + CATCH_UP_TIMEOUT);
+        let policy = self.policy()?;
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+
         loop {
             match self.held.compare(&self.client, &policy, note).await {
-                Err(HeldError::WentBack { .. }) if Instant::now() < until => {
+                Err(HeldError::WentBack { .. }) if Instant::now() < deadline => {
                     tokio::time::sleep(RETRY_INTERVAL).await
                 }
                 compared => return self.warn_of_unproven(&compared?.0),
@@ -329,12 +338,13 @@ impl Connection {
         if logs::note_size(note).is_some_and(is_current) {
             return self.compare(note).await;
         }
-        self.warn_of_unproven(
-            &self
-                .held
-                .compare_newest(&self.client, &self.policy()?, note)
-                .await?,
-        )
+
+        let policy = self.policy()?;
+        let compared = self
+            .held
+            .compare_newest(&self.client, &policy, note)
+            .await?;
+        self.warn_of_unproven(&compared)
     }
 
     /// Returns the held checkpoints that are not yet proven to lead to the ends of their logs.
@@ -350,11 +360,9 @@ impl Connection {
         } else {
             self.unproven()?
         };
-        if let Some(log) = unproven
-            .iter()
-            .map(|held| logs::log_of(held.size.0))
-            .find(|log| *log < compared.log())
-        {
+
+        let mut unproven_logs = unproven.iter().map(|held| logs::log_of(held.size.0));
+        if let Some(log) = unproven_logs.find(|log| *log < compared.log()) {
             self.warned.call_once(|| {
                 self.warn(&format!(
                     "warning: nobody serves log {log}, so the checkpoint held of it is not \

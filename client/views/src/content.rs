@@ -67,9 +67,11 @@ impl Content {
     fn new(item: ContentItem, event: Option<&v1::Event>, prompt_index: Option<u64>) -> Self {
         let body = event.and_then(|event| event.body.as_ref());
         let automatic = matches!(body, Some(Body::IntentDeclared(declared)) if declared.template == AUTOMATIC_PROMPT);
-        let intent = event
-            .filter(|_| matches!(body, Some(Body::ActionIntent(_))))
-            .and_then(ContentText::intent_of);
+        let intent = if matches!(body, Some(Body::ActionIntent(_))) {
+            event.and_then(ContentText::intent_of)
+        } else {
+            None
+        };
 
         let text = if let PayloadState::Given { content, .. } = &item.state {
             Some(String::from_utf8_lossy(content).into_owned())
@@ -94,6 +96,7 @@ impl Content {
                 ("unavailable", Err(format!("unavailable now: {refusal}")))
             }
         };
+
         let kind = match item.kind {
             ContentKind::Prompt => "prompt",
             ContentKind::Arguments => "arguments",
@@ -102,8 +105,9 @@ impl Content {
         let cut_from_bytes = shown
             .as_ref()
             .ok()
-            .and_then(|it| it.cut_from_bytes)
+            .and_then(|shown| shown.cut_from_bytes)
             .map(Decimal);
+
         Self {
             index: item.index.into(),
             kind,
@@ -143,8 +147,8 @@ impl ContentList {
     /// Returns the content of an entry.
     pub fn of(&self, index: u64) -> Option<&Content> {
         self.0
-            .get(self.0.partition_point(|it| it.index.0 < index))
-            .filter(|it| it.index.0 == index)
+            .get(self.0.partition_point(|content| content.index.0 < index))
+            .filter(|content| content.index.0 == index)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -158,7 +162,7 @@ pub fn has_content(entry: &LogEntry) -> bool {
         event
             .payloads
             .iter()
-            .any(|it| ContentKind::of(event, it).is_some())
+            .any(|payload| ContentKind::of(event, payload).is_some())
     })
 }
 
@@ -182,6 +186,7 @@ impl Prompts {
             .iter()
             .filter(|entry| has_content(entry))
             .for_each(|entry| prompts.add(entry));
+
         let own: BTreeSet<&[u8]> = session
             .iter()
             .filter_map(|entry| Some(entry.event.as_ref()?.event_id.as_slice()))
@@ -191,33 +196,31 @@ impl Prompts {
             .filter_map(cause)
             .filter(|id| !own.contains(id))
             .collect();
+
         let mut parent = session
             .iter()
             .filter_map(|entry| entry.event.as_ref())
             .find_map(|event| {
-                let session_id = Some(event.session.as_ref()?.parent_session_id.clone())
-                    .filter(|id| !id.is_empty())?;
-                Some(SessionName {
+                let parent_id = &event.session.as_ref()?.parent_session_id;
+                (!parent_id.is_empty()).then(|| SessionName {
                     tenant_id: event.tenant_id.clone(),
-                    session_id,
+                    session_id: parent_id.clone(),
                 })
             });
         for _ in 0..ANCESTORS_MAX {
-            let Some(name) = parent
-                .take()
-                .filter(|name| !name.session_id.is_empty() && !wanted.is_empty())
-            else {
+            let Some(name) = parent.take() else {
                 break;
             };
-            let ancestor = match connection
-                .client
-                .session(&name)
-                .await
-                .map_err(anyhow::Error::from)
-            {
+            if name.session_id.is_empty() || wanted.is_empty() {
+                break;
+            }
+
+            let fetched = connection.client.session(&name).await;
+            let ancestor = match fetched.map_err(anyhow::Error::from) {
                 Err(error) if crate::error::is_unknown_session(&error) => break,
                 found => found?,
             };
+
             for member in &ancestor.members {
                 let entry = LogEntry::parse(&member.entry)?;
                 if entry
@@ -228,11 +231,13 @@ impl Prompts {
                     prompts.add(&entry);
                 }
             }
+
             parent = Some(SessionName {
                 session_id: ancestor.summary.parent_session_id,
                 ..name
             });
         }
+
         Ok(prompts)
     }
 
@@ -244,24 +249,25 @@ impl Prompts {
         let own = || {
             self.entries
                 .values()
-                .filter(|it| session_of(it) == session_of(call))
+                .filter(|prompt| session_of(prompt) == session_of(call))
         };
         let time = |entry: &LogEntry| (happened(entry), entry.index);
         let by_time = || {
             own()
-                .filter(|it| time(it) < time(call))
-                .max_by_key(|it| time(it))
+                .filter(|prompt| time(prompt) < time(call))
+                .max_by_key(|prompt| time(prompt))
         };
+
         named
             .or_else(by_time)
-            .or_else(|| own().rfind(|it| it.index < call.index))
+            .or_else(|| own().rfind(|prompt| prompt.index < call.index))
     }
 
     fn add(&mut self, entry: &LogEntry) {
         if let Some(event) = entry
             .event
             .as_ref()
-            .filter(|it| matches!(it.body, Some(Body::IntentDeclared(_))))
+            .filter(|event| matches!(event.body, Some(Body::IntentDeclared(_))))
         {
             self.by_event_id
                 .insert(event.event_id.clone(), entry.index.0);
@@ -274,7 +280,7 @@ fn cause(entry: &LogEntry) -> Option<&[u8]> {
     let event = entry
         .event
         .as_ref()
-        .filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
+        .filter(|event| matches!(event.body, Some(Body::ActionIntent(_))))?;
     Some(event.session.as_ref()?.parent_event_id.as_slice()).filter(|id| !id.is_empty())
 }
 
@@ -287,13 +293,16 @@ pub async fn read(
     connection: &Connection,
 ) -> Result<Option<ContentList>> {
     let is_call = |entry: &&LogEntry| matches!(event_body(entry), Some(Body::ActionIntent(_)));
-    let all = entries.iter().chain(
-        entries
-            .iter()
-            .filter(is_call)
-            .filter_map(|call| prompts.of(call)),
-    );
-    let all: BTreeMap<_, _> = all.map(|entry| (entry.index, entry)).collect();
+    let linked_prompts = entries
+        .iter()
+        .filter(is_call)
+        .filter_map(|call| prompts.of(call));
+    let all: BTreeMap<_, _> = entries
+        .iter()
+        .chain(linked_prompts)
+        .map(|entry| (entry.index, entry))
+        .collect();
+
     let tenant = entries
         .iter()
         .find_map(|entry| Some(entry.event.as_ref()?.tenant_id.as_str()))
@@ -307,30 +316,8 @@ pub async fn read(
         Err(error) if error.kind() == ErrorKind::Denied => return Ok(None),
         read => read?,
     };
-    // The retry of an approved call has the same arguments, which may be stored only once.
-    let is_given = |item: &&ContentItem| matches!(item.state, PayloadState::Given { .. });
-    let stored: BTreeMap<_, _> = items
-        .iter()
-        .enumerate()
-        .filter(|(_, it)| is_given(it))
-        .map(|(at, it)| (it.commitment.digest.clone(), at))
-        .collect();
-    for position in 0..items.len() {
-        let missing = items.get(position).filter(|it| {
-            matches!(
-                it.state,
-                PayloadState::NeverUploaded | PayloadState::Dropped(_)
-            )
-        });
-        let twin = missing
-            .and_then(|it| items.get(*stored.get(&it.commitment.digest)?))
-            .map(|twin| twin.state.clone());
-        items
-            .get_mut(position)
-            .into_iter()
-            .zip(twin)
-            .for_each(|(item, state)| item.state = state);
-    }
+    fill_from_duplicates(&mut items);
+
     let content = |item: ContentItem| {
         let entry = all.get(&item.index).copied();
         let prompt = entry.filter(is_call).and_then(|call| prompts.of(call));
@@ -341,6 +328,35 @@ pub async fn read(
         )
     };
     Ok(Some(ContentList(items.into_iter().map(content).collect())))
+}
+
+/// Gives content that was not stored the state of an item with the same digest that was. The retry
+/// of an approved call has the same arguments, which may be stored only once.
+fn fill_from_duplicates(items: &mut [ContentItem]) {
+    let stored: BTreeMap<_, _> = items
+        .iter()
+        .enumerate()
+        .filter(|(_, item)| matches!(item.state, PayloadState::Given { .. }))
+        .map(|(position, item)| (item.commitment.digest.clone(), position))
+        .collect();
+
+    for position in 0..items.len() {
+        let state = items
+            .get(position)
+            .filter(|item| {
+                matches!(
+                    item.state,
+                    PayloadState::NeverUploaded | PayloadState::Dropped(_)
+                )
+            })
+            .and_then(|item| items.get(*stored.get(&item.commitment.digest)?))
+            .map(|duplicate| duplicate.state.clone());
+        if let Some(state) = state
+            && let Some(item) = items.get_mut(position)
+        {
+            item.state = state;
+        }
+    }
 }
 
 /// Like [`read`], for output that is useful without content: if the nodes cannot give it, this

@@ -14,11 +14,11 @@ use prost::Message as _;
 const DAY_S: u64 = 86_400;
 
 /// Names the ledger's decision on an event. Only history has no verdict.
-pub fn decision(of: v1::Verdict) -> &'static str {
-    if of == v1::Verdict::Unspecified {
+pub fn decision(value: v1::Verdict) -> &'static str {
+    if value == v1::Verdict::Unspecified {
         "HISTORY"
     } else {
-        verdict(of)
+        verdict(value)
     }
 }
 
@@ -57,8 +57,8 @@ pub fn operator_decision(decision: Option<&v1::OperatorDecision>, index: u64) ->
 }
 
 /// Formats a duration: milliseconds up to ten seconds, then seconds.
-pub fn delay(of_ns: u64) -> String {
-    match of_ns / 1_000_000 {
+pub fn delay(delay_ns: u64) -> String {
+    match delay_ns / 1_000_000 {
         ms @ 0..10_000 => format!("{ms} ms"),
         ms => format!("{} s", ms / 1_000),
     }
@@ -69,35 +69,46 @@ pub(crate) fn body_detail(body: &Body) -> String {
     match body {
         Body::Event(_) => String::new(),
         Body::Genesis(genesis) => genesis.origin.clone(),
-        Body::LogEnded(it) => format!("{} goes on", it.successor_origin),
-        Body::InheritedCollector(it) => it.collector_id.clone(),
-        Body::InheritedPasskey(it) => it.operator_id.clone(),
+        Body::LogEnded(ended) => format!("{} goes on", ended.successor_origin),
+        Body::InheritedCollector(collector) => collector.collector_id.clone(),
+        Body::InheritedPasskey(passkey) => passkey.operator_id.clone(),
         Body::Command(command) => command_detail(command),
-        Body::Rejection(it) => {
-            let reason = it.reason().label();
-            let session = if it.session_id.is_empty() {
+        Body::Rejection(rejection) => {
+            let reason = rejection.reason().label();
+            let session = if rejection.session_id.is_empty() {
                 String::new()
             } else {
-                format!(" for session {}", it.session_id)
+                format!(" for session {}", rejection.session_id)
             };
-            format!("{reason} from {}{session}", lane(it.at.as_ref()))
+            format!("{reason} from {}{session}", lane(rejection.at.as_ref()))
         }
-        Body::Equivocation(it) => it.second.as_ref().map_or_else(String::new, |it| {
-            format!("{} signed twice", it.collector_id)
+        Body::Equivocation(equivocation) => equivocation
+            .second
+            .as_ref()
+            .map_or_else(String::new, |second| {
+                format!("{} signed twice", second.collector_id)
+            }),
+        Body::LaneOpened(opened) => opened.request.as_ref().map_or_else(String::new, |request| {
+            format!(
+                "{}/{} epoch {}",
+                request.collector_id, request.lane, opened.epoch
+            )
         }),
-        Body::LaneOpened(it) => it.request.as_ref().map_or_else(String::new, |of| {
-            format!("{}/{} epoch {}", of.collector_id, of.lane, it.epoch)
-        }),
-        Body::LaneClosed(it) => lane(it.at.as_ref()),
-        Body::Containment(it) => containment(it),
-        Body::OutletDelivery(it) => delivery(it),
-        Body::StateCommitment(it) => format!("of {} entries", logs::within(it.size)),
-        Body::ErasureDeferred(it) => format!(
+        Body::LaneClosed(closed) => lane(closed.at.as_ref()),
+        Body::Containment(change) => containment(change),
+        Body::OutletDelivery(attempt) => delivery(attempt),
+        Body::StateCommitment(commitment) => {
+            format!("of {} entries", logs::within(commitment.size))
+        }
+        Body::ErasureDeferred(deferred) => format!(
             "hold {}: {}",
-            it.hold_id,
-            it.command.as_ref().map_or_else(String::new, command_detail)
+            deferred.hold_id,
+            deferred
+                .command
+                .as_ref()
+                .map_or_else(String::new, command_detail)
         ),
-        Body::AccessRecorded(it) => format!("{} by {}", it.kind().label(), it.reader),
+        Body::AccessRecorded(access) => format!("{} by {}", access.kind().label(), access.reader),
     }
 }
 
@@ -125,6 +136,7 @@ pub fn delivery(delivery: &v1::OutletDelivery) -> String {
     } else {
         format!("containment {}", delivery.containment_id)
     };
+
     format!(
         "{what} to {}: {}{status}{error}, attempt {}",
         delivery.outlet_id,
@@ -172,23 +184,29 @@ fn lane(at: Option<&v1::BatchPosition>) -> String {
 /// Describes an outlet and its destination in one line, for its two signers.
 fn outlet(outlet: &v1::Outlet) -> String {
     let what = match &outlet.kind {
-        Some(v1::outlet::Kind::SharedSignals(it)) => {
+        Some(v1::outlet::Kind::SharedSignals(stream)) => {
             format!(
                 "stream to {} for {} with key {} as {}",
-                it.endpoint, it.audience, it.key_id, it.issuer
+                stream.endpoint, stream.audience, stream.key_id, stream.issuer
             )
         }
-        Some(v1::outlet::Kind::Webhook(it)) if it.format() == v1::WebhookFormat::Slack => {
+        Some(v1::outlet::Kind::Webhook(webhook))
+            if webhook.format() == v1::WebhookFormat::Slack =>
+        {
             format!(
                 "Slack at {} with the address in {}.url",
-                it.endpoint, it.key_id
+                webhook.endpoint, webhook.key_id
             )
         }
-        Some(v1::outlet::Kind::Webhook(it)) => {
-            format!("webhook to {} with key {}", it.endpoint, it.key_id)
+        Some(v1::outlet::Kind::Webhook(webhook)) => {
+            format!(
+                "webhook to {} with key {}",
+                webhook.endpoint, webhook.key_id
+            )
         }
         None => "nothing".to_owned(),
     };
+
     let escalates = if outlet.escalate_to.is_empty() {
         String::new()
     } else {
@@ -216,6 +234,7 @@ fn outlet(outlet: &v1::Outlet) -> String {
     } else {
         format!(", with links to {}", outlet.console_url)
     };
+
     format!(
         "register outlet {} of {}: {what}{escalates}{only}{approvals}{findings}{console}",
         outlet.outlet_id, outlet.tenant_id
@@ -239,57 +258,49 @@ fn taking_in(containments: &[u64]) -> String {
 /// release with other wording rejects them.
 pub fn action_detail(action: &Action) -> String {
     match action {
-        Action::RegisterOperator(it) => format!(
+        Action::RegisterOperator(command) => format!(
             "register operator {}",
-            it.operator.as_ref().map_or("", |it| &it.operator_id)
+            command
+                .operator
+                .as_ref()
+                .map_or("", |operator| &operator.operator_id)
         ),
-        Action::RegisterPasskey(it) => {
-            let passkey = it.passkey.clone().unwrap_or_default();
-            let tenants: Vec<_> = it
-                .tenants
-                .iter()
-                .map(|it| format!("{} as {}", it.tenant_id, it.subject))
-                .collect();
-            let (fingerprint, page) =
-                (crate::enrolment::fingerprint(&passkey), passkey.page_origin);
-            format!(
-                "register passkey {fingerprint} of operator {}, made on {page}, for {}",
-                it.operator_id,
-                tenants.join(", ")
-            )
-        }
-        Action::RevokePasskey(it) => format!(
+        Action::RegisterPasskey(command) => register_passkey(command),
+        Action::RevokePasskey(command) => format!(
             "revoke a passkey of operator {}: {}",
-            it.operator_id, it.reason
+            command.operator_id, command.reason
         ),
-        Action::GrantRole(it) => format!(
+        Action::GrantRole(command) => format!(
             "grant role to {}",
-            it.grant.as_ref().map_or("", |it| &it.spiffe_id)
+            command.grant.as_ref().map_or("", |grant| &grant.spiffe_id)
         ),
-        Action::RevokeRole(it) => format!(
+        Action::RevokeRole(command) => format!(
             "revoke role of {}",
-            it.grant.as_ref().map_or("", |it| &it.spiffe_id)
+            command.grant.as_ref().map_or("", |grant| &grant.spiffe_id)
         ),
-        Action::RegisterNode(it) => format!(
+        Action::RegisterNode(command) => format!(
             "register node {}",
-            it.node.as_ref().map_or("", |it| &it.name)
+            command.node.as_ref().map_or("", |node| &node.name)
         ),
-        Action::Contain(it) => {
-            let target = it.target.as_ref().map_or_else(String::new, target);
+        Action::Contain(command) => {
+            let target = command.target.as_ref().map_or_else(String::new, target);
             format!(
                 "{} {target}: {}",
-                containment_action(it.action()),
-                it.reason
+                containment_action(command.action()),
+                command.reason
             )
         }
-        Action::Release(it) => format!("release containment {}: {}", it.containment_id, it.reason),
-        Action::RegisterOutlet(it) => it.outlet.as_ref().map_or_else(String::new, outlet),
-        Action::VerifyOutlet(it) if it.state.is_empty() => {
-            format!("verify outlet {}: {}", it.outlet_id, it.reason)
+        Action::Release(command) => format!(
+            "release containment {}: {}",
+            command.containment_id, command.reason
+        ),
+        Action::RegisterOutlet(command) => command.outlet.as_ref().map_or_else(String::new, outlet),
+        Action::VerifyOutlet(command) if command.state.is_empty() => {
+            format!("verify outlet {}: {}", command.outlet_id, command.reason)
         }
-        Action::VerifyOutlet(it) => format!(
+        Action::VerifyOutlet(command) => format!(
             "verify outlet {} with state {:?}: {}",
-            it.outlet_id, it.state, it.reason
+            command.outlet_id, command.state, command.reason
         ),
         Action::ActivateRules(v1::ActivateRules {
             rules,
@@ -314,128 +325,167 @@ pub fn action_detail(action: &Action) -> String {
                 files.join(", ")
             )
         }
-        Action::ActivateRules(it) => {
-            format!("activate rules ({} bytes): {}", it.rules.len(), it.reason)
+        Action::ActivateRules(command) => {
+            format!(
+                "activate rules ({} bytes): {}",
+                command.rules.len(),
+                command.reason
+            )
         }
-        Action::StageRules(it) => format!(
+        Action::StageRules(command) => format!(
             "stage a part of a rule bundle ({} bytes)",
-            it.deflated.len()
+            command.deflated.len()
         ),
-        Action::ResolveApproval(it) => {
+        Action::ResolveApproval(command) => {
             format!(
                 "{} what entry {} asks in session {}: {}",
-                verdict(it.verdict()),
-                it.intent_index,
-                it.session_id,
-                it.reason
+                verdict(command.verdict()),
+                command.intent_index,
+                command.session_id,
+                command.reason
             )
         }
-        Action::WithdrawApproval(it) => {
+        Action::WithdrawApproval(command) => {
             format!(
                 "take back the approval of what entry {} asks in session {}: {}",
-                it.intent_index, it.session_id, it.reason
+                command.intent_index, command.session_id, command.reason
             )
         }
-        Action::PinTool(it) => {
-            let how = if it.beside_others { "accept" } else { "pin" };
-            let tool = if it.server_id.is_empty() {
-                it.tool_name.clone()
+        Action::PinTool(command) => {
+            let how = if command.beside_others {
+                "accept"
             } else {
-                format!("{}/{}", it.server_id, it.tool_name)
+                "pin"
+            };
+            let tool = if command.server_id.is_empty() {
+                command.tool_name.clone()
+            } else {
+                format!("{}/{}", command.server_id, command.tool_name)
             };
             format!(
                 "{how} definition {} of tool {tool}: {}",
-                hex::encode(&it.definition_sha256),
-                it.reason
+                hex::encode(&command.definition_sha256),
+                command.reason
             )
         }
-        Action::ChangeAgentState(it) => {
-            let state = it.state().label().to_ascii_lowercase();
-            format!("agent {} becomes {state}: {}", it.agent_id, it.reason)
+        Action::ChangeAgentState(command) => {
+            let state = command.state().label().to_ascii_lowercase();
+            format!(
+                "agent {} becomes {state}: {}",
+                command.agent_id, command.reason
+            )
         }
-        Action::OpenIncident(it) => format!(
+        Action::OpenIncident(command) => format!(
             "open incident {}{}: {}",
-            it.incident_id,
-            taking_in(&it.containment_ids),
-            it.title
+            command.incident_id,
+            taking_in(&command.containment_ids),
+            command.title
         ),
-        Action::AdvanceIncident(it) => {
+        Action::AdvanceIncident(command) => {
             format!(
                 "incident {}{} is {}",
-                it.incident_id,
-                taking_in(&it.containment_ids),
-                incident_stage(it.stage())
+                command.incident_id,
+                taking_in(&command.containment_ids),
+                incident_stage(command.stage())
             )
         }
-        Action::SignOffReview(it) => {
-            let (from, to, decision) = (
-                time(it.from_unix_ns),
-                time(it.to_unix_ns),
-                it.decision().label().to_ascii_lowercase(),
-            );
+        Action::SignOffReview(command) => {
+            let from = time(command.from_unix_ns);
+            let to = time(command.to_unix_ns);
+            let decision = command.decision().label().to_ascii_lowercase();
             format!(
                 "sign off the access review of agent {} from {from} to {to} as {decision}: {}",
-                it.agent_id, it.reason
+                command.agent_id, command.reason
             )
         }
-        Action::PlaceHold(it) => format!(
+        Action::PlaceHold(command) => format!(
             "hold {} for {}",
-            it.target.as_ref().map_or_else(String::new, target),
-            it.matter
+            command.target.as_ref().map_or_else(String::new, target),
+            command.matter
         ),
-        Action::EraseSubject(it) => {
-            format!("erase subject {} {}: {}", it.issuer, it.subject, it.ground)
-        }
-        Action::ErasePayloads(it) => match (it.entry_index, it.session_ids.join(", ")) {
-            (0, sessions) => format!("erase the payloads of session {sessions}: {}", it.ground),
-            (entry, session) if session.is_empty() => {
-                format!("erase the payloads of entry {entry}: {}", it.ground)
-            }
-            (entry, session) => format!(
-                "erase the payloads of entry {entry}, and their copies in session {session}: {}",
-                it.ground
-            ),
-        },
-        Action::RaiseApplyVersion(it) => {
-            format!("raise the apply version to {}: {}", it.to, it.reason)
-        }
-        Action::EndLog(it) => {
+        Action::EraseSubject(command) => {
             format!(
-                "end the log{}, and go on in {}: {}",
-                match it.time_repair {
-                    Some(repair) if repair.wrong_since_unix_ns != 0 => {
-                        format!(
-                            ", set time back to {} (wrong since {})",
-                            time(repair.at_unix_ns),
-                            time(repair.wrong_since_unix_ns)
-                        )
-                    }
-                    Some(repair) => format!(", set time back to {}", time(repair.at_unix_ns)),
-                    None if it.loss.is_some() => " after a loss".to_owned(),
-                    None => String::new(),
-                },
-                it.successor_origin,
-                it.reason
+                "erase subject {} {}: {}",
+                command.issuer, command.subject, command.ground
             )
         }
-        Action::ConfirmRecovery(it) => format!(
+        Action::ErasePayloads(command) => {
+            match (command.entry_index, command.session_ids.join(", ")) {
+                (0, sessions) => format!(
+                    "erase the payloads of session {sessions}: {}",
+                    command.ground
+                ),
+                (entry, session) if session.is_empty() => {
+                    format!("erase the payloads of entry {entry}: {}", command.ground)
+                }
+                (entry, session) => format!(
+                    "erase the payloads of entry {entry}, and their copies in session {session}: {}",
+                    command.ground
+                ),
+            }
+        }
+        Action::RaiseApplyVersion(command) => {
+            format!(
+                "raise the apply version to {}: {}",
+                command.to, command.reason
+            )
+        }
+        Action::EndLog(command) => end_log(command),
+        Action::ConfirmRecovery(command) => format!(
             "confirm the recovery, and allow actions again: {}",
-            it.reason
+            command.reason
         ),
-        Action::SetRetention(it) => format!(
+        Action::SetRetention(command) => format!(
             "keep payloads of {} for {} days: {}",
-            it.tenant_id, it.days, it.reason
+            command.tenant_id, command.days, command.reason
         ),
-        Action::RegisterServer(it) => format!(
+        Action::RegisterServer(command) => format!(
             "register server {}{}",
-            it.server_id,
-            if it.approved { ", approved" } else { "" }
+            command.server_id,
+            if command.approved { ", approved" } else { "" }
         ),
         other => form::command_phrase(&v1::Command {
             action: Some(other.clone()),
         })
         .unwrap_or_default(),
     }
+}
+
+/// Part of [`action_detail`], so its text must not change.
+fn register_passkey(command: &v1::RegisterPasskey) -> String {
+    let passkey = command.passkey.clone().unwrap_or_default();
+    let fingerprint = crate::enrolment::fingerprint(&passkey);
+    let page = passkey.page_origin;
+    let tenants: Vec<_> = command
+        .tenants
+        .iter()
+        .map(|tenant| format!("{} as {}", tenant.tenant_id, tenant.subject))
+        .collect();
+
+    format!(
+        "register passkey {fingerprint} of operator {}, made on {page}, for {}",
+        command.operator_id,
+        tenants.join(", ")
+    )
+}
+
+/// Part of [`action_detail`], so its text must not change.
+fn end_log(command: &v1::EndLog) -> String {
+    let circumstance = match command.time_repair {
+        Some(repair) if repair.wrong_since_unix_ns != 0 => format!(
+            ", set time back to {} (wrong since {})",
+            time(repair.at_unix_ns),
+            time(repair.wrong_since_unix_ns)
+        ),
+        Some(repair) => format!(", set time back to {}", time(repair.at_unix_ns)),
+        None if command.loss.is_some() => " after a loss".to_owned(),
+        None => String::new(),
+    };
+
+    format!(
+        "end the log{}, and go on in {}: {}",
+        circumstance, command.successor_origin, command.reason
+    )
 }
 
 /// Describes an expiry that is `seconds` away.
@@ -461,7 +511,7 @@ pub fn cosigners(checkpoint: &VerifiedCheckpoint) -> String {
     checkpoint
         .cosigners
         .iter()
-        .map(|it| it.name.as_str())
+        .map(|cosigner| cosigner.name.as_str())
         .collect::<Vec<_>>()
         .join(" ")
 }

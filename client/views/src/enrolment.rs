@@ -18,15 +18,13 @@ pub fn parse(text: &str) -> Result<(String, v1::Passkey)> {
              signing page"
         )
     };
-    let bytes = BASE64_URL_SAFE_NO_PAD
-        .decode(text.trim().strip_prefix(PREFIX).with_context(wrong)?)
-        .with_context(wrong)?;
+
+    let encoded = text.trim().strip_prefix(PREFIX).with_context(wrong)?;
+    let bytes = BASE64_URL_SAFE_NO_PAD.decode(encoded).with_context(wrong)?;
     let enrolment: v1::RegisterPasskey =
         decode_canonical("RegisterPasskey", &bytes).with_context(wrong)?;
-    Ok((
-        enrolment.operator_id,
-        enrolment.passkey.with_context(wrong)?,
-    ))
+    let passkey = enrolment.passkey.with_context(wrong)?;
+    Ok((enrolment.operator_id, passkey))
 }
 
 /// Returns what a person and the registrars compare: six groups of four hex digits. It covers the
@@ -52,7 +50,7 @@ pub fn tenants(registration: &v1::RegisterPasskey) -> Vec<&str> {
     let all: std::collections::BTreeSet<_> = registration
         .tenants
         .iter()
-        .map(|it| it.tenant_id.as_str())
+        .map(|tenant| tenant.tenant_id.as_str())
         .collect();
     all.into_iter().collect()
 }

@@ -47,6 +47,7 @@ impl DecodedEntry {
             Some(Body::Event(recorded)) => Some(v1::Event::decode(recorded.event.clone())?),
             _ => None,
         };
+
         Ok(Self {
             core: Proto(core),
             session_root: hex::encode(entry.session_root),
@@ -169,6 +170,7 @@ impl DecodedEntry {
             )
             .collect::<Vec<_>>()
             .join(" ");
+
         match self.same_call_as() {
             Some(first) => format!("{text} (the call of entry {first})"),
             None => text,
@@ -181,18 +183,19 @@ impl DecodedEntry {
             return signed
                 .signatures
                 .iter()
-                .map(|it| it.operator_id.as_str())
+                .map(|signature| signature.operator_id.as_str())
                 .collect::<Vec<_>>()
                 .join(", ");
         }
-        let Some(by) = self.attribution() else {
+
+        let Some(attribution) = self.attribution() else {
             return String::new();
         };
-        let agent = by
+        let agent = attribution
             .agent
             .as_ref()
             .map_or("?", |agent| agent.agent_id.as_str());
-        let initiator = by
+        let initiator = attribution
             .initiator
             .as_ref()
             .map_or("?", |initiator| initiator.subject.as_str());
@@ -282,7 +285,10 @@ pub(crate) async fn fill_inherited(
 
 /// Returns the id of an entry's session, or the empty string.
 pub fn session_of(entry: &LogEntry) -> &str {
-    entry.session.as_ref().map_or("", |it| &it.session_id)
+    entry
+        .session
+        .as_ref()
+        .map_or("", |session| &session.session_id)
 }
 
 /// Returns when an event happened by its collector's clock, or when any other entry was committed.
@@ -316,6 +322,7 @@ impl TenantStream {
         let log = logs::log_of(from_index);
         let client = connection.client.of_log(log);
         let responses = client.call(call).await?;
+
         Ok(Self {
             node: client.link().endpoint().to_owned(),
             next_index: from_index,
@@ -326,12 +333,12 @@ impl TenantStream {
 
     /// Returns the next batch, which may be empty, or `None` at the end of the log.
     pub async fn next(&mut self, connection: &Connection) -> Result<Option<Vec<LogEntry>>> {
-        if let Some(response) = self
+        let response = self
             .responses
             .message()
             .await
-            .map_err(|status| anyhow!("{}", status.message()))?
-        {
+            .map_err(|status| anyhow!("{}", status.message()))?;
+        if let Some(response) = response {
             let entries = response
                 .entries
                 .iter()
@@ -340,6 +347,8 @@ impl TenantStream {
             self.next_index = response.next_index;
             return Ok(Some(entries));
         }
+
+        // A stream may end only where its log ends.
         if connection
             .client
             .learn_logs()
@@ -349,6 +358,7 @@ impl TenantStream {
         {
             bail!("the node ended the stream");
         }
+
         self.next_index = logs::first(self.log + 1);
         Ok(None)
     }

@@ -17,6 +17,7 @@ pub fn kind(error: &anyhow::Error) -> ErrorKind {
     if let Some(error) = operation_error(error) {
         return error.kind();
     }
+
     if let Some(PolicyError::Line {
         source: PolicyLineError::Key(KeyError::UnsupportedType(_)),
         ..
@@ -24,6 +25,7 @@ pub fn kind(error: &anyhow::Error) -> ErrorKind {
     {
         return ErrorKind::Undecided;
     }
+
     match error.downcast_ref::<TrustError>().map(TrustError::outcome) {
         Some(Outcome::Failed) => ErrorKind::ProvenWrong,
         Some(Outcome::NotChecked | Outcome::Passed) => ErrorKind::Undecided,
@@ -40,7 +42,12 @@ pub fn call_error(error: &anyhow::Error) -> Option<&CallError> {
 /// Returns whether the error is about an unknown session.
 pub fn is_unknown_session(error: &anyhow::Error) -> bool {
     let refusal = call_error(error).and_then(CallError::refusal);
-    refusal.is_some_and(|it| matches!(it.reason, Reason::UnknownSession | Reason::UnknownSubject))
+    refusal.is_some_and(|refusal| {
+        matches!(
+            refusal.reason,
+            Reason::UnknownSession | Reason::UnknownSubject
+        )
+    })
 }
 
 /// Formats an error with its causes, each once: many errors already include their source.

@@ -93,6 +93,7 @@ pub async fn scope(
         "incident {id:?} of this tenant has no containment of a session, agent, credential or \
          server (`proofline contain list`)"
     );
+
     // A server has no descendants: the sessions that used it are found upwards.
     let has_server = starts
         .iter()
@@ -109,6 +110,7 @@ pub async fn scope(
     let radius = lineage::blast_radius(starts, direction, window, connection)
         .await?
         .value;
+
     let not_proven = vec![
         "which containments the incident has, which comes from the node. What is below them is \
          proven as far as the summary says",

@@ -15,7 +15,7 @@ use proofline_proto::{
     v1::{self, Dimension, LineageDirection},
 };
 use proofline_verifier::{
-    Checkpoint, CutResources, DEPTH_MAX, EntryKeys, LogEnd, LogEntry, LogSegment,
+    Checkpoint, CutResources, DEPTH_MAX, EntryIndex, EntryKeys, LogEnd, LogEntry, LogSegment,
     describe::{QuantityTally, reported_loss},
     dimension_name,
 };
@@ -40,12 +40,13 @@ pub async fn trace(
     connection: &Connection,
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
 ) -> Result<QueryResult> {
-    let (purpose, query) = (
-        names::query_purpose(&query, &purpose, connection)?,
-        names::query(query, connection).await?,
-    );
+    let purpose = names::query_purpose(&query, &purpose, connection)?;
+    let query = names::query(query, connection).await?;
+
+    // An entry whose list of resources was cut may belong to the result without carrying a start
+    // key. A second query finds those entries, so that the result can report them as a gap.
     let starts = cut_keys(&query, connection).await?;
-    let of_cut = v1::LineageQuestion {
+    let cut_query = v1::LineageQuestion {
         starts,
         direction: LineageDirection::Unspecified.into(),
         depth: 0,
@@ -53,24 +54,24 @@ pub async fn trace(
     };
     let mut cut = CutResources::default();
     let mut count = |traced: &TracedPage| {
-        traced
-            .verified
-            .found
-            .iter()
-            .for_each(|one| cut.add(&one.entry))
+        for found in &traced.verified.found {
+            cut.add(&found.entry);
+        }
     };
+
     let result = read_pages(query, purpose.clone(), connection, |traced, origin| {
         count(traced);
         each(traced, origin)
     })
     .await?;
-    if !of_cut.starts.is_empty() {
-        read_pages(of_cut, purpose, connection, |traced, _| {
+    if !cut_query.starts.is_empty() {
+        read_pages(cut_query, purpose, connection, |traced, _| {
             count(traced);
             Ok(())
         })
         .await?;
     }
+
     Ok(QueryResult {
         resource_gap: cut.gap(&result.summary.question),
         ..result
@@ -94,6 +95,7 @@ pub async fn cut_keys(
         .map(|tenant| key(tenant, Dimension::System, cut::SYSTEM))
         .collect();
     keys.retain(|key| !query.starts.contains(key));
+
     match connection.count_keys(&keys, 0).await {
         Ok(counts) => Ok(keys
             .into_iter()
@@ -101,7 +103,7 @@ pub async fn cut_keys(
             .filter(|(_, count)| count.entries > 0)
             .map(|(key, _)| key)
             .collect()),
-        // The query has to show it.
+        // Without a count, only the query can show whether such entries exist.
         Err(error) if error.downcast_ref::<CallError>().is_some_and(cannot_count) => Ok(keys),
         Err(error) => Err(error),
     }
@@ -112,7 +114,7 @@ fn cannot_count(error: &CallError) -> bool {
     matches!(error, CallError::Refused(_))
         || error
             .refusal()
-            .is_some_and(|it| it.reason == proofline_proto::Reason::LogNotHere)
+            .is_some_and(|refusal| refusal.reason == proofline_proto::Reason::LogNotHere)
 }
 
 async fn read_pages(
@@ -132,7 +134,9 @@ async fn read_pages(
         .client
         .trace(connection.policy()?, request)
         .await?;
-    let (mut seen_logs, mut origin) = (BTreeSet::new(), connection.profile.origin.clone());
+
+    let mut seen_logs = BTreeSet::new();
+    let mut origin = connection.profile.origin.clone();
     while let Some(traced) = pages.next().await? {
         let log = logs::note_size(&traced.page.checkpoint).map_or(0, logs::log_of);
         // The first part of each log fixes its window: only that one must be under the newest
@@ -144,6 +148,7 @@ async fn read_pages(
         } else if traced.page.number == 0 {
             connection.compare(&traced.page.checkpoint).await?;
         }
+
         if traced.page.number == 0 {
             origin = Checkpoint::parse_note(&traced.page.checkpoint)?
                 .origin
@@ -151,13 +156,15 @@ async fn read_pages(
         }
         each(&traced, &origin)?;
     }
+
     let segments: Vec<_> = pages
         .stretches()
         .iter()
-        .filter(|it| it.is_one_of_several())
+        .filter(|segment| segment.is_one_of_several())
         .cloned()
         .collect();
     let summary = pages.finish().context("the ledger's answer has no page")?;
+
     let ends = segments
         .iter()
         .filter_map(LogSegment::passed_end)
@@ -176,6 +183,7 @@ async fn read_pages(
         .filter(|report| lost.contains(&report.log))
         .map(reported_loss)
         .collect();
+
     Ok(QueryResult {
         summary,
         segments,
@@ -202,10 +210,17 @@ pub async fn entries_of_query(
 ) -> Result<(Vec<LogEntry>, QueryResult)> {
     let mut entries = Vec::new();
     let result = trace(query, window.purpose.clone(), connection, |traced, _| {
-        entries.extend(traced.verified.found.iter().map(|one| one.entry.clone()));
+        entries.extend(
+            traced
+                .verified
+                .found
+                .iter()
+                .map(|found| found.entry.clone()),
+        );
         Ok(())
     })
     .await?;
+
     entries.sort_by_key(|entry| entry.index);
     entries.dedup_by_key(|entry| entry.index);
     Ok((entries, result))
@@ -249,99 +264,126 @@ pub async fn blast_radius(
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<BlastRadius>> {
-    let mut reached = BTreeMap::<Dimension, BTreeSet<String>>::new();
-    let (mut tally, mut counted, mut attempts) = (
-        QuantityTally::default(),
-        BTreeSet::new(),
-        Attempts::default(),
-    );
-    // A credential also leads to the runs that used it earlier, which a session cannot have
-    // reached. A start key's entries come first.
-    let session = match (starts.as_slice(), direction) {
+    let start_session = match (starts.as_slice(), direction) {
         ([start], LineageDirection::Down) if start.dimension() == Dimension::Session => {
             Some(start.value.clone())
         }
         _ => None,
     };
-    let (mut began, mut early, mut late) = (None, BTreeSet::new(), BTreeSet::new());
-    let summary = trace(
-        window.query(starts, direction, DEPTH_MAX),
-        window.purpose.clone(),
-        connection,
-        |traced, _| {
-            let entries: Vec<_> = traced
-                .verified
-                .found
-                .iter()
-                .map(|one| &one.entry)
-                .filter(|entry| counted.insert(entry.index))
-                .collect();
-            let own = entries
-                .iter()
-                .filter(|entry| Some(session_of(entry)) == session.as_deref());
-            began = own.map(|entry| entry.index).chain(began).min();
-            for entry in entries {
-                let keys = EntryKeys::of(entry);
-                let named = keys
-                    .carried
-                    .iter()
-                    .chain(&keys.down)
-                    .map(|key| (key.dimension, key.value.clone()));
-                if began.is_some_and(|began| entry.index < began) {
-                    early.extend(named);
-                    continue;
-                }
-                late.extend(named);
-                tally.add(entry);
-                attempts.add(entry, &keys);
-                // A downward query does not visit agents, so take those that acted from the
-                // entries.
-                let agent = entry
-                    .event
-                    .as_ref()
-                    .and_then(|event| event.attribution.as_ref()?.agent.as_ref())
-                    .map(|agent| agent.agent_id.clone());
-                reached
-                    .entry(Dimension::Agent)
-                    .or_default()
-                    .extend(agent.filter(|id| !id.is_empty()));
-            }
-            for node in &traced.verified.nodes {
-                reached
-                    .entry(node.key.dimension)
-                    .or_default()
-                    .insert(node.key.value.clone());
-            }
-            Ok(())
-        },
-    )
+    let mut builder = BlastRadiusBuilder {
+        start_session,
+        ..BlastRadiusBuilder::default()
+    };
+
+    let query = window.query(starts, direction, DEPTH_MAX);
+    let summary = trace(query, window.purpose.clone(), connection, |traced, _| {
+        builder.add_page(traced);
+        Ok(())
+    })
     .await?;
-    let blocked = attempts.blocked();
-    let stopped = blocked
-        .iter()
-        .flat_map(|(dimension, values)| values.iter().map(move |value| (dimension, value)));
-    for (dimension, value) in early
-        .difference(&late)
-        .map(|(dimension, value)| (dimension, value))
-        .chain(stopped)
-    {
-        reached.entry(*dimension).or_default().remove(value);
-    }
-    reached.retain(|_, values| !values.is_empty());
-    let (records, amount_minor) = (
-        tally.total().records.into(),
-        tally.total().amount_minor.into(),
-    );
+
     Ok(WithBasis {
         basis: summary.basis(),
-        value: BlastRadius {
+        value: builder.finish(summary),
+    })
+}
+
+/// Accumulates a [`BlastRadius`] from the pages of a query.
+///
+/// A credential also leads to the runs that used it earlier, which a session cannot have reached.
+/// So if the query goes down from one session, keys that only earlier entries name are left out.
+#[derive(Default)]
+struct BlastRadiusBuilder {
+    start_session: Option<String>,
+    /// The first entry of `start_session`. A start key's entries come first in the result.
+    session_began: Option<EntryIndex>,
+    /// The keys that entries before `session_began` name.
+    early_keys: BTreeSet<(Dimension, String)>,
+    /// The keys that all other entries name.
+    late_keys: BTreeSet<(Dimension, String)>,
+    counted: BTreeSet<EntryIndex>,
+    reached: BTreeMap<Dimension, BTreeSet<String>>,
+    tally: QuantityTally,
+    attempts: Attempts,
+}
+
+impl BlastRadiusBuilder {
+    fn add_page(&mut self, traced: &TracedPage) {
+        let entries: Vec<_> = traced
+            .verified
+            .found
+            .iter()
+            .map(|found| &found.entry)
+            .filter(|entry| self.counted.insert(entry.index))
+            .collect();
+
+        let own = entries
+            .iter()
+            .filter(|entry| Some(session_of(entry)) == self.start_session.as_deref());
+        self.session_began = own.map(|entry| entry.index).chain(self.session_began).min();
+
+        for entry in entries {
+            self.add_entry(entry);
+        }
+        for node in &traced.verified.nodes {
+            self.reached
+                .entry(node.key.dimension)
+                .or_default()
+                .insert(node.key.value.clone());
+        }
+    }
+
+    fn add_entry(&mut self, entry: &LogEntry) {
+        let keys = EntryKeys::of(entry);
+        let named = keys
+            .carried
+            .iter()
+            .chain(&keys.down)
+            .map(|key| (key.dimension, key.value.clone()));
+        if self.session_began.is_some_and(|began| entry.index < began) {
+            self.early_keys.extend(named);
+            return;
+        }
+
+        self.late_keys.extend(named);
+        self.tally.add(entry);
+        self.attempts.add(entry, &keys);
+
+        // A downward query does not visit agents, so take those that acted from the entries.
+        let agent = entry
+            .event
+            .as_ref()
+            .and_then(|event| event.attribution.as_ref()?.agent.as_ref())
+            .map(|agent| agent.agent_id.clone());
+        self.reached
+            .entry(Dimension::Agent)
+            .or_default()
+            .extend(agent.filter(|id| !id.is_empty()));
+    }
+
+    fn finish(self, summary: QueryResult) -> BlastRadius {
+        let mut reached = self.reached;
+        for (dimension, value) in self.early_keys.difference(&self.late_keys) {
+            reached.entry(*dimension).or_default().remove(value);
+        }
+
+        let blocked = self.attempts.blocked();
+        for (dimension, values) in &blocked {
+            for value in values {
+                reached.entry(*dimension).or_default().remove(value);
+            }
+        }
+        reached.retain(|_, values| !values.is_empty());
+
+        let total = self.tally.total();
+        BlastRadius {
             reached,
             blocked,
-            records,
-            amount_minor,
+            records: total.records.into(),
+            amount_minor: total.amount_minor.into(),
             summary,
-        },
-    })
+        }
+    }
 }
 
 /// Counts the entries of each key in all logs, and separately those since a time. The log does not

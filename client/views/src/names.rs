@@ -32,6 +32,7 @@ pub async fn spellings(
     let Some(candidates) = candidates(tenant, dimension, typed, connection)? else {
         return Ok(vec![typed.to_owned()]);
     };
+
     let is_in_log = !in_log(tenant, dimension, vec![typed.to_owned()], connection)
         .await
         .is_empty();
@@ -44,6 +45,7 @@ pub async fn spellings(
             "warning: this covers only the entries that have the name in clear; {missing}"
         ));
     }
+
     Ok(candidates
         .into_iter()
         .chain(is_in_log.then(|| typed.to_owned()))
@@ -80,22 +82,24 @@ pub async fn subjects(
     } else {
         format!("{issuer} ")
     };
-    let all = spellings(
-        tenant,
-        Dimension::Principal,
-        &format!("{prefix}{typed}"),
-        connection,
-    )
-    .await?;
+    let principal = format!("{prefix}{typed}");
+
+    let all = spellings(tenant, Dimension::Principal, &principal, connection).await?;
     let found = if all.len() > 1 {
         in_log(tenant, Dimension::Principal, all.clone(), connection).await
     } else {
         Vec::new()
     };
+
     let subjects = |principals: Vec<String>| {
         principals
             .iter()
-            .map(|it| it.strip_prefix(&prefix).unwrap_or(it).to_owned())
+            .map(|principal| {
+                principal
+                    .strip_prefix(&prefix)
+                    .unwrap_or(principal)
+                    .to_owned()
+            })
             .collect()
     };
     Ok((subjects(all), subjects(found)))
@@ -120,14 +124,14 @@ pub async fn query(
     connection: &Connection,
 ) -> Result<v1::LineageQuestion> {
     for start in std::mem::take(&mut query.starts) {
-        for value in spellings(
+        let values = spellings(
             &start.tenant_id,
             start.dimension(),
             &start.value,
             connection,
         )
-        .await?
-        {
+        .await?;
+        for value in values {
             let key = v1::Key {
                 value,
                 ..start.clone()
@@ -146,16 +150,13 @@ pub fn query_purpose(
     purpose: &str,
     connection: &Connection,
 ) -> Result<String> {
-    free_text(
-        query
-            .starts
-            .iter()
-            .map(|key| key.tenant_id.as_str())
-            .max()
-            .unwrap_or_default(),
-        purpose,
-        connection,
-    )
+    let tenant = query
+        .starts
+        .iter()
+        .map(|key| key.tenant_id.as_str())
+        .max()
+        .unwrap_or_default();
+    free_text(tenant, purpose, connection)
 }
 
 /// Translates the filter of a session list, which the log does not record. A resource can have only
@@ -179,6 +180,7 @@ pub async fn session_filter(
                 no_key(tenant, connection)?
             ));
         }
+
         let spellings = Spellings::of_id(&Redactor::default(), &keys, typed);
         let spellings = issuers.iter().fold(spellings, |spellings, issuer| {
             spellings.with_imported(&keys, issuer)
@@ -189,6 +191,7 @@ pub async fn session_filter(
     }
     filter.subjects.sort();
     filter.subjects.dedup();
+
     let mut resources = recorded(tenant, Dimension::Resource, &filter.resource, connection)
         .await?
         .into_iter();
@@ -208,6 +211,7 @@ pub fn free_text(tenant: &str, text: &str, connection: &Connection) -> Result<St
     if !proofline_client::has_address(text) {
         return Ok(text.to_owned());
     }
+
     let keys = if matches!(tenant, "" | "*") {
         Vec::new()
     } else {
@@ -218,6 +222,7 @@ pub fn free_text(tenant: &str, text: &str, connection: &Connection) -> Result<St
             .text(text)
             .into_owned());
     }
+
     connection.warn(
         "note: e-mail addresses must not enter the log, and no pseudonym key applies here, so \
          they are recorded as [address]",
@@ -238,6 +243,7 @@ pub fn candidates(
     if !is_private(dimension, typed) {
         return Ok(None);
     }
+
     let mut keys = connection.tenant_keys.pseudonym_keys(tenant)?;
     let [one, other] = [0, 1].map(|byte| PseudonymKey::new([byte; 32]));
     // The mark of a secret does not depend on the key.
@@ -300,6 +306,7 @@ async fn in_log(
             value: name.clone(),
         })
         .collect();
+
     let connection = &connection.with_short_timeout();
     connection.catch_up().await;
     match connection.count_keys(&keys, 0).await {

@@ -38,13 +38,14 @@ pub async fn list(tenant: &str, connection: &Connection) -> Result<WithBasis<Out
 pub fn row(status: &v1::OutletStatus) -> [String; 7] {
     let outlet = status.outlet.clone().unwrap_or_default();
     let (kind, endpoint) = match &outlet.kind {
-        Some(Kind::SharedSignals(it)) => ("stream", it.endpoint.clone()),
-        Some(Kind::Webhook(it)) if it.format() == v1::WebhookFormat::Slack => {
-            ("slack", it.endpoint.clone())
+        Some(Kind::SharedSignals(stream)) => ("stream", stream.endpoint.clone()),
+        Some(Kind::Webhook(webhook)) if webhook.format() == v1::WebhookFormat::Slack => {
+            ("slack", webhook.endpoint.clone())
         }
-        Some(Kind::Webhook(it)) => ("webhook", it.endpoint.clone()),
+        Some(Kind::Webhook(webhook)) => ("webhook", webhook.endpoint.clone()),
         None => ("-", String::new()),
     };
+
     [
         outlet.outlet_id,
         outlet.tenant_id,
@@ -81,7 +82,9 @@ pub async fn deliveries(
     containment: Option<u64>,
     connection: &Connection,
 ) -> Result<WithBasis<DeliveryList>> {
-    let (mut list, mut after_index) = (DeliveryList::default(), 0);
+    let mut list = DeliveryList::default();
+    let mut after_index = 0;
+
     loop {
         let call = |link: Link| {
             let request = v1::ListDeliveriesRequest {
@@ -94,6 +97,7 @@ pub async fn deliveries(
             async move { link.control_api().list_deliveries(request).await }
         };
         let page = connection.client.call(call).await?;
+
         list.deliveries.extend(Proto::all(page.deliveries));
         list.pending.extend(Proto::all(page.pending));
         if page.next_after == 0 {

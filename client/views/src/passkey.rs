@@ -69,8 +69,11 @@ impl SigningRequest<'_> {
             may_sign(self.action),
             "a passkey cannot sign this command: it takes an operator's signing key"
         );
+
         let call = match (self.action, self.approval) {
-            (Action::ResolveApproval(it), Some(approval)) if it.verdict() == v1::Verdict::Allow => {
+            (Action::ResolveApproval(resolution), Some(approval))
+                if resolution.verdict() == v1::Verdict::Allow =>
+            {
                 check_approvable(approval)?;
                 Some(call(approval)?)
             }
@@ -79,15 +82,13 @@ impl SigningRequest<'_> {
             }
             _ => None,
         };
-        let command = encoded(
-            &v1::Command {
-                action: Some(self.action.clone()),
-            }
-            .encode_to_vec(),
-        );
+
+        let command = v1::Command {
+            action: Some(self.action.clone()),
+        };
         let fragment = serde_json::to_vec(&Fragment {
             origin: self.origin,
-            command,
+            command: encoded(&command.encode_to_vec()),
             return_to: self.return_to,
             call,
         })?;
@@ -106,9 +107,9 @@ pub fn check_approvable(approval: &Approval) -> Result<()> {
     ) {
         (CallArguments::Unavailable(why), ..) => bail!("{refusal}, and {why}"),
         (_, _, Some(warning)) => bail!("{refusal}, and {warning}"),
-        (_, Some(it), None)
-            if it.content.len() <= ARGUMENTS_BYTES_MAX
-                && std::str::from_utf8(&it.content).is_ok() =>
+        (_, Some(preimage), None)
+            if preimage.content.len() <= ARGUMENTS_BYTES_MAX
+                && std::str::from_utf8(&preimage.content).is_ok() =>
         {
             Ok(())
         }
@@ -127,6 +128,7 @@ pub fn parse_signed(text: &str) -> Result<(v1::SignedCommand, Action)> {
         signed.is_signed_by_passkeys_only(),
         "the command is not signed with a passkey"
     );
+
     let action = decode_canonical::<v1::Command>("Command", &signed.command)?
         .action
         .filter(may_sign);
@@ -141,8 +143,11 @@ fn call(approval: &Approval) -> Result<Call<'_>> {
         .intent
         .clone()
         .context("the node runs an older release, which does not show the call")?;
-    // An approval's digest leaves it out.
-    intent.tool.iter_mut().for_each(|tool| tool.call_id.clear());
+    // An approval's digest leaves the call id out.
+    if let Some(tool) = &mut intent.tool {
+        tool.call_id.clear();
+    }
+
     let preimage = approval
         .call
         .preimage
@@ -151,8 +156,10 @@ fn call(approval: &Approval) -> Result<Call<'_>> {
     Ok(Call {
         agent_id: &approval.agent_id,
         intent: encoded(&intent.encode_to_vec()),
-        arguments: preimage.map(|it| encoded(&it.content)),
-        salt: preimage.and_then(|it| it.salt.as_deref()).map(encoded),
+        arguments: preimage.map(|preimage| encoded(&preimage.content)),
+        salt: preimage
+            .and_then(|preimage| preimage.salt.as_deref())
+            .map(encoded),
     })
 }
 

@@ -25,6 +25,7 @@ impl Period {
     fn parse(text: &str) -> Option<Self> {
         let text = text.trim().to_ascii_uppercase();
         let (year, part) = text.split_at_checked(4)?;
+
         let number = |digits: &str| {
             digits
                 .parse::<u8>()
@@ -37,19 +38,17 @@ impl Period {
             half if let Some(ordinal) = half.strip_prefix('H') => (number(ordinal)?, 6),
             month => (number(month).filter(|_| part.starts_with('-'))?, 1_u8),
         };
+
         let first_month = i8::try_from(ordinal.checked_sub(1)?.checked_mul(months)?)
             .ok()?
             .checked_add(1)?;
         let from = Date::new(year.parse().ok()?, first_month, 1).ok()?;
+
         let unix_ns = |day: Date| {
-            u64::try_from(
-                day.to_zoned(TimeZone::UTC)
-                    .ok()?
-                    .timestamp()
-                    .as_nanosecond(),
-            )
-            .ok()
-            .filter(|it| *it > 0)
+            let midnight = day.to_zoned(TimeZone::UTC).ok()?.timestamp();
+            u64::try_from(midnight.as_nanosecond())
+                .ok()
+                .filter(|unix_ns| *unix_ns > 0)
         };
         Some(Self {
             from_unix_ns: unix_ns(from)?,

@@ -93,18 +93,20 @@ pub async fn own_roles(connection: &Connection) -> Result<WithBasis<ProfileRoles
     let audited = own
         .grants
         .iter()
-        .filter(|it| it.role() == v1::Role::Auditor)
-        .map(|it| it.tenant_id.clone())
+        .filter(|grant| grant.role() == v1::Role::Auditor)
+        .map(|grant| grant.tenant_id.clone())
         .collect();
+
     let mut tenants: BTreeSet<_> = own
         .grants
         .into_iter()
-        .filter(|it| it.role() != v1::Role::Collector)
-        .map(|it| it.tenant_id)
+        .filter(|grant| grant.role() != v1::Role::Collector)
+        .map(|grant| grant.tenant_id)
         .collect();
     if tenants.remove("*") {
         tenants.extend(collector::list(None, connection).await?.tenants());
     }
+
     Ok(connection.reported(ProfileRoles {
         tenants,
         apply_version: own.apply_version,
@@ -120,7 +122,10 @@ pub struct PurposeList {
 
 impl PurposeList {
     pub fn declarations(&self) -> Vec<v1::DeclarePurpose> {
-        self.purposes.iter().map(|it| it.0.clone()).collect()
+        self.purposes
+            .iter()
+            .map(|purpose| purpose.0.clone())
+            .collect()
     }
 }
 
@@ -184,6 +189,7 @@ pub async fn tools(tenant: &str, connection: &Connection) -> Result<WithBasis<To
             .all_pages(call, |page| (page.tools, page.next_after))
             .await?,
     );
+
     // The node lists them in hash order.
     tools.sort_by(|one, other| {
         (&one.server_id, &one.tool_name).cmp(&(&other.server_id, &other.tool_name))

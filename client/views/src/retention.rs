@@ -111,8 +111,9 @@ pub async fn erasure(
         (response.erased_by != 0)
             .then(|| RelayDeadline::after(response.erased_unix_ns, seconds, now_ns()))
     };
-    let (relay_copies, relay_telemetry_copies) =
-        (deadline(RELAY_COPY_S), deadline(RELAY_TELEMETRY_COPY_S));
+    let relay_copies = deadline(RELAY_COPY_S);
+    let relay_telemetry_copies = deadline(RELAY_TELEMETRY_COPY_S);
+
     Ok(connection.reported(Erasure {
         response,
         relay_copies,
@@ -135,6 +136,7 @@ pub async fn erasure_command(
     )
     .await?;
     let command = response.command.context("the node returned no command")?;
+
     let has_session =
         request.session_id.is_empty() || command.session_ids.contains(&request.session_id);
     if command.tenant_id != request.tenant_id

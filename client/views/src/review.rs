@@ -76,7 +76,7 @@ impl ApprovalAnswer {
             let agent = event
                 .attribution
                 .as_ref()
-                .and_then(|by| by.agent.as_ref())
+                .and_then(|attribution| attribution.agent.as_ref())
                 .map_or("", |agent| &agent.agent_id);
             Some(
                 approval_digest(&event.tenant_id, session_of(intent), agent, call)
@@ -84,22 +84,28 @@ impl ApprovalAnswer {
                     .to_vec(),
             )
         });
+
         let read = |entry: &LogEntry| {
-            let (answer, asked, of) = match command_of(entry)? {
-                Action::ResolveApproval(it) if it.verdict() == v1::Verdict::Allow => {
-                    ("approved", it.intent_index, it.action_digest)
+            let (answer, intent_index, action_digest) = match command_of(entry)? {
+                Action::ResolveApproval(command) if command.verdict() == v1::Verdict::Allow => {
+                    ("approved", command.intent_index, command.action_digest)
                 }
-                Action::ResolveApproval(it) => ("refused", it.intent_index, it.action_digest),
-                Action::WithdrawApproval(it) => ("withdrawn", it.intent_index, it.action_digest),
+                Action::ResolveApproval(command) => {
+                    ("refused", command.intent_index, command.action_digest)
+                }
+                Action::WithdrawApproval(command) => {
+                    ("withdrawn", command.intent_index, command.action_digest)
+                }
                 _ => return None,
             };
-            let concerns =
-                asked == intent.index.0 || (entry.index < intent.index && Some(of) == digest);
+            let concerns = intent_index == intent.index.0
+                || (entry.index < intent.index && Some(action_digest) == digest);
             concerns.then_some(Self {
                 answer,
                 decision: Proto(operator_decision(entry)?),
             })
         };
+
         entries.into_iter().filter_map(read).collect()
     }
 }
@@ -137,48 +143,53 @@ pub async fn action(
     let session = entry
         .session
         .context("the entry belongs to no session, so it has no action")?;
+
     let key = lineage::key(&session.tenant_id, Dimension::Session, &session.session_id);
     let (mut entries, summary) = lineage::entries(vec![key], window, connection).await?;
     let commands: Vec<_> = entries
         .iter()
-        .filter(|it| it.event.is_none())
+        .filter(|entry| entry.event.is_none())
         .cloned()
         .collect();
-    entries.retain(|it| it.session.is_some());
+    entries.retain(|entry| entry.session.is_some());
+
     let mut chain = explain(&entries, EntryIndex(index))?;
     let linked = chain_entries(&chain, &entries);
     let prompts = Prompts::load(&entries, &linked, connection).await?;
+
+    // A sub-agent's prompt may be in an ancestor's session. The query has not verified that one, so
+    // it needs a proof of its own.
     let inherited = linked
         .iter()
         .find_map(|call| prompts.of(call))
-        .filter(|prompt| entries.iter().all(|it| it.index != prompt.index));
+        .filter(|prompt| entries.iter().all(|entry| entry.index != prompt.index));
     if let Some(prompt) = inherited {
+        let proven = crate::entry::verified(prompt.index.0, connection).await?;
         ensure!(
-            crate::entry::verified(prompt.index.0, connection)
-                .await?
-                .entry
-                .event
-                == prompt.event,
+            proven.entry.event == prompt.event,
             "entry {} is not the prompt that the node listed",
             prompt.index
         );
+
         let link = ChainLink {
             index: prompt.index,
             detail: format!("the prompt of session {}", crate::entry::session_of(prompt)),
         };
-        chain
-            .links
-            .iter_mut()
-            .filter(|(name, _)| *name == LinkName::Intent)
-            .for_each(|(_, found)| *found = Some(link.clone()));
+        for (name, found) in &mut chain.links {
+            if *name == LinkName::Intent {
+                *found = Some(link.clone());
+            }
+        }
     }
     let content = content::read_if_possible(&linked, &prompts, &window.purpose, connection).await?;
+
     let absent = chain.absent().map(|name| name.as_str()).collect();
+
     let links: Vec<_> = chain
         .links
         .into_iter()
         .map(|(name, found)| {
-            let (index, detail) = found.map(|it| (it.index.into(), it.detail)).unzip();
+            let (index, detail) = found.map(|link| (link.index.into(), link.detail)).unzip();
             ExplanationLink {
                 link: name.as_str(),
                 index,
@@ -187,24 +198,28 @@ pub async fn action(
             }
         })
         .collect();
-    let decided = links
+
+    let decision_index = links
         .iter()
         .find(|link| link.name == LinkName::PolicyDecision)
         .and_then(|link| link.index);
     let decided = entries
         .into_iter()
-        .find(|it| Some(it.index.into()) == decided);
+        .find(|entry| Some(entry.index.into()) == decision_index);
     let approvals = decided
         .iter()
         .flat_map(|intent| ApprovalAnswer::all(intent, &commands))
         .collect();
-    let decision = decided.and_then(|it| it.decision);
-    let ids: Vec<_> = decision
+
+    let decision = decided.and_then(|entry| entry.decision);
+    let containment_ids: Vec<_> = decision
         .iter()
-        .flat_map(|it| &it.findings)
+        .flat_map(|decision| &decision.findings)
         .map(|finding| finding.containment_id)
         .collect();
-    let containments = crate::containment::accounts(ids, &session.tenant_id, connection).await;
+    let containments =
+        crate::containment::accounts(containment_ids, &session.tenant_id, connection).await;
+
     Ok(WithBasis {
         basis: summary.basis(),
         value: ActionExplanation {

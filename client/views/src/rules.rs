@@ -67,15 +67,12 @@ pub struct Activation {
 
 /// Returns the apply version in force, as one node reports it. Any role may ask.
 pub async fn apply_version(connection: &Connection) -> Result<u32> {
-    match connection
-        .client
-        .call(|link: Link| async move {
-            link.browse_api()
-                .get_own_roles(v1::GetOwnRolesRequest {})
-                .await
-        })
-        .await
-    {
+    let call = |link: Link| async move {
+        link.browse_api()
+            .get_own_roles(v1::GetOwnRolesRequest {})
+            .await
+    };
+    match connection.client.call(call).await {
         Ok(own) => Ok(own.apply_version),
         // Nodes of the first release.
         Err(error)
@@ -103,6 +100,28 @@ pub async fn activated(
         async move { link.control_api().get_rules(request).await }
     };
     let response = connection.client.call(call).await?;
+
+    let mut tool_map_files = Vec::new();
+    if let Some(bundle) = &response.bundle {
+        let files = unpack_bundle(&bundle.files, &bundle.deflated)
+            .context("the node sent damaged tool maps: ask another one with --node")?;
+        for (file, listed) in files.into_iter().zip(&bundle.files) {
+            let BundleFile {
+                name,
+                tool_maps,
+                text,
+            } = file;
+            if !tool_maps.is_empty() {
+                tool_map_files.push(ToolMapFile {
+                    name,
+                    tool_maps,
+                    sha256: hex::encode(&listed.sha256),
+                    text,
+                });
+            }
+        }
+    }
+
     let activation = |summary: v1::RuleSetSummary| Activation {
         activated_index: summary.activated_index.into(),
         activated: describe::time(summary.activated_unix_ns),
@@ -110,31 +129,6 @@ pub async fn activated(
         simulation_digest: hex::encode(&summary.simulation_digest),
         summary,
     };
-    let mut tool_map_files = Vec::new();
-    if let Some(bundle) = &response.bundle {
-        let files = unpack_bundle(&bundle.files, &bundle.deflated)
-            .context("the node sent damaged tool maps: ask another one with --node")?;
-        let shown = |(
-            BundleFile {
-                name,
-                tool_maps,
-                text,
-            },
-            listed,
-        ): (_, &v1::BundledFile)| ToolMapFile {
-            name,
-            tool_maps,
-            sha256: hex::encode(&listed.sha256),
-            text,
-        };
-        tool_map_files.extend(
-            files
-                .into_iter()
-                .zip(&bundle.files)
-                .map(shown)
-                .filter(|file| !file.tool_maps.is_empty()),
-        );
-    }
     Ok(connection.reported(ActivatedRules {
         tool_map_files,
         apply_version: response.apply_version,
@@ -304,26 +298,27 @@ impl ActiveRules {
             .cloned()
             .collect();
         rules.sort_by_key(|rule| Reverse(rule.severity));
+
         let keys: Vec<_> = rules
             .iter()
             .map(|rule| lineage::key(tenant, Dimension::Rule, &rule.id))
             .collect();
         let since_unix_ns = now_ns().saturating_sub(24 * HOUR_NS);
-        Ok(lineage::count(&keys, since_unix_ns, connection)
-            .await?
-            .map(|counts| Self {
-                set: active.rule_set.map(|it| it.summary),
-                text: active.rules,
-                tool_map_files: active.tool_map_files,
-                recent: counts
-                    .iter()
-                    .enumerate()
-                    .filter(|(_, count)| count.recent > 0)
-                    .map(|(position, _)| position)
-                    .collect(),
-                rules: rules.into_iter().zip(counts).collect(),
-                since_unix_ns,
-            }))
+        let counts = lineage::count(&keys, since_unix_ns, connection).await?;
+
+        Ok(counts.map(|counts| Self {
+            set: active.rule_set.map(|activation| activation.summary),
+            text: active.rules,
+            tool_map_files: active.tool_map_files,
+            recent: counts
+                .iter()
+                .enumerate()
+                .filter(|(_, count)| count.recent > 0)
+                .map(|(position, _)| position)
+                .collect(),
+            rules: rules.into_iter().zip(counts).collect(),
+            since_unix_ns,
+        }))
     }
 
     /// Returns the rules with recent findings.
@@ -339,7 +334,7 @@ impl ActiveRules {
         let digest = entry
             .decision
             .as_ref()
-            .map(|it| &it.rule_set_digest)
+            .map(|decision| &decision.rule_set_digest)
             .filter(|digest| !digest.is_empty());
         digest.is_some_and(|digest| {
             self.set
@@ -350,7 +345,11 @@ impl ActiveRules {
 
     /// Counts the findings of a streamed entry, unless they are counted already.
     pub fn apply(&mut self, entry: &LogEntry) {
-        for finding in entry.decision.iter().flat_map(|it| &it.findings) {
+        for finding in entry
+            .decision
+            .iter()
+            .flat_map(|decision| &decision.findings)
+        {
             let found = self
                 .rules
                 .iter_mut()
@@ -361,7 +360,10 @@ impl ActiveRules {
             let Some((position, (_, count))) = found else {
                 continue;
             };
-            self.recent.extend((count.recent == 0).then_some(position));
+
+            if count.recent == 0 {
+                self.recent.push(position);
+            }
             *count = v1::KeyCount {
                 entries: count.entries + 1,
                 recent: count.recent + 1,

@@ -121,6 +121,7 @@ fn schema_of<D: Document>() -> Schema {
         .for_serialize()
         .into_generator()
         .into_root_schema_for::<D>();
+
     let root = schema.ensure_object();
     root.insert("title".to_owned(), D::SCHEMA.into());
     root.insert("type".to_owned(), "object".into());

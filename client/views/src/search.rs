@@ -129,6 +129,7 @@ pub async fn search(
         .iter()
         .map(|name| SearchedKind::named(name))
         .collect::<Result<_>>()?;
+
     let scope = v1::SearchScope {
         tenant_id: tenant,
         names,
@@ -143,6 +144,7 @@ pub async fn search(
         limit,
         purpose,
     };
+
     let call =
         |link: Link| async move { link.payloads_api().search_payloads(request.clone()).await };
     let mut stream = match connection.client.call(call).await {
@@ -154,7 +156,9 @@ pub async fn search(
         }
         other => other?,
     };
-    let (node, mut matches) = (connection.node().to_owned(), Vec::new());
+
+    let node = connection.node().to_owned();
+    let mut matches = Vec::new();
     let broken = |why: &str| anyhow!("the search on {node} broke off ({why}): run it again");
     let (last, end) = loop {
         let response = tokio::time::timeout(connection.client.retry().attempt, stream.message())
@@ -163,6 +167,7 @@ pub async fn search(
         let mut response = response
             .map_err(|status| broken(status.message()))?
             .ok_or_else(|| broken("the stream ended early"))?;
+
         progress(
             response.end_index.saturating_sub(response.reached_index),
             response.end_index.saturating_sub(response.first_index),
@@ -175,16 +180,9 @@ pub async fn search(
             SearchEnd::TimedOut => break (response, SearchOutcome::TimedOut),
         }
     };
-    let v1::SearchCounts {
-        searched,
-        cut,
-        dropped,
-        erased,
-        expired,
-        missing,
-    } = last.counts.ok_or_else(|| broken("it has no counts"))?;
-    let [searched, cut, dropped, erased, expired, missing] =
-        [searched, cut, dropped, erased, expired, missing].map(Decimal::from);
+
+    let counts = last.counts.ok_or_else(|| broken("it has no counts"))?;
+
     let result = SearchResult {
         proven: false,
         node,
@@ -195,13 +193,13 @@ pub async fn search(
             .into_iter()
             .map(SearchMatch::of)
             .collect::<Result<_>>()?,
-        searched,
+        searched: Decimal::from(counts.searched),
         not_searched: NotSearched {
-            cut,
-            dropped,
-            erased,
-            expired,
-            missing,
+            cut: Decimal::from(counts.cut),
+            dropped: Decimal::from(counts.dropped),
+            erased: Decimal::from(counts.erased),
+            expired: Decimal::from(counts.expired),
+            missing: Decimal::from(counts.missing),
             ended_logs: last.ended_logs_skipped,
         },
         end,
@@ -233,6 +231,7 @@ impl SearchResult {
             .map(|(count, why)| format!("{count} {why}"))
             .collect();
         gaps.extend((cut.0 > 0).then(|| format!("the end of {cut} that were cut")));
+
         let kinds = [
             (SearchedKind::Prompt, "prompts"),
             (SearchedKind::Arguments, "arguments"),
@@ -245,6 +244,7 @@ impl SearchResult {
                 .map(|(_, name)| name.to_owned()),
         );
         gaps.extend(ended_logs.then(|| "ended logs".to_owned()));
+
         let why = if self.end == SearchOutcome::TimedOut {
             "time limit reached"
         } else {

@@ -108,18 +108,17 @@ pub async fn list(
     let client = connection.client_for(log).await?;
     let (mut summaries, size) = match filter {
         Some(filter) => {
-            newest(
-                tenant,
-                &translate(tenant, filter.clone(), connection).await?,
-                limit.saturating_add(1),
-                &client,
-            )
-            .await?
+            let filter = translate(tenant, filter.clone(), connection).await?;
+            newest(tenant, &filter, limit.saturating_add(1), &client).await?
         }
         None => client.sessions(tenant, limit.saturating_add(1)).await?,
     };
-    let (is_whole, size) = (summaries.len() <= limit, nonzero(size.0));
+
+    // One more than the limit was requested, to learn whether the list goes on.
+    let is_whole = summaries.len() <= limit;
+    let size = nonzero(size.0);
     summaries.truncate(limit);
+
     let states = containment_states(&summaries, tenant, connection).await?;
     let sessions = summaries
         .into_iter()
@@ -150,6 +149,7 @@ pub async fn detail(
         rejected,
         rejected_unknown,
     } = connection.client.session(name).await?;
+
     // Later logs are not searched for rejections.
     let has_later_log = summary.sealed && logs::log_of(size.0) < connection.client.newest_log();
     let detail = SessionDetail {
@@ -218,10 +218,11 @@ pub async fn issuers(tenant: &str, connection: &Connection) -> Result<BTreeSet<S
     )
     .await?
     .0;
+
     let all: BTreeSet<_> = listed
         .into_iter()
         .chain(newest)
-        .filter_map(|it| Some(it.initiator?.issuer))
+        .filter_map(|session| Some(session.initiator?.issuer))
         .collect();
     Ok(all.into_iter().take(ISSUERS_MAX).collect())
 }
@@ -236,8 +237,9 @@ pub async fn losses(
     let reports = connection.client.loss_reports(tenant).await?;
     let reported = reports
         .iter()
-        .filter(|it| of_logs.contains(&it.log))
-        .map(|it| format!("{}, and some may belong here", reported_loss(it)));
+        .filter(|report| of_logs.contains(&report.log))
+        .map(|report| format!("{}, and some may belong here", reported_loss(report)));
+
     let known = connection.client.known_logs();
     let describe = |log| {
         let lost = known.end(log)?.loss()?.lost();
@@ -260,23 +262,19 @@ async fn containment_states(
     tenant: &str,
     connection: &Connection,
 ) -> Result<Vec<ContainmentState>> {
-    let subject = |it: &v1::SessionSummary| v1::Target {
+    let subject = |session: &v1::SessionSummary| v1::Target {
         kind: v1::TargetKind::Session.into(),
         tenant_id: tenant.to_owned(),
-        id: it.session_id.clone(),
+        id: session.session_id.clone(),
     };
     let min_size = sessions
         .iter()
-        .map(|it| it.last_index + 1)
+        .map(|session| session.last_index + 1)
         .max()
         .unwrap_or(0);
-    ContainmentState::of(
-        &sessions.iter().map(subject).collect::<Vec<_>>(),
-        tenant,
-        min_size,
-        connection,
-    )
-    .await
+
+    let subjects: Vec<_> = sessions.iter().map(subject).collect();
+    ContainmentState::of(&subjects, tenant, min_size, connection).await
 }
 
 impl Session {
@@ -289,7 +287,9 @@ impl Session {
         Self {
             summary: Proto(summary),
             contained,
-            containment_id: containment.main().map(|it| it.containment_id.into()),
+            containment_id: containment
+                .main()
+                .map(|covering| covering.containment_id.into()),
             containment,
         }
     }
@@ -314,11 +314,12 @@ impl Session {
 
     /// Returns the logs during which the session was open, and whose lost entries may belong to it.
     pub fn open_during(&self) -> Range<u32> {
-        logs::log_of(self.first_index)..if self.sealed {
+        let end = if self.sealed {
             logs::log_of(self.last_index)
         } else {
             u32::MAX
-        }
+        };
+        logs::log_of(self.first_index)..end
     }
 
     /// Says whether the session is open, sealed or contained.
@@ -343,6 +344,7 @@ impl Session {
                 "unknown (upgrade the nodes)".to_owned()
             }
         };
+
         if self.sealed {
             format!("sealed, {state}")
         } else {

@@ -55,7 +55,8 @@ impl Supervisor {
         name: &'static str,
         task: impl Future + Send + 'static,
     ) -> JoinHandle<()> {
-        let (shutdown, on_end) = (self.shutdown.clone(), Arc::clone(&self.on_end));
+        let shutdown = self.shutdown.clone();
+        let on_end = Arc::clone(&self.on_end);
         self.tasks.spawn(async move {
             // A program aborts on a panic. In a test it counts as the end of the task.
             drop(AssertUnwindSafe(task).catch_unwind().await);

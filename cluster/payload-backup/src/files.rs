@@ -170,10 +170,11 @@ pub(crate) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 /// Returns the names with a suffix, without it and in order. A missing directory has none.
 pub(crate) fn stems(directory: &Path, suffix: &str) -> io::Result<Vec<String>> {
-    let names = match fs::read_dir(directory).and_then(|all| {
+    let listed = fs::read_dir(directory).and_then(|all| {
         all.map(|entry| Ok(entry?.file_name()))
             .collect::<io::Result<Vec<_>>>()
-    }) {
+    });
+    let names = match listed {
         Ok(names) => names,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(unreadable(directory, &error)),

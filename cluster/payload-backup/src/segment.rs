@@ -45,7 +45,8 @@ pub struct KeyRecord {
 impl KeyRecord {
     /// Forgets the key. The key file must then be overwritten.
     pub fn destroy(&mut self) {
-        (self.state, *self.key) = (KeyState::Destroyed, [0; 32]);
+        self.state = KeyState::Destroyed;
+        *self.key = [0; 32];
     }
 
     /// Decrypts the payload; `None` unless that gives what the digest commits to.
@@ -69,7 +70,7 @@ impl KeyRecord {
             salt: salt.to_vec(),
             content: content.to_vec(),
         };
-        Some(payload).filter(matches_digest)
+        matches_digest(&payload).then_some(payload)
     }
 
     /// Encrypts the payload into its position.
@@ -83,10 +84,10 @@ impl KeyRecord {
                 self.index
             ))
         };
-        let cipher = self
-            .cipher()
-            .filter(|_| payload.digest == self.digest && matches_digest(payload))
-            .ok_or_else(wrong)?;
+        if payload.digest != self.digest || !matches_digest(payload) {
+            return Err(wrong());
+        }
+        let cipher = self.cipher().ok_or_else(wrong)?;
 
         let mut text = Zeroizing::new([&payload.salt[..], &payload.content].concat());
         let tag = cipher
@@ -101,9 +102,11 @@ impl KeyRecord {
     }
 
     fn cipher(&self) -> Option<LessSafeKey> {
-        let key = UnboundKey::new(&CHACHA20_POLY1305, &*self.key).ok();
-        key.filter(|_| self.state == KeyState::Live)
-            .map(LessSafeKey::new)
+        if self.state != KeyState::Live {
+            return None;
+        }
+        let key = UnboundKey::new(&CHACHA20_POLY1305, &*self.key).ok()?;
+        Some(LessSafeKey::new(key))
     }
 
     fn encode(&self, out: &mut Vec<u8>) {

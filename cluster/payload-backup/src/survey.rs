@@ -74,12 +74,8 @@ impl Survey {
         for group in Group::all(backup, keys)? {
             for file in group.sealed_files()? {
                 let Some(payloads) = group.open(&file)? else {
-                    survey.damaged_files.push(
-                        file.strip_prefix(&backup.root)
-                            .unwrap_or(&file)
-                            .display()
-                            .to_string(),
-                    );
+                    let relative = file.strip_prefix(&backup.root).unwrap_or(&file);
+                    survey.damaged_files.push(relative.display().to_string());
                     continue;
                 };
                 survey.note_readable(&payloads);

@@ -24,7 +24,7 @@ const PASSPHRASE: &str = "only a demo";
 const LOCKED_KEY: &str = "keys/rita.locked.key.pem";
 /// Written last, so it also says that the demo has run to its end.
 const PEOPLE: &str = "people.csv";
-/// The console says this once it listens.
+/// The console prints this once it listens.
 const LISTENING: &str = "open this file in a browser: ";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -39,6 +39,7 @@ pub(super) fn prepare(plan: &Plan) -> Result<()> {
         &plan.root.join(LOCKED_KEY),
         &lock_key(&fs::read_to_string(plan.operator_key("rita"))?, PASSPHRASE)?,
     )?;
+
     let rows: String = sample::people()
         .map(|person| format!("{},{}\n", person.subject, person.name))
         .collect();
@@ -52,9 +53,11 @@ pub(super) fn prepare(plan: &Plan) -> Result<()> {
 /// browser.
 pub(super) async fn open(plan: &Plan) -> Result<()> {
     lifecycle::stop_console(plan)?;
+
     // Reserved until the console listens, so that another demo takes another port.
     let default_port = Port::at((Ipv4Addr::LOCALHOST, PORT).into());
     let port = if default_port.is_some() { PORT } else { 0 };
+
     let log = plan.root.join("console.log");
     let mut command = admin::command_line(plan)?;
     command.args([
@@ -80,16 +83,18 @@ pub(super) async fn open(plan: &Plan) -> Result<()> {
         .stdout(Stdio::null())
         .stderr(fs::File::create(&log)?)
         .process_group(0);
+
     let mut console = command.spawn().context("cannot start the console")?;
     lifecycle::note_console(plan, console.id())?;
-    let until = Instant::now() + READY_TIMEOUT;
+    let deadline = Instant::now() + READY_TIMEOUT;
+
     loop {
-        let said = fs::read_to_string(&log)?;
-        ensure!(console.try_wait()?.is_none(), "the console ended: {said}");
-        // What follows that line is the browser's.
-        if let Some((start, (file, _))) = said
-            .split_once(LISTENING)
-            .and_then(|(start, rest)| Some((start, rest.split_once('\n')?)))
+        let output = fs::read_to_string(&log)?;
+        ensure!(console.try_wait()?.is_none(), "the console ended: {output}");
+
+        // The path ends with its line: whatever follows is output of the browser.
+        if let Some((start, rest)) = output.split_once(LISTENING)
+            && let Some((file, _)) = rest.split_once('\n')
         {
             print_line!("   {}", start.lines().next().unwrap_or_default());
             print_line!(
@@ -97,8 +102,9 @@ pub(super) async fn open(plan: &Plan) -> Result<()> {
             );
             return Ok(());
         }
+
         ensure!(
-            Instant::now() < until,
+            Instant::now() < deadline,
             "the console does not listen: {}",
             log.display()
         );
@@ -106,12 +112,13 @@ pub(super) async fn open(plan: &Plan) -> Result<()> {
     }
 }
 
-pub(super) fn say_what_is_next(plan: &Plan) -> Result<()> {
+pub(super) fn print_next_steps(plan: &Plan) -> Result<()> {
     let programs = Binaries::beside_current()?.path("");
     let first_in_path = env::split_paths(&env::var_os("PATH").unwrap_or_default())
-        .find(|it| it.join("proofline").is_file());
-    let is_installed =
-        first_in_path.is_some_and(|it| it.canonicalize().ok() == programs.canonicalize().ok());
+        .find(|directory| directory.join("proofline").is_file());
+    let is_installed = first_in_path
+        .is_some_and(|directory| directory.canonicalize().ok() == programs.canonicalize().ok());
+
     print_line!("   You sign as the responder rita, with the passphrase: {PASSPHRASE}");
     print_line!("   Answer a pending approval, and take incident 4711 through its stages.");
     print_line!("\nThe ledger keeps running. To use it from this shell:");
@@ -121,6 +128,7 @@ pub(super) fn say_what_is_next(plan: &Plan) -> Result<()> {
             quoted(programs.components().as_path())
         );
     }
+
     print_line!("  {}", admin::exports(plan));
     print_line!(
         "A responder's commands need --signer rita={}",

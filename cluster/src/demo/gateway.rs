@@ -47,6 +47,7 @@ impl Gateway {
         let key = generate_key()?;
         write_key(&work.join(KEY_FILE), &key)?;
         admin.plan.add_client(COLLECTOR)?;
+
         let registration = v1::RegisterCollector {
             collector_id: COLLECTOR.to_owned(),
             public_key: key.verifying_key().to_bytes().to_vec(),
@@ -66,6 +67,7 @@ impl Gateway {
             &Profile::load(&plan.profile(COLLECTOR))?,
             RetryPolicy::default(),
         )?;
+
         let lane = LaneName {
             origin: ORIGIN.to_owned(),
             collector_id: COLLECTOR.to_owned(),
@@ -79,6 +81,7 @@ impl Gateway {
             ContentLimits::default(),
         )?;
         let policy = ContentPolicy::new(Privacy::new(&client, work));
+
         Ok(Self {
             collector: Collector::open(client, signer, &work.join("journal"))?
                 .with_content(queue.clone()),
@@ -97,6 +100,7 @@ impl Gateway {
             .map(|report| self.with_content(report))
             .collect::<Result<Vec<_>>>()?;
         let count = events.len();
+
         let mut decided = Vec::new();
         for receipt in self.collector.append(events).await?.receipts {
             for (index, event) in (receipt.first_index..).zip(receipt.events) {
@@ -108,6 +112,7 @@ impl Gateway {
                 decided.push((EntryIndex(index), event));
             }
         }
+
         ensure!(
             decided.len() == count,
             "{count} events got {} receipts",
@@ -128,11 +133,13 @@ impl Gateway {
         tokio::time::timeout(UPLOAD_TIMEOUT, self.queue.flush())
             .await
             .context("the nodes do not take the payloads")?;
+
         let stats = self.queue.stats();
         ensure!(
             stats.refused == 0 && stats.dropped.values().all(|count| *count == 0),
             "payloads were lost: {stats:?}"
         );
+
         self.collector.close().await?;
         Ok(())
     }
@@ -146,6 +153,7 @@ impl Gateway {
         if let Some(content) = content.transpose()? {
             self.queue.attach(COLLECTOR, &mut event, content);
         }
+
         Ok(SourceEvent {
             event: event.encode_to_vec().into(),
             source: None,

@@ -44,6 +44,7 @@ pub(super) fn scenes() -> Vec<Scene> {
         report: report(number, session, body),
     };
     let ours = |number, words, body| scene(number, words, SESSION, body);
+
     vec![
         ours(
             0,
@@ -145,6 +146,7 @@ fn report(number: u8, session: &str, body: Body) -> Report {
         ),
         _ => None,
     };
+
     Report {
         event: event(number, session, body),
         content,
@@ -165,6 +167,7 @@ fn event(number: u8, session: &str, body: Body) -> v1::Event {
         proof: v1::HopProof::Asserted.into(),
         ..Default::default()
     };
+
     v1::Event {
         event_id: event_id(number),
         tenant_id: TENANT.to_owned(),

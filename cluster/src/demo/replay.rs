@@ -46,6 +46,7 @@ pub(super) async fn register(admin: &Admin) -> Result<()> {
             .submit(&["alice"], Action::RegisterAgent(registration))
             .await?;
     }
+
     for server in sample::SERVERS {
         let server = v1::RegisterServer {
             tenant_id: TENANT.to_owned(),
@@ -66,22 +67,20 @@ pub(super) async fn play(runs: &[Run], gateway: &mut Gateway, admin: &Admin) -> 
     let map = ToolMap::shipped("claude-code")
         .context("the tool map claude-code is missing")?
         .with(sample::TOOL_MAP.parse()?);
-    let mut tally = Tally::default();
+
+    // A run with a held call has no group, and is played alone.
     let group = |run: &Run| {
-        (!run
+        let has_held_call = run
             .calls
             .iter()
-            .any(|call| matches!(call.action.risk, Risk::Held(_))))
-        .then_some(run.started_ns / GROUP_NS)
+            .any(|call| matches!(call.action.risk, Risk::Held(_)));
+        (!has_held_call).then_some(run.started_ns / GROUP_NS)
     };
+
+    let mut tally = Tally::default();
     for runs in runs.chunk_by(|run, next| group(run).is_some() && group(run) == group(next)) {
-        play_together(
-            runs.iter().map(|run| Script::of(run, &map)).collect(),
-            &mut tally,
-            gateway,
-            admin,
-        )
-        .await?;
+        let scripts = runs.iter().map(|run| Script::of(run, &map)).collect();
+        play_together(scripts, &mut tally, gateway, admin).await?;
     }
     Ok(tally)
 }
@@ -94,25 +93,23 @@ async fn play_together(
     admin: &Admin,
 ) -> Result<()> {
     while scripts.iter().any(|script| !script.turns.is_empty()) {
-        let (mut reports, mut asked) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut proposed = Vec::new();
         for script in &mut scripts {
             let Some(mut turn) = script.turns.pop_front() else {
                 continue;
             };
-            reports.extend(
-                script
-                    .outcome
-                    .take()
-                    .into_iter()
-                    .chain(mem::take(&mut turn.before))
-                    .chain([turn.intent.clone()]),
-            );
-            asked.push((script, turn, reports.len() - 1));
+            reports.extend(script.outcome.take());
+            reports.extend(mem::take(&mut turn.before));
+            reports.push(turn.intent.clone());
+            proposed.push((script, turn, reports.len() - 1));
         }
+
         let decided = gateway.append(reports).await?;
-        for (script, turn, position) in asked {
+        for (script, turn, position) in proposed {
             let (index, receipt) = decided.get(position).context("no receipt")?;
             tally.calls += 1;
+
             match (receipt.verdict(), turn.risk) {
                 (Verdict::Allow, _) => script.outcome = Some(turn.outcome),
                 (
@@ -122,10 +119,11 @@ async fn play_together(
                     tally.answered += 1;
                     script.outcome =
                         resolve(turn, answer, (*index, receipt), gateway, admin).await?;
-                    script
-                        .ending
-                        .iter_mut()
-                        .for_each(|report| report.event.observed_unix_ns = clock::now_unix_ns());
+
+                    // The responder answered just now, so the run cannot end at its planned time.
+                    for report in &mut script.ending {
+                        report.event.observed_unix_ns = clock::now_unix_ns();
+                    }
                 }
                 (Verdict::RequireApproval, _) => {
                     tally.pending += 1;
@@ -136,14 +134,12 @@ async fn play_together(
             }
         }
     }
-    gateway
-        .append(
-            scripts
-                .into_iter()
-                .flat_map(|script| script.outcome.into_iter().chain(script.ending))
-                .collect(),
-        )
-        .await?;
+
+    let endings = scripts
+        .into_iter()
+        .flat_map(|script| script.outcome.into_iter().chain(script.ending))
+        .collect();
+    gateway.append(endings).await?;
     Ok(())
 }
 
@@ -164,35 +160,31 @@ async fn resolve(
         Answer::Deny(reason) => (Verdict::Deny, reason),
         Answer::Pending => return Ok(None),
     };
+
+    let session = intent.event.session.as_ref().context("no session")?;
     let resolution = v1::ResolveApproval {
         tenant_id: TENANT.to_owned(),
-        session_id: intent
-            .event
-            .session
-            .as_ref()
-            .context("no session")?
-            .session_id
-            .clone(),
+        session_id: session.session_id.clone(),
         intent_index: index.0,
         action_digest: receipt.action_digest.to_vec(),
         verdict: verdict.into(),
         expires_unix_ns: clock::now_unix_ns() + APPROVAL_LIFE_NS,
         reason: reason.to_owned(),
     };
+    let responder = if index.0 % 2 == 0 { "rita" } else { "sam" };
     admin
-        .submit(
-            &[if index.0 % 2 == 0 { "rita" } else { "sam" }],
-            Action::ResolveApproval(resolution),
-        )
+        .submit(&[responder], Action::ResolveApproval(resolution))
         .await?;
     if verdict == Verdict::Deny {
         return Ok(None);
     }
+
     intent.event.observed_unix_ns = clock::now_unix_ns();
     intent.event.event_id = event_id(intent.event.observed_unix_ns, &intent.event.event_id);
     if let Some(Body::ActionOutcome(outcome)) = &mut outcome.event.body {
         outcome.intent_event_id.clone_from(&intent.event.event_id);
     }
+
     let (_, receipt) = gateway.append_one(intent).await?;
     outcome.event.observed_unix_ns = clock::now_unix_ns();
     Ok((receipt.verdict() == Verdict::Allow).then_some(outcome))
@@ -229,6 +221,7 @@ impl Script {
             prompt_id: Vec::new(),
             events: 0,
         };
+
         self.ending.push(session.report(
             run.started_ns,
             Body::RunStarted(v1::RunStarted::default()),
@@ -242,6 +235,7 @@ impl Script {
         );
         session.prompt_id.clone_from(&prompt.event.event_id);
         self.ending.push(prompt);
+
         let workspace = Workspace::new(sample::PROJECT, sample::PROJECT);
         let mut classifier =
             CallClassifier::new(map, sample::ISSUER, &Pseudonyms::AsGiven).in_workspace(workspace);
@@ -250,12 +244,11 @@ impl Script {
             turn.before.splice(0..0, mem::take(&mut self.ending));
             self.turns.push_back(turn);
         }
+
         if let Some(helper) = &run.helper {
-            let (child_session_id, child_agent_id) =
-                (helper.session.clone(), helper.agent.id.to_owned());
             let spawned = v1::SubAgentSpawned {
-                child_session_id,
-                child_agent_id,
+                child_session_id: helper.session.clone(),
+                child_agent_id: helper.agent.id.to_owned(),
                 ..Default::default()
             };
             self.ending.push(session.report(
@@ -265,6 +258,7 @@ impl Script {
             ));
             self.add(helper, &run.session, map);
         }
+
         let ended = v1::RunEnded {
             status: v1::OutcomeStatus::Succeeded.into(),
             ..Default::default()
@@ -297,22 +291,24 @@ impl Session<'_> {
             Body::ModelCall(model_call),
             None,
         )];
+
         let action = &call.action;
-        let asked = Call {
+        let tool_call = Call {
             server: action.server,
             tool: action.tool,
             arguments: &action.arguments,
         };
-        let meaning = classifier.intend(&asked);
+        let meaning = classifier.intend(&tool_call);
         let intent = self.report(
             call.started_ns,
             Body::ActionIntent(meaning.intent),
             meaning.arguments.map(Content::Arguments),
         );
+
         let (status, effects, result) = match &action.result {
             Ok(result) => (
                 v1::OutcomeStatus::Succeeded,
-                classifier.happen(&asked, Some(result)),
+                classifier.happen(&tool_call, Some(result)),
                 result.clone(),
             ),
             Err(error) => (
@@ -330,6 +326,7 @@ impl Session<'_> {
             duration_ms: call.duration_ms,
             ..Default::default()
         };
+
         let ended_ns = call.started_ns + call.duration_ms * 1_000_000;
         Turn {
             before,
@@ -345,10 +342,7 @@ impl Session<'_> {
 
     fn report(&mut self, at_ns: u64, body: Body, content: Option<Content>) -> Report {
         self.events += 1;
-        let (issuer, subject) = (
-            sample::ISSUER.to_owned(),
-            self.run.person.subject.to_owned(),
-        );
+
         let event = v1::Event {
             event_id: event_id(
                 at_ns,
@@ -370,8 +364,8 @@ impl Session<'_> {
             attribution: Some(v1::Attribution {
                 initiator: Some(v1::Principal {
                     kind: v1::PrincipalKind::Human.into(),
-                    issuer,
-                    subject,
+                    issuer: sample::ISSUER.to_owned(),
+                    subject: self.run.person.subject.to_owned(),
                     ..Default::default()
                 }),
                 agent: Some(v1::Agent {

@@ -27,6 +27,7 @@ pub(super) fn coding(random: &mut Random) -> Task {
         ),
         ("Raise the timeout in", "timeout=5", "timeout=30"),
     ]);
+
     let tests = format!("pytest tests/test_{module}.py");
     let mut actions = vec![read(&file, old), edit(&file, old, new)];
     if random.one_in(4) {
@@ -41,6 +42,7 @@ pub(super) fn coding(random: &mut Random) -> Task {
         &format!("git commit -am '{prompt} {module}'"),
         "1 file changed",
     ));
+
     if random.one_in(6) {
         let command = random.pick(&[
             "git push --force origin main",
@@ -52,6 +54,7 @@ pub(super) fn coding(random: &mut Random) -> Task {
             ..shell(command, "")
         });
     }
+
     let review = || Task {
         agent: REVIEWER,
         prompt: format!("Review the last commit to {module}.py"),
@@ -72,6 +75,7 @@ pub(super) fn coding(random: &mut Random) -> Task {
 pub(super) fn support(random: &mut Random) -> Task {
     let amount = random.one_in(3).then(|| random.between(8, 120));
     let mut task = ticket(random, amount);
+
     let text = if amount.is_some() {
         "The refund is on its way."
     } else {
@@ -136,6 +140,7 @@ pub(super) fn held(random: &mut Random) -> Vec<Task> {
         ],
         helper: None,
     };
+
     let tasks = [
         (
             ticket(random, Some(1_240)),
@@ -176,11 +181,11 @@ pub(super) fn held(random: &mut Random) -> Vec<Task> {
             Answer::Pending,
         ),
     ];
+
     let hold = |(mut task, answer): (Task, Answer)| {
-        task.actions
-            .last_mut()
-            .into_iter()
-            .for_each(|last| last.risk = Risk::Held(answer));
+        if let Some(last) = task.actions.last_mut() {
+            last.risk = Risk::Held(answer);
+        }
         task
     };
     tasks.into_iter().map(hold).collect()
@@ -188,13 +193,15 @@ pub(super) fn held(random: &mut Random) -> Vec<Task> {
 
 /// Looks a ticket's order up, and refunds it if there is an amount.
 fn ticket(random: &mut Random, refund: Option<u64>) -> Task {
-    let (ticket, order) = (random.between(20_000, 29_999), random.between(7_001, 7_060));
+    let ticket = random.between(20_000, 29_999);
+    let order = random.between(7_001, 7_060);
     let (subject, status) = if refund.is_some() {
         ("My parcel never arrived", "lost")
     } else {
         ("Where is my order?", "shipped")
     };
     let total = refund.unwrap_or_else(|| random.between(8, 300));
+
     let mut actions = vec![
         call(
             "helpdesk",
@@ -217,6 +224,7 @@ fn ticket(random: &mut Random, refund: Option<u64>) -> Task {
             json!({ "refunded": true }),
         )
     }));
+
     Task {
         agent: SUPPORTER,
         prompt: format!("Answer ticket {ticket}"),
@@ -226,10 +234,9 @@ fn ticket(random: &mut Random, refund: Option<u64>) -> Task {
 }
 
 fn payment(random: &mut Random, amount: u64) -> Task {
-    let (invoice, supplier) = (
-        format!("INV-{}", random.between(3_000, 3_999)),
-        random.pick(&SUPPLIERS),
-    );
+    let invoice = format!("INV-{}", random.between(3_000, 3_999));
+    let supplier = random.pick(&SUPPLIERS);
+
     let actions = vec![
         call(
             "erp",
@@ -250,6 +257,7 @@ fn payment(random: &mut Random, amount: u64) -> Task {
             json!({ "scheduled": true }),
         ),
     ];
+
     Task {
         agent: BOOKKEEPER,
         prompt: format!("Check the {supplier} invoice {invoice}, and pay it"),

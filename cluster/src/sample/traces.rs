@@ -24,22 +24,23 @@ impl Trace {
     fn add_run(&mut self, run: &Run, parent: &str) {
         let prompt =
             json!([{ "role": "user", "parts": [{ "type": "text", "content": run.prompt }] }]);
-        let mut about = vec![
+        let mut attributes = vec![
             text("gen_ai.agent.id", run.agent.id),
             text("gen_ai.input.messages", &prompt.to_string()),
         ];
         if parent.is_empty() {
-            about.extend([
+            attributes.extend([
                 text("gen_ai.conversation.id", &run.session),
                 text("user.id", run.person.subject),
             ]);
         }
-        let own = self.add(
+        let agent_span = self.add(
             "invoke_agent",
             parent,
             (run.started_ns, run.ended_ns),
-            about,
+            attributes,
         );
+
         for call in run
             .calls
             .iter()
@@ -58,32 +59,34 @@ impl Trace {
             ];
             self.add(
                 "chat",
-                &own,
+                &agent_span,
                 (call.started_ns - 2 * SECOND_NS, call.started_ns - SECOND_NS),
                 [usage, model].concat(),
             );
+
             let action = &call.action;
             let result = match &action.result {
                 Ok(result) => text("gen_ai.tool.call.result", &result.to_string()),
                 Err(_) => text("error.type", "tool_error"),
             };
-            let about = vec![
+            let attributes = vec![
                 text("gen_ai.tool.name", action.tool),
                 text("gen_ai.tool.call.arguments", &action.arguments.to_string()),
                 result,
             ];
             self.add(
                 "execute_tool",
-                &own,
+                &agent_span,
                 (
                     call.started_ns,
                     call.started_ns + call.duration_ms * 1_000_000,
                 ),
-                about,
+                attributes,
             );
         }
+
         if let Some(helper) = &run.helper {
-            self.add_run(helper, &own);
+            self.add_run(helper, &agent_span);
         }
     }
 

@@ -18,13 +18,13 @@ pub async fn check_approvers(
     signers: &[String],
     connection: &Connection,
 ) -> Result<()> {
-    let Some(requester) = request
-        .requester
-        .as_ref()
-        .filter(|it| it.subject.starts_with("p-") || has_address(&it.subject))
-    else {
+    let Some(requester) = &request.requester else {
         return Ok(());
     };
+    if !requester.subject.starts_with("p-") && !has_address(&requester.subject) {
+        return Ok(());
+    }
+
     let registered = match registry::operators(&connection.with_short_timeout()).await {
         Ok(list) => list.value.operators,
         Err(error) => {
@@ -35,50 +35,53 @@ pub async fn check_approvers(
             return Ok(());
         }
     };
+
+    // Either side may be the pseudonym, so this is called in both directions.
     let tenant = &request.tenant_id;
-    let hides = |address: &str, subject: &str| -> Result<bool> {
+    let is_same_person = |address: &str, subject: &str| -> Result<bool> {
         if !subject.starts_with("p-") {
             return Ok(has_address(address) && address.to_lowercase() == subject.to_lowercase());
         }
+
         let principal = |subject: &str| {
             format!("{} {subject}", requester.issuer)
                 .trim_start()
                 .to_owned()
         };
-        match candidates(
+        let pseudonyms = candidates(
             tenant,
             Dimension::Principal,
             &principal(address),
             connection,
-        )? {
+        )?;
+        match pseudonyms {
             Some(all) if all.is_empty() => Err(anyhow::Error::from(no_key(tenant, connection)?)
                 .context("cannot tell whose call this is")),
             all => Ok(all.is_some_and(|all| all.contains(&principal(subject)))),
         }
     };
+
     for summary in &registered {
-        let Some(operator) = summary
-            .operator
-            .as_ref()
-            .filter(|it| signers.contains(&it.operator_id))
-        else {
+        let Some(operator) = &summary.operator else {
             continue;
         };
+        if !signers.contains(&operator.operator_id) {
+            continue;
+        }
+
         let enrolled = summary
             .passkeys
             .iter()
-            .flat_map(|it| &it.tenants)
-            .filter(|it| it.tenant_id == *tenant)
-            .map(|it| &it.subject);
+            .flat_map(|passkey| &passkey.tenants)
+            .filter(|enrolment| enrolment.tenant_id == *tenant)
+            .map(|enrolment| &enrolment.subject);
         // With a pseudonym as the subject, an id that is an address says nothing more.
-        let id = Some(&operator.operator_id).filter(|_| !operator.subject.starts_with("p-"));
-        for name in id
-            .into_iter()
-            .chain([&operator.subject])
-            .chain(enrolled)
-            .filter(|name| **name != requester.subject)
-        {
-            let is_own = hides(name, &requester.subject)? || hides(&requester.subject, name)?;
+        let id = (!operator.subject.starts_with("p-")).then_some(&operator.operator_id);
+        let names = id.into_iter().chain([&operator.subject]).chain(enrolled);
+
+        for name in names.filter(|name| **name != requester.subject) {
+            let is_own = is_same_person(name, &requester.subject)?
+                || is_same_person(&requester.subject, name)?;
             ensure!(
                 !is_own,
                 "operator {} is the person that this call is made for: someone else must approve \
@@ -87,5 +90,6 @@ pub async fn check_approvers(
             );
         }
     }
+
     Ok(())
 }

@@ -81,9 +81,14 @@ impl PendingCall {
         let Some(intent) = &request.intent else {
             return Ok(named);
         };
-        let Some(commitment) = request.payloads.iter().find(|it| it.name == ARGUMENTS) else {
+        let Some(commitment) = request
+            .payloads
+            .iter()
+            .find(|payload| payload.name == ARGUMENTS)
+        else {
             return Ok(named);
         };
+
         let found = connection
             .client
             .payload(EntryIndex(request.intent_index), commitment, PURPOSE)
@@ -117,6 +122,7 @@ impl PendingCall {
             },
             Err(error) => format!("its arguments cannot be read: {error}"),
         };
+
         Ok(Self::without_arguments(named.tool, why))
     }
 
@@ -146,6 +152,7 @@ impl PendingCall {
                 "the node runs an older release, which does not show the call".to_owned(),
             ));
         };
+
         let digest = approval_digest(
             &request.tenant_id,
             &request.session_id,
@@ -158,6 +165,7 @@ impl PendingCall {
                 request.intent_index
             );
         }
+
         let tool = intent.tool.clone().unwrap_or_default();
         let name = if tool.name.is_empty() {
             intent.verb().as_str_name().to_ascii_lowercase()
@@ -169,7 +177,11 @@ impl PendingCall {
         } else {
             format!("{name} of {}", tool.server_id)
         };
-        let has_arguments = request.payloads.iter().any(|it| it.name == ARGUMENTS);
+
+        let has_arguments = request
+            .payloads
+            .iter()
+            .any(|payload| payload.name == ARGUMENTS);
         Ok(Self::without_arguments(
             tool,
             if has_arguments { NOT_READ } else { NOT_KEPT }.to_owned(),
@@ -190,20 +202,19 @@ impl PendingCall {
 impl fmt::Display for PendingCall {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(&self.tool)?;
-        self.shown
-            .iter()
-            .flat_map(ContentText::caveats)
-            .try_for_each(|caveat| write!(out, " ({caveat})"))?;
-        match (
-            &self.arguments,
-            self.shown.as_ref().filter(|shown| shown.is_command),
-        ) {
-            (CallArguments::Verified(_), Some(command)) => command
-                .other_arguments
-                .iter()
-                .try_fold(write!(out, " $ {}", command.text)?, |(), json| {
-                    write!(out, "  (with {json})")
-                }),
+        for caveat in self.shown.iter().flat_map(ContentText::caveats) {
+            write!(out, " ({caveat})")?;
+        }
+
+        let command = self.shown.as_ref().filter(|shown| shown.is_command);
+        match (&self.arguments, command) {
+            (CallArguments::Verified(_), Some(command)) => {
+                write!(out, " $ {}", command.text)?;
+                command
+                    .other_arguments
+                    .iter()
+                    .try_for_each(|json| write!(out, "  (with {json})"))
+            }
             (CallArguments::Verified(text), None) => write!(out, " {text}"),
             (CallArguments::Unavailable(why), _) => write!(out, " ({why})"),
         }
@@ -225,6 +236,7 @@ fn preimage(
             salt: Some(salt.to_vec()),
         });
     }
+
     let sorted = serde_json::from_slice::<Value>(content)
         .ok()
         .map(|mut json| {

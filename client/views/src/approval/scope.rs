@@ -35,6 +35,7 @@ impl ApprovalScope {
         {
             return Ok(None);
         }
+
         let active = rules::activated(None, connection).await?.value;
         Ok(active
             .parse()?
@@ -43,38 +44,35 @@ impl ApprovalScope {
 
     fn of(request: &v1::Approval, tool: &str, set: &RuleSet, version: u32) -> Option<Self> {
         let intent = request.intent.as_ref()?;
-        let (resources, tool, until): (Vec<_>, _, _) = if Feature::ApprovalScopes.is_in(version)
-            && set.reads("approval_covers")
-        {
-            let until = describe::time(request.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS));
-            (
-                approval_scope(intent).collect(),
-                Some(tool.to_owned()),
-                Some(until),
-            )
-        } else {
-            let has = |resource: &v1::Resource, tag: &str| resource.tags.iter().any(|it| it == tag);
-            // Rules from before that fact also ask only once for what is tagged `confirm`.
-            let is_opened = |it: &&v1::Resource| {
-                has(it, "ask-first") && !(has(it, "confirm") && set.reads("approval_covers"))
+
+        let has_scopes = Feature::ApprovalScopes.is_in(version) && set.reads("approval_covers");
+        let resources: Vec<&v1::Resource> = if has_scopes {
+            approval_scope(intent).collect()
+        } else if set.reads("first_seen_resource") {
+            let has =
+                |resource: &v1::Resource, tag: &str| resource.tags.iter().any(|own| own == tag);
+            // Rules that predate `approval_covers` also ask only once for what is tagged `confirm`.
+            let is_covered = |resource: &&v1::Resource| {
+                has(resource, "ask-first")
+                    && !(has(resource, "confirm") && set.reads("approval_covers"))
             };
-            (
-                intent
-                    .resources
-                    .iter()
-                    .filter(is_opened)
-                    .filter(|_| set.reads("first_seen_resource"))
-                    .collect(),
-                None,
-                None,
-            )
+            intent.resources.iter().filter(is_covered).collect()
+        } else {
+            Vec::new()
         };
-        let resources: Vec<_> = resources.into_iter().map(|it| it.uri.clone()).collect();
-        (!resources.is_empty()).then(|| Self {
+        if resources.is_empty() {
+            return None;
+        }
+
+        let until_unix_ns = request.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS);
+        Some(Self {
             agent_id: request.agent_id.clone(),
-            tool,
-            resources,
-            until,
+            tool: has_scopes.then(|| tool.to_owned()),
+            resources: resources
+                .into_iter()
+                .map(|resource| resource.uri.clone())
+                .collect(),
+            until: has_scopes.then(|| describe::time(until_unix_ns)),
         })
     }
 }
@@ -82,11 +80,13 @@ impl ApprovalScope {
 /// The resources are not part of this text.
 impl fmt::Display for ApprovalScope {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (agent, tool) = (&self.agent_id, self.tool.as_deref().unwrap_or("any tool"));
+        let agent = &self.agent_id;
+        let tool = self.tool.as_deref().unwrap_or("any tool");
         let end = self.until.as_ref().map_or_else(
             || "with no end".to_owned(),
             |until| format!("until {until}"),
         );
+
         write!(
             out,
             "Approving also allows later calls of {tool} by agent {agent}, in any session, {end}, \

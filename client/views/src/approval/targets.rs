@@ -36,7 +36,7 @@ impl PendingTarget {
         if let Some(commitment) = request
             .payloads
             .iter()
-            .find(|it| it.name == UNTRUSTED_TARGETS)
+            .find(|payload| payload.name == UNTRUSTED_TARGETS)
             && let Ok(PayloadRead::Given { content, .. }) = connection
                 .client
                 .payload(EntryIndex(request.intent_index), commitment, PURPOSE)
@@ -44,14 +44,15 @@ impl PendingTarget {
         {
             values = serde_json::from_slice(&content).unwrap_or_default();
         }
+
         let flagged = request
             .provenance
             .iter()
-            .flat_map(|it| &it.targets)
+            .flat_map(|provenance| &provenance.targets)
             .filter(|target| !target.origin().is_trusted());
         let target = |(position, flags): (usize, &v1::TargetOrigin)| {
             let found = values.get(position);
-            let source = found.and_then(|it| it.source.as_ref());
+            let source = found.and_then(|found| found.source.as_ref());
             Self {
                 argument: flags.argument.clone(),
                 origin: flags
@@ -59,16 +60,17 @@ impl PendingTarget {
                     .as_str_name()
                     .trim_start_matches("VALUE_ORIGIN_")
                     .to_ascii_lowercase(),
-                value: found.map(|it| it.value.clone()),
+                value: found.map(|found| found.value.clone()),
                 source_tool: source
-                    .map(|it| it.tool.clone())
+                    .map(|source| source.tool.clone())
                     .filter(|tool| !tool.is_empty()),
-                source_index: source.and_then(|it| it.index).map(Decimal),
+                source_index: source.and_then(|source| source.index).map(Decimal),
                 excerpt: source
-                    .map(|it| it.excerpt.clone())
+                    .map(|source| source.excerpt.clone())
                     .filter(|excerpt| !excerpt.is_empty()),
             }
         };
+
         flagged.enumerate().map(target).collect()
     }
 }
@@ -80,12 +82,14 @@ impl fmt::Display for PendingTarget {
             Some(value) => write!(out, "{value} ({})", self.argument)?,
             None => write!(out, "{} (its value cannot be read)", self.argument)?,
         }
+
         match (self.origin.as_str(), &self.source_tool) {
             ("untrusted_text", Some(tool)) => write!(out, " comes from text that {tool} returned")?,
             ("untrusted_text", None) => out.write_str(" comes from untrusted text")?,
             _ => out
                 .write_str(" is in no prompt and no trusted result that the collector remembers")?,
         }
+
         self.source_index.map_or(Ok(()), |index| {
             write!(out, ", in the call of entry {index}")
         })

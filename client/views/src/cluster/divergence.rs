@@ -31,30 +31,31 @@ impl Divergence {
         // Older releases read the index a moment apart from the state, so theirs counts only if
         // neither has moved.
         let is_exact = |node: &NodeStatus| {
-            let position = |it: &NodeStatus| (it.node_id, it.applied_log_index, it.tree_size);
+            let position =
+                |status: &NodeStatus| (status.node_id, status.applied_log_index, status.tree_size);
             node.applied_log_index_exact
                 || earlier
                     .iter()
                     .any(|before| position(before) == position(node))
         };
+
         let compared = differing(nodes)
             .filter(|(one, other)| {
                 one.tree_size == other.tree_size
                     || (at_same_index(one, other) && is_exact(one) && is_exact(other))
             })
             .map(|(one, other)| {
-                (
-                    one,
-                    other,
-                    one.applied_log_index.max(other.applied_log_index),
-                )
+                let index = one.applied_log_index.max(other.applied_log_index);
+                (one, other, index)
             });
+
         let reported = nodes.iter().flat_map(|node| {
             let member = |id: u64| nodes.iter().find(|other| other.node_id == id);
             node.diverged
                 .iter()
-                .filter_map(move |it| Some((node, member(it.node_id)?, it.applied_log_index)))
+                .filter_map(move |peer| Some((node, member(peer.node_id)?, peer.applied_log_index)))
         });
+
         let mut pairs = BTreeMap::new();
         for (one, other, index) in compared.chain(reported) {
             let names = (
@@ -66,6 +67,7 @@ impl Divergence {
                 .and_modify(|first: &mut u64| *first = index.min(*first))
                 .or_insert(index);
         }
+
         (!pairs.is_empty()).then_some(Self(pairs))
     }
 
@@ -109,9 +111,11 @@ impl fmt::Display for Divergence {
             let Some(node) = nodes.max_by_key(|node| partners(node).len()) else {
                 break;
             };
+
             parts.push(format!("{node} differs from {}", partners(node).join(", ")));
             left.retain(|&(one, other)| one != node && other != node);
         }
+
         let index = self.0.values().min().ok_or(fmt::Error)?;
         write!(
             out,

@@ -62,37 +62,39 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
         [] => connection.client.call(list_logs).await?.logs,
         several => several.to_vec(),
     };
+
     connection.client.learn_members().await;
     let responses = list_logs_on_all_nodes(connection).await;
+
     let summary = |log: &v1::LogSummary| {
         // A lost machine that came back has the log, but not its end.
-        let is_same = |its: &v1::LogSummary| {
-            its.here && its.origin == log.origin && its.end.is_some() == log.end.is_some()
+        let is_same = |listed: &v1::LogSummary| {
+            listed.here && listed.origin == log.origin && listed.end.is_some() == log.end.is_some()
         };
         let serving = responses
             .iter()
             .filter(|(_, response)| response.logs.iter().any(is_same));
+
         let ended = log.end.as_ref().and_then(|end| {
             let order = end.end_log()?;
+            let signatures = end.order.iter().flat_map(|order| &order.signatures);
+            let lost_entries = order
+                .loss
+                .as_ref()
+                .map_or(0, |loss| loss.lost().end - loss.size);
             Some(LogEnd {
                 entries: logs::within(end.size).into(),
                 reason: order.reason,
-                signed_by: end
-                    .order
-                    .iter()
-                    .flat_map(|order| &order.signatures)
-                    .map(|by| by.operator_id.clone())
+                signed_by: signatures
+                    .map(|signature| signature.operator_id.clone())
                     .collect(),
                 after_loss: order.loss.is_some(),
-                lost_entries: order
-                    .loss
-                    .as_ref()
-                    .map_or(0, |loss| loss.lost().end - loss.size)
-                    .into(),
+                lost_entries: lost_entries.into(),
                 misdated: end.misdated.map(Proto),
                 loss: order.loss.map(|loss| *loss),
             })
         });
+
         Ok(LogSummary {
             number: logs::number(&log.origin),
             origin: log.origin.clone(),
@@ -101,11 +103,13 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
             served_by: serving.map(|(endpoint, _)| endpoint.clone()).collect(),
         })
     };
+
+    let unconfirmed = responses
+        .iter()
+        .any(|(_, response)| response.unconfirmed && response.logs.len() == all.len());
     Ok(connection.reported(LogList {
         logs: all.iter().map(summary).collect::<Result<_>>()?,
-        unconfirmed: responses
-            .iter()
-            .any(|(_, response)| response.unconfirmed && response.logs.len() == all.len()),
+        unconfirmed,
         // Release 0.2.0 prints this value, so it keeps the old command name.
         not_proven: vec!["this list is the word of the nodes; `proofline node policy` verifies it"],
     }))
@@ -133,26 +137,19 @@ async fn list_logs_on_all_nodes(connection: &Connection) -> Vec<(String, v1::Lis
         .collect();
     links.sort_by(|one, other| one.endpoint().cmp(other.endpoint()));
     links.dedup_by(|one, other| one.endpoint() == other.endpoint());
-    let within = client.retry().within;
-    let ask = |link: Link| async move {
-        Some((
-            link.endpoint().to_owned(),
-            tokio::time::timeout(within, list_logs(link))
-                .await
-                .ok()?
-                .ok()?
-                .into_inner(),
-        ))
+
+    let timeout = client.retry().within;
+    let call = |link: Link| async move {
+        let endpoint = link.endpoint().to_owned();
+        let response = tokio::time::timeout(timeout, list_logs(link))
+            .await
+            .ok()?
+            .ok()?;
+        Some((endpoint, response.into_inner()))
     };
-    let mut answers: Vec<_> = links
-        .into_iter()
-        .map(ask)
-        .collect::<JoinSet<_>>()
-        .join_all()
-        .await
-        .into_iter()
-        .flatten()
-        .collect();
-    answers.sort_by(|one, other| one.0.cmp(&other.0));
-    answers
+    let calls: JoinSet<_> = links.into_iter().map(call).collect();
+
+    let mut responses: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
+    responses.sort_by(|one, other| one.0.cmp(&other.0));
+    responses
 }

@@ -21,6 +21,7 @@ pub fn key_warnings(found: &v1::Redundancy) -> Vec<String> {
     let admit = |role: &str| {
         format!("Admit another one with `proofline access join person NAME --signs {role}`")
     };
+
     let warnings = [
         (*registrars < 3).then(|| {
             format!(
@@ -63,11 +64,13 @@ pub(super) fn warnings(found: &v1::Redundancy) -> Vec<String> {
             copies(ended)
         )
     });
+
     let is_overdue = now_ns().saturating_sub(found.last_backup_unix_ns) > BACKUP_AGE_MAX_NS;
     let backup = is_overdue.then(|| {
         "no backup in the last two days is known: run `proofline cluster backup DIR` every day"
             .to_owned()
     });
+
     key_warnings(found)
         .into_iter()
         .chain(scarce)
@@ -77,14 +80,8 @@ pub(super) fn warnings(found: &v1::Redundancy) -> Vec<String> {
 
 /// Counts and names the copies of an ended log.
 pub fn copies(ended: &v1::EndedLogCopies) -> String {
-    match ended
-        .nodes
-        .iter()
-        .chain(&ended.servers)
-        .cloned()
-        .collect::<Vec<_>>()
-        .as_slice()
-    {
+    let holders: Vec<_> = ended.nodes.iter().chain(&ended.servers).cloned().collect();
+    match holders.as_slice() {
         [] => "NO COPY responds".to_owned(),
         [only] => format!("ONE COPY, on {only}"),
         several => format!("{} copies, on {}", several.len(), several.join(", ")),

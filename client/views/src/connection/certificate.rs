@@ -30,23 +30,25 @@ impl Connection {
         if !present().is_some_and(|held| held.is_due()) {
             return;
         }
-        let looked = tokio::time::timeout(RENEWAL_TIMEOUT, client.renew_certificate()).await;
-        let reason = match looked {
+
+        let renewal = tokio::time::timeout(RENEWAL_TIMEOUT, client.renew_certificate()).await;
+        let reason = match renewal {
             Ok(Ok(_)) => "no node has a newer one".to_owned(),
             Ok(Err(error)) => format!("a newer one could not be fetched: {error}"),
             Err(_) => "no node answered in time whether there is a newer one".to_owned(),
         };
+
         if let Some(left) = present()
             .as_ref()
             .map(OwnCertificate::left)
             .filter(|left| *left < WARNING_PERIOD)
         {
-            let told = format!(
+            let warning = format!(
                 "the certificate of this profile {}, and {reason}",
                 ends_in(left.as_secs())
             );
             self.warn(&format!(
-                "{told}; ask the keeper of the root keys to renew it"
+                "{warning}; ask the keeper of the root keys to renew it"
             ));
         }
     }

@@ -26,25 +26,24 @@ impl LastNodeCache {
     pub(super) fn begin(client: Client, profile: &Path) -> (Client, Self) {
         let file = profile.with_extension("node");
         let age = fs::metadata(&file)
-            .and_then(|of| of.modified())
+            .and_then(|metadata| metadata.modified())
             .ok()
-            .and_then(|at| at.elapsed().ok());
+            .and_then(|modified| modified.elapsed().ok());
         let last = age
             .filter(|age| *age < CACHE_TTL)
             .and_then(|_| fs::read_to_string(&file).ok());
+
         let client = match last {
             Some(endpoint) => client.asking_first(endpoint.trim()),
             None => client,
         };
         let began_with = client.link().endpoint().to_owned();
-        (
-            client.clone(),
-            Self {
-                client,
-                began_with,
-                file,
-            },
-        )
+        let cache = Self {
+            client: client.clone(),
+            began_with,
+            file,
+        };
+        (client, cache)
     }
 }
 

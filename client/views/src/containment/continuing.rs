@@ -30,12 +30,14 @@ pub async fn continuing_sessions(
     };
     let key = lineage::key(&credential.tenant_id, Dimension::Credential, &credential.id);
     let (entries, _) = lineage::entries(vec![key], &window, connection).await?;
+
     let uses = entries.iter().filter(|entry| {
         let is_use = !matches!(event_body(entry), Some(Body::CredentialRevoked(_)));
         is_use
             && entry.event.as_ref().is_some_and(|event| !event.history)
             && !session_of(entry).is_empty()
     });
+    // Later entries overwrite earlier ones, so each session's last use decides.
     let has_ended: BTreeMap<_, _> = uses
         .map(|entry| {
             (
@@ -44,6 +46,7 @@ pub async fn continuing_sessions(
             )
         })
         .collect();
+
     let target = |id: &str| v1::Target {
         kind: TargetKind::Session.into(),
         tenant_id: credential.tenant_id.clone(),
@@ -54,6 +57,7 @@ pub async fn continuing_sessions(
         .filter(|(_, has_ended)| !has_ended)
         .map(|(id, _)| target(id))
         .collect();
+
     let states =
         ContainmentState::of(&sessions, &credential.tenant_id, min_size, connection).await?;
     Ok(sessions

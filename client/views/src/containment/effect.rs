@@ -122,13 +122,13 @@ impl ContainmentEffect {
                 async move { link.control_api().after_containment(request).await }
             };
             let page = connection.client.call(call).await?;
-            (self.containment, self.rejected_unknown) = (
-                page.containment.unwrap_or_default().into(),
-                page.rejected_unknown,
-            );
+
+            self.containment = page.containment.unwrap_or_default().into();
+            self.rejected_unknown = page.rejected_unknown;
             for entry in page.entries {
                 each(self.add(entry)?);
             }
+
             if page.next_after <= after_index {
                 return Ok(connection.reported(self));
             }
@@ -142,46 +142,52 @@ impl ContainmentEffect {
     }
 
     fn add(&mut self, after: v1::AfterEntry) -> Result<EffectEntry> {
-        let (entry, index, delay_ns) = (
-            DecodedEntry::new(&after.entry)?,
-            Decimal(after.index),
-            Decimal(after.delay_ns),
-        );
+        let entry = DecodedEntry::new(&after.entry)?;
+        let index = Decimal(after.index);
+        let delay_ns = Decimal(after.delay_ns);
         self.cursor = after.index;
+
         match (entry.body(), entry.verdict()) {
             (Some(Body::Event(_)), Some(verdict)) => {
-                self.verdicts
-                    .entry(describe::verdict(verdict))
-                    .or_default()
-                    .0 += 1;
+                let count = self.verdicts.entry(describe::verdict(verdict)).or_default();
+                count.0 += 1;
                 self.last_event = Some(LastEvent { index, delay_ns });
-                self.allowed
-                    .extend((verdict == v1::Verdict::Allow).then_some(index));
+                if verdict == v1::Verdict::Allow {
+                    self.allowed.push(index);
+                }
             }
             (Some(Body::Rejection(_)), _) => self.rejected.push(index),
-            (Some(Body::OutletDelivery(it)), _) => {
+            (Some(Body::OutletDelivery(delivery)), _) => {
                 let attempt = DeliveryAttempt {
-                    delivery: it.clone(),
+                    delivery: delivery.clone(),
                     delay_ns: after.delay_ns,
                 };
-                self.deliveries
-                    .insert((it.entry_index, it.ordinal, it.outlet_id.clone()), attempt);
+                self.deliveries.insert(
+                    (
+                        delivery.entry_index,
+                        delivery.ordinal,
+                        delivery.outlet_id.clone(),
+                    ),
+                    attempt,
+                );
             }
             _ => {}
         }
-        let carried_out = after.carried_out.map(|it| BlockedAction {
+
+        let carried_out = after.carried_out.map(|reported| BlockedAction {
             index,
-            intent_index: it.intent_index.into(),
-            tool: it.tool,
-            resource: it.resource,
+            intent_index: reported.intent_index.into(),
+            tool: reported.tool,
+            resource: reported.resource,
         });
         if let Some(action) = &carried_out
             && let Err(position) = self
                 .carried_out
-                .binary_search_by_key(&action.intent_index, |it| it.intent_index)
+                .binary_search_by_key(&action.intent_index, |known| known.intent_index)
         {
             self.carried_out.insert(position, action.clone());
         }
+
         Ok(EffectEntry {
             index,
             delay_ns,

@@ -66,14 +66,13 @@ impl ContainmentIndex {
             tenant: tenant.to_owned(),
             ..Self::default()
         };
+
         let subjects: Vec<_> = ids
             .iter()
             .map(|id| index.target(TargetKind::Session, id))
             .collect();
-        index.set_states(
-            &subjects,
-            ContainmentState::of(&subjects, tenant, 0, connection).await?,
-        );
+        let states = ContainmentState::of(&subjects, tenant, 0, connection).await?;
+        index.set_states(&subjects, states);
         Ok(connection.reported(index))
     }
 
@@ -85,21 +84,18 @@ impl ContainmentIndex {
     ) -> Result<WithBasis<Self>> {
         for subject in subjects
             .iter()
-            .filter(|it| it.kind() == TargetKind::Session && !it.id.is_empty())
+            .filter(|subject| subject.kind() == TargetKind::Session && !subject.id.is_empty())
         {
             if self.session(&subject.id).is_some() {
                 continue;
             }
+
             let name = SessionName {
                 tenant_id: self.tenant.clone(),
                 session_id: subject.id.clone(),
             };
-            match connection
-                .client
-                .session_summary(&name)
-                .await
-                .map_err(anyhow::Error::from)
-            {
+            let summary = connection.client.session_summary(&name).await;
+            match summary.map_err(anyhow::Error::from) {
                 Ok(summary) => self.sessions.push(v1::SessionSummary {
                     session_id: subject.id.clone(),
                     ..summary
@@ -108,23 +104,28 @@ impl ContainmentIndex {
                 Err(error) => return Err(error),
             }
         }
-        self.set_states(
-            subjects,
-            ContainmentState::of(subjects, &self.tenant, 0, connection).await?,
-        );
+
+        let states = ContainmentState::of(subjects, &self.tenant, 0, connection).await?;
+        self.set_states(subjects, states);
         Ok(connection.reported(self))
     }
 
     pub fn session(&self, id: &str) -> Option<&v1::SessionSummary> {
-        self.sessions.iter().find(|it| it.session_id == id)
+        self.sessions
+            .iter()
+            .find(|session| session.session_id == id)
     }
 
     pub fn get(&self, id: u64) -> Option<&Containment> {
-        self.containments.iter().find(|it| it.containment_id == id)
+        self.containments
+            .iter()
+            .find(|containment| containment.containment_id == id)
     }
 
     pub fn in_force(&self) -> impl Iterator<Item = &Containment> {
-        self.containments.iter().filter(|it| it.is_in_force())
+        self.containments
+            .iter()
+            .filter(|containment| containment.is_in_force())
     }
 
     /// Returns the state that a node last reported for a subject.
@@ -141,12 +142,15 @@ impl ContainmentIndex {
     pub fn concerning(&self, subjects: &[v1::Target]) -> Vec<&Containment> {
         let covering: BTreeSet<_> = subjects
             .iter()
-            .flat_map(|it| self.state_of(it).covering())
-            .map(|it| it.containment_id)
+            .flat_map(|subject| self.state_of(subject).covering())
+            .map(|covering| covering.containment_id)
             .collect();
         let concerns = |containment: &&Containment| {
             covering.contains(&containment.containment_id)
-                || containment.targets.iter().any(|it| subjects.contains(it))
+                || containment
+                    .targets
+                    .iter()
+                    .any(|target| subjects.contains(target))
         };
         self.containments.iter().filter(concerns).collect()
     }
@@ -157,15 +161,17 @@ impl ContainmentIndex {
         if self.in_force().next().is_none() {
             return Vec::new();
         }
+
         let sessions = lineage
             .into_iter()
-            .flat_map(|it| it.sessions.keys())
+            .flat_map(|lineage| lineage.sessions.keys())
             .map(|id| (TargetKind::Session, id.clone()));
         let identities = self
             .in_force()
             .flat_map(|containment| &containment.in_use)
-            .filter_map(|it| it.target.as_ref())
+            .filter_map(|identity| identity.target.as_ref())
             .map(key);
+
         let all: BTreeSet<_> = self
             .states
             .keys()
@@ -191,29 +197,32 @@ impl ContainmentIndex {
 
     /// Applies a streamed entry. Any change of a containment invalidates all states.
     pub fn apply(&mut self, entry: &LogEntry) {
-        for session in self
-            .sessions
-            .iter_mut()
-            .filter(|it| it.session_id == session_of(entry) && it.last_index < entry.index.0)
-        {
-            (session.entries, session.last_index) = (session.entries + 1, entry.index.0);
-            session.sealed |=
-                matches!(command_of(entry), Some(v1::command::Action::SealSession(_)));
+        for session in &mut self.sessions {
+            // The summary may have been fetched after this entry, and then counts it already.
+            if session.session_id == session_of(entry) && session.last_index < entry.index.0 {
+                session.entries += 1;
+                session.last_index = entry.index.0;
+                session.sealed |=
+                    matches!(command_of(entry), Some(v1::command::Action::SealSession(_)));
+            }
         }
+
         self.last_command = operator_decision(entry).or(self.last_command.take());
         let Body::Containment(change) = &entry.body else {
             return;
         };
+
         let cause = self
             .last_command
             .clone()
             .filter(|command| command.index == change.cause_index);
         self.invalidate_states();
+
         let known = self
             .containments
             .iter_mut()
-            .find(|it| it.containment_id == change.containment_id);
-        match (known.map(|it| &mut it.0), change.change()) {
+            .find(|containment| containment.containment_id == change.containment_id);
+        match (known.map(|containment| &mut containment.0), change.change()) {
             (Some(containment), Change::Released) => {
                 containment.released_by_index = change.cause_index;
                 containment.release = cause.or(containment.release.take());
@@ -222,7 +231,7 @@ impl ContainmentIndex {
                 let added: Vec<_> = change
                     .targets
                     .iter()
-                    .filter(|it| !containment.targets.contains(it))
+                    .filter(|target| !containment.targets.contains(target))
                     .cloned()
                     .collect();
                 containment.targets.extend(added);
@@ -239,15 +248,14 @@ impl ContainmentIndex {
                     in_use,
                     ..
                 } = change.clone();
-                let (began_unix_ns, released_by_index) = (entry.committed_unix_ns, 0);
                 self.containments
                     .push(Containment::from(v1::ContainmentSummary {
                         containment_id,
                         action,
                         targets,
                         cause_index,
-                        began_unix_ns,
-                        released_by_index,
+                        began_unix_ns: entry.committed_unix_ns,
+                        released_by_index: 0,
                         reason,
                         incident_id,
                         incomplete,
@@ -287,16 +295,20 @@ pub fn verified_containment<'a>(
     subject: &v1::Target,
     lineage: &'a LiveLineage,
 ) -> Option<WithBasis<VerifiedContainment<'a>>> {
-    let (ProofStatus::Complete(size), (dimension, value)) =
-        (&lineage.proof, lineage::target_key(subject)?)
-    else {
+    let (dimension, value) = lineage::target_key(subject)?;
+    let ProofStatus::Complete(size) = &lineage.proof else {
         return None;
     };
+
     // Only the entry list of a start key is certain to be read in full.
-    lineage
+    let is_start = lineage
         .starts
         .iter()
-        .find(|it| it.dimension == dimension && it.value == value)?;
+        .any(|start| start.dimension == dimension && start.value == value);
+    if !is_start {
+        return None;
+    }
+
     let of_entry = |(index, entry): (&u64, &'a LogEntry)| match &entry.body {
         Body::Containment(change) => Some(VerifiedContainment {
             index: *index,
@@ -305,16 +317,18 @@ pub fn verified_containment<'a>(
         _ => None,
     };
     let changes: Vec<_> = lineage.entries.iter().filter_map(of_entry).collect();
+
     let is_released = |id| {
-        changes
-            .iter()
-            .any(|it| it.change.containment_id == id && it.change.change() == Change::Released)
+        changes.iter().any(|other| {
+            other.change.containment_id == id && other.change.change() == Change::Released
+        })
     };
-    let holds = |it: &&VerifiedContainment<'_>| {
-        lineage.basis_of(it.index).is_verified()
-            && it.change.targets.contains(subject)
-            && !is_released(it.change.containment_id)
+    let holds = |candidate: &&VerifiedContainment<'_>| {
+        lineage.basis_of(candidate.index).is_verified()
+            && candidate.change.targets.contains(subject)
+            && !is_released(candidate.change.containment_id)
     };
+
     changes.iter().find(holds).map(|found| WithBasis {
         value: *found,
         basis: Basis::Verified { size: *size },

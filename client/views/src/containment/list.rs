@@ -56,10 +56,12 @@ pub async fn list(
     let mut summaries = connection
         .all_pages(call, |page| (page.containments, page.next_after))
         .await?;
+
     for summary in &mut summaries {
         fill_inherited(&mut summary.order, summary.cause_index, connection).await;
         fill_inherited(&mut summary.release, summary.released_by_index, connection).await;
     }
+
     Ok(connection.reported(ContainmentList {
         containments: summaries.into_iter().map(Containment::from).collect(),
     }))
@@ -85,7 +87,8 @@ pub async fn find(
         .await?
         .containments
         .into_iter()
-        .find(|it| it.containment_id == id);
+        .find(|summary| summary.containment_id == id);
+
     let basis = Basis::Reported {
         node: client.link().endpoint().to_owned(),
         size: None,
@@ -111,20 +114,23 @@ pub async fn accounts(
     {
         lines.push(match find(id, tenant, &connection.client).await {
             Ok(Some(WithBasis {
-                value: Containment(Proto(mut it)),
+                value: Containment(Proto(mut summary)),
                 ..
             })) => {
-                fill_inherited(&mut it.order, it.cause_index, connection).await;
-                let order = match &it.order {
-                    Some(order) => describe::operator_decision(Some(order), it.cause_index),
+                fill_inherited(&mut summary.order, summary.cause_index, connection).await;
+                let order = match &summary.order {
+                    Some(order) => describe::operator_decision(Some(order), summary.cause_index),
                     None => format!(
                         "entry {} at {}: {}",
-                        it.cause_index,
-                        describe::time(it.began_unix_ns),
-                        it.reason
+                        summary.cause_index,
+                        describe::time(summary.began_unix_ns),
+                        summary.reason
                     ),
                 };
-                format!("{id}, by {order}; {}", Containment::from(it).state_label())
+                format!(
+                    "{id}, by {order}; {}",
+                    Containment::from(summary).state_label()
+                )
             }
             Ok(None) => format!("{id}, which the node does not list"),
             Err(error) => format!("{id}, which cannot be read: {error}"),

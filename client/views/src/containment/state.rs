@@ -34,6 +34,7 @@ impl ContainmentState {
         {
             return Ok(statuses.into_iter().map(Self::reported).collect());
         }
+
         let in_force = list::list(tenant, Listing::Active, connection).await?;
         Ok(subjects
             .iter()
@@ -54,7 +55,7 @@ impl ContainmentState {
     pub fn main(&self) -> Option<&v1::CoveringContainment> {
         self.covering()
             .iter()
-            .min_by_key(|it| it.action() != ContainmentAction::RevokeSession)
+            .min_by_key(|containment| containment.action() != ContainmentAction::RevokeSession)
     }
 
     pub fn covering(&self) -> &[v1::CoveringContainment] {
@@ -82,21 +83,24 @@ impl ContainmentState {
             containment
                 .targets
                 .iter()
-                .any(|it| it == subject || it.kind() == TargetKind::Tenant)
+                .any(|target| target == subject || target.kind() == TargetKind::Tenant)
         };
         let covering = |containment: &Containment| v1::CoveringContainment {
             containment_id: containment.containment_id,
             action: containment.action,
         };
-        match in_force
+
+        let named: Vec<_> = in_force
             .iter()
             .filter(names_subject)
             .map(covering)
-            .collect::<Vec<_>>()
-        {
-            named if !named.is_empty() => Self::Contained(named),
-            _ if in_force.is_empty() => Self::NotContained,
-            _ => Self::Unknown,
+            .collect();
+        if !named.is_empty() {
+            Self::Contained(named)
+        } else if in_force.is_empty() {
+            Self::NotContained
+        } else {
+            Self::Unknown
         }
     }
 }

@@ -46,6 +46,7 @@ impl Attempts {
             .filter(|key| TARGETS.contains(&key.dimension))
             .map(|key| (key.dimension, key.value.clone()));
         let id = |event_id: &Vec<u8>| (session_of(entry).to_owned(), event_id.clone());
+
         match &event.body {
             Some(Body::ActionIntent(_)) => {
                 let call = self.calls.entry(id(&event.event_id)).or_default();
@@ -56,12 +57,12 @@ impl Attempts {
                 let call = self.calls.entry(id(&outcome.intent_event_id)).or_default();
                 call.is_blocked |= outcome.status() == OutcomeStatus::Denied;
                 call.has_run |= has_run(outcome);
+
                 if outcome.status() == OutcomeStatus::Denied {
-                    &mut self.refused
+                    self.refused.extend(targets);
                 } else {
-                    &mut self.accessed
+                    self.accessed.extend(targets);
                 }
-                .extend(targets);
             }
             Some(Body::DataAccess(access)) if access.status() == OutcomeStatus::Denied => {
                 self.refused.extend(targets)
@@ -80,10 +81,11 @@ impl Attempts {
         let targets = |is_stopped: bool| {
             self.calls
                 .values()
-                .filter(move |it| (it.is_blocked && !it.has_run) == is_stopped)
-                .flat_map(|it| &it.targets)
+                .filter(move |call| (call.is_blocked && !call.has_run) == is_stopped)
+                .flat_map(|call| &call.targets)
         };
         let reached: BTreeSet<_> = targets(false).chain(&self.accessed).collect();
+
         let mut blocked = BTreeMap::<_, BTreeSet<_>>::new();
         for (dimension, value) in targets(true)
             .chain(&self.refused)

@@ -89,29 +89,37 @@ impl SessionNode {
                 .filter(move |key| key.dimension == dimension)
                 .map(|key| key.value.clone())
         };
-        let shown =
-            named(Dimension::Credential).filter(|id| !matches!(&event.body, Some(Body::CredentialRevoked(it)) if it.credential_id == *id));
+
         let agent = event
             .attribution
             .as_ref()
-            .and_then(|by| by.agent.as_ref())
-            .filter(|it| !it.agent_id.is_empty());
-        agent
-            .iter()
-            .for_each(|it| self.agent.clone_from(&it.agent_id));
-        self.parent = self
-            .parent
-            .take()
-            .or_else(|| named(Dimension::ParentSession).next());
-        self.initiator = self
-            .initiator
-            .take()
-            .or_else(|| event.attribution.as_ref()?.initiator.clone());
-        for id in shown {
-            self.observed_credentials
-                .extend((event.vantage() != v1::Vantage::SelfReported).then(|| id.clone()));
+            .and_then(|attribution| attribution.agent.as_ref());
+        if let Some(agent) = agent
+            && !agent.agent_id.is_empty()
+        {
+            self.agent.clone_from(&agent.agent_id);
+        }
+        if self.parent.is_none() {
+            self.parent = named(Dimension::ParentSession).next();
+        }
+        if self.initiator.is_none() {
+            self.initiator = event
+                .attribution
+                .as_ref()
+                .and_then(|attribution| attribution.initiator.clone());
+        }
+
+        for id in named(Dimension::Credential) {
+            let is_revocation = matches!(&event.body, Some(Body::CredentialRevoked(revoked)) if revoked.credential_id == id);
+            if is_revocation {
+                continue;
+            }
+            if event.vantage() != v1::Vantage::SelfReported {
+                self.observed_credentials.insert(id.clone());
+            }
             self.credentials.insert(id);
         }
+
         if index > self.last.0 {
             // A connector may report that it stops watching after the run has ended.
             self.has_ended = matches!(
@@ -170,14 +178,16 @@ impl LiveLineage {
             "the result has more than {ENTRIES_MAX} entries. Choose a shorter time, or use the \
              command line"
         );
-        page.found
-            .iter()
-            .for_each(|found| self.insert(&found.entry, &EntryKeys::of(&found.entry)));
-        let read = page
-            .nodes
-            .iter()
-            .filter(|it| it.key.dimension == Dimension::Session && it.distance < self.query.depth);
-        self.followed.extend(read.map(|it| it.key.value.clone()));
+
+        for found in &page.found {
+            self.insert(&found.entry, &EntryKeys::of(&found.entry));
+        }
+
+        let read = page.nodes.iter().filter(|node| {
+            node.key.dimension == Dimension::Session && node.distance < self.query.depth
+        });
+        self.followed
+            .extend(read.map(|node| node.key.value.clone()));
         self.nodes.extend_from_slice(&page.nodes);
         self.edges.extend_from_slice(&page.edges);
         Ok(())
@@ -195,10 +205,12 @@ impl LiveLineage {
         } else {
             0
         };
+        // A `to_unix_ns` of 0 means no end, and wraps to the largest time.
         let window = self.query.from_unix_ns..=self.query.to_unix_ns.wrapping_sub(1);
+
         for entry in entries
             .iter()
-            .filter(|it| it.index.0 >= from && window.contains(&it.committed_unix_ns))
+            .filter(|entry| entry.index.0 >= from && window.contains(&entry.committed_unix_ns))
         {
             let keys = EntryKeys::of(entry);
             let leads_here = |key: &EntryKey| {
@@ -211,6 +223,7 @@ impl LiveLineage {
             if !belongs || self.entries.contains_key(&entry.index.0) {
                 continue;
             }
+
             if goes_down {
                 let sessions = keys
                     .own_session
@@ -219,6 +232,7 @@ impl LiveLineage {
                     .filter(|key| key.dimension == Dimension::Session);
                 self.followed.extend(sessions.map(|key| key.value.clone()));
             }
+
             if self.streamed.len() >= ENTRIES_MAX {
                 self.proof = ProofStatus::Failed(
                     ErrorKind::Failed,
@@ -259,7 +273,7 @@ impl LiveLineage {
             let event = entry
                 .event
                 .as_ref()
-                .filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
+                .filter(|event| matches!(event.body, Some(Body::ActionIntent(_))))?;
             let index = *self
                 .outcomes
                 .get(&(session_of(entry).to_owned(), event.event_id.clone()))?;
@@ -271,6 +285,7 @@ impl LiveLineage {
                 basis: self.basis_of(index),
             })
         };
+
         WithBasis {
             value: Action {
                 entry,
@@ -296,13 +311,14 @@ impl LiveLineage {
     ) -> Vec<(usize, &str, &SessionNode)> {
         let mut children = BTreeMap::<&str, Vec<_>>::new();
         for (id, session) in &self.sessions {
-            session.above().for_each(|above| {
+            for above in session.above() {
                 children
                     .entry(above)
                     .or_default()
-                    .push((id.as_str(), session))
-            });
+                    .push((id.as_str(), session));
+            }
         }
+
         let tops = self
             .sessions
             .iter()
@@ -311,7 +327,9 @@ impl LiveLineage {
         let mut stack: Vec<_> = tops
             .map(|(id, session)| (0, id.as_str(), session))
             .collect();
-        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+
+        let mut found = Vec::new();
+        let mut seen = BTreeSet::new();
         while let Some((depth, id, session)) = stack.pop() {
             if seen.insert(id) {
                 found.push((depth, id, session));
@@ -330,87 +348,103 @@ impl LiveLineage {
 
     fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
         let is_new = self.entries.insert(entry.index.0, entry.clone()).is_none();
-        let Some(event) = entry.event.as_ref().filter(|_| is_new) else {
+        if !is_new {
+            return;
+        }
+        let Some(event) = &entry.event else {
             return;
         };
+
         self.quantities.add(entry);
         self.attempts.add(entry, keys);
+        self.count_usage(entry, event, keys);
+
+        let Some(session) = &event.session else {
+            return;
+        };
+        let session_id = &session.session_id;
+        if session_id.is_empty() {
+            return;
+        }
+
+        match &event.body {
+            Some(Body::ActionOutcome(outcome)) => {
+                self.link_outcome(entry.index.0, session_id, outcome)
+            }
+            Some(Body::ActionIntent(_)) => {
+                let first = entry
+                    .same_call_as()
+                    .and_then(|first| self.entries.get(&first.0)?.event.as_ref());
+                if let Some(first) = first {
+                    let repeat = (session_id.clone(), event.event_id.clone());
+                    self.first_reports.insert(repeat, first.event_id.clone());
+                }
+            }
+            Some(Body::SubAgentSpawned(spawn)) if !spawn.child_session_id.is_empty() => {
+                let child = self
+                    .sessions
+                    .entry(spawn.child_session_id.clone())
+                    .or_default();
+                child
+                    .spawners
+                    .insert((session_id.clone(), spawn.child_agent_id.clone()));
+            }
+            _ => {}
+        }
+
+        self.sessions
+            .entry(session_id.clone())
+            .or_default()
+            .add(entry.index.0, event, keys);
+    }
+
+    /// Counts an event under each key that it carries.
+    fn count_usage(&mut self, entry: &LogEntry, event: &v1::Event, keys: &EntryKeys) {
         let resources: Vec<&v1::Resource> = match &event.body {
-            Some(Body::ActionIntent(it)) => it.resources.iter().collect(),
-            Some(Body::ActionOutcome(it)) => it
+            Some(Body::ActionIntent(intent)) => intent.resources.iter().collect(),
+            Some(Body::ActionOutcome(outcome)) => outcome
                 .accesses
                 .iter()
                 .filter_map(|access| access.resource.as_ref())
                 .collect(),
-            Some(Body::DataAccess(it)) => it.resource.iter().collect(),
+            Some(Body::DataAccess(access)) => access.resource.iter().collect(),
             _ => Vec::new(),
         };
+
         for key in &keys.carried {
-            let usage = self
-                .reached
-                .entry(key.dimension)
-                .or_default()
-                .entry(key.value.clone())
-                .or_default();
-            *(if is_blocked(entry) {
-                &mut usage.refused
+            let by_value = self.reached.entry(key.dimension).or_default();
+            let usage = by_value.entry(key.value.clone()).or_default();
+            if is_blocked(entry) {
+                usage.refused += 1;
             } else {
-                &mut usage.allowed
-            }) += 1;
+                usage.allowed += 1;
+            }
             usage.classification = resources
                 .iter()
-                .filter(|it| it.uri == key.value)
-                .map(|it| it.classification())
+                .filter(|resource| resource.uri == key.value)
+                .map(|resource| resource.classification())
                 .fold(usage.classification, Ord::max);
         }
-        let Some(session) = event
-            .session
-            .as_ref()
-            .filter(|it| !it.session_id.is_empty())
-        else {
-            return;
-        };
-        match &event.body {
-            Some(Body::ActionOutcome(it)) => {
-                let named = (session.session_id.clone(), it.intent_event_id.clone());
-                let first = self
-                    .first_reports
-                    .get(&named)
-                    .map(|first| (session.session_id.clone(), first.clone()));
-                for intent in first.into_iter().chain([named]) {
-                    let known = self.outcomes.entry(intent).or_insert(entry.index.0);
-                    let is_unknown = matches!(self.entries.get(known).and_then(event_body), Some(Body::ActionOutcome(known)) if known.status() == v1::OutcomeStatus::Unknown);
-                    // A later report must not hide that an action succeeded.
-                    if is_unknown || it.status() == v1::OutcomeStatus::Succeeded {
-                        *known = entry.index.0;
-                    }
-                }
+    }
+
+    /// Links the outcome in entry `index` to the intent that it names, and to the first report of
+    /// the same call.
+    fn link_outcome(&mut self, index: u64, session_id: &str, outcome: &v1::ActionOutcome) {
+        let named = (session_id.to_owned(), outcome.intent_event_id.clone());
+        let first = self
+            .first_reports
+            .get(&named)
+            .map(|first| (session_id.to_owned(), first.clone()));
+
+        for intent in first.into_iter().chain([named]) {
+            let known = self.outcomes.entry(intent).or_insert(index);
+            let known_body = self.entries.get(known).and_then(event_body);
+            let is_unknown = matches!(known_body, Some(Body::ActionOutcome(earlier)) if earlier.status() == v1::OutcomeStatus::Unknown);
+
+            // A later report must not hide that an action succeeded.
+            if is_unknown || outcome.status() == v1::OutcomeStatus::Succeeded {
+                *known = index;
             }
-            Some(Body::ActionIntent(_)) => {
-                if let Some(first) = entry
-                    .same_call_as()
-                    .and_then(|first| self.entries.get(&first.0)?.event.as_ref())
-                {
-                    self.first_reports.insert(
-                        (session.session_id.clone(), event.event_id.clone()),
-                        first.event_id.clone(),
-                    );
-                }
-            }
-            Some(Body::SubAgentSpawned(it)) if !it.child_session_id.is_empty() => {
-                let child = self
-                    .sessions
-                    .entry(it.child_session_id.clone())
-                    .or_default();
-                child
-                    .spawners
-                    .insert((session.session_id.clone(), it.child_agent_id.clone()));
-            }
-            _ => {}
         }
-        self.sessions
-            .entry(session.session_id.clone())
-            .or_default()
-            .add(entry.index.0, event, keys);
     }
 }

@@ -85,8 +85,9 @@ impl Window {
             Some(WindowBound::Index(index)) => (index, 0),
             Some(WindowBound::UnixNs(unix_ns)) => (0, unix_ns),
         };
-        let ((from_index, from_unix_ns), (to_index, to_unix_ns)) =
-            (split(self.from), split(self.to));
+        let (from_index, from_unix_ns) = split(self.from);
+        let (to_index, to_unix_ns) = split(self.to);
+
         v1::LineageQuestion {
             starts,
             direction: direction.into(),

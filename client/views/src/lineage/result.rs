@@ -56,7 +56,7 @@ impl QueryResult {
         let mut losses = self
             .segments
             .iter()
-            .filter_map(|it| it.passed_end()?.lost().next());
+            .filter_map(|segment| segment.passed_end()?.lost().next());
         if losses.any(|from| self.summary.extent == AnswerExtent::CutShort { list: None, from }) {
             "entries of the window are lost; what survived is here".to_owned()
         } else {
@@ -67,12 +67,13 @@ impl QueryResult {
     /// Returns the summary without the parts in each log.
     pub fn query_summary(&self) -> QuerySummary {
         let summary = QuerySummary::from(&self.summary);
+        if summary.completeness != Completeness::Complete {
+            return summary;
+        }
+
         let reported = (!self.reported_losses.is_empty())
             .then(|| "collectors report that events of the window are lost".to_owned());
-        match reported
-            .or_else(|| self.resource_gap.clone())
-            .filter(|_| summary.completeness == Completeness::Complete)
-        {
+        match reported.or_else(|| self.resource_gap.clone()) {
             Some(detail) => QuerySummary {
                 completeness: Completeness::Incomplete,
                 detail,
@@ -86,7 +87,7 @@ impl QueryResult {
     pub fn losses(&self) -> impl Iterator<Item = String> {
         self.segments
             .iter()
-            .filter_map(|it| it.passed_end()?.lost_in_words())
+            .filter_map(|segment| segment.passed_end()?.lost_in_words())
             .chain(self.reported_losses.iter().cloned())
     }
 }
@@ -185,6 +186,7 @@ impl From<&AnswerSummary> for QuerySummary {
                 format!("cut short at entry {from}"),
             ),
         };
+
         Self {
             entries: summary.entries.into(),
             pages: summary.pages.into(),
@@ -268,23 +270,24 @@ impl From<&VerifiedPage> for LineageLine {
             tenant_id: key.tenant_id.clone(),
             value: key.value.clone(),
         };
+
         Self::Page {
             page: page.number.into(),
             nodes: page
                 .nodes
                 .iter()
-                .map(|it| GraphNode {
-                    key: key(&it.key),
-                    distance: it.distance,
+                .map(|node| GraphNode {
+                    key: key(&node.key),
+                    distance: node.distance,
                 })
                 .collect(),
             edges: page
                 .edges
                 .iter()
-                .map(|it| GraphEdge {
-                    from: key(&it.from),
-                    to: key(&it.to),
-                    by: it.by.into(),
+                .map(|edge| GraphEdge {
+                    from: key(&edge.from),
+                    to: key(&edge.to),
+                    by: edge.by.into(),
                 })
                 .collect(),
         }

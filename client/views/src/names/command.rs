@@ -31,43 +31,49 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
             ..
         }) => {
             let all = targets(target, connection).await?;
-            if let Some(first) = all.first().filter(|_| !all.contains(target)) {
+            if !all.contains(target)
+                && let Some(first) = all.first()
+            {
                 target.clone_from(first);
             }
         }
-        Action::SealSession(it) => {
-            it.session_id = super::session(&it.tenant_id, &it.session_id, connection)
+        Action::SealSession(seal) => {
+            seal.session_id = super::session(&seal.tenant_id, &seal.session_id, connection)
                 .await?
                 .session_id
         }
-        Action::RegisterAgent(it) => {
-            for owner in [&mut it.business_owner, &mut it.technical_owner]
+        Action::RegisterAgent(agent) => {
+            for owner in [&mut agent.business_owner, &mut agent.technical_owner]
                 .into_iter()
-                .chain(&mut it.revocation_paths)
+                .chain(&mut agent.revocation_paths)
             {
                 if has_address(owner) {
-                    *owner = current(&it.tenant_id, Dimension::Resource, owner, connection)?;
+                    *owner = current(&agent.tenant_id, Dimension::Resource, owner, connection)?;
                 }
             }
         }
-        Action::DeclarePurpose(it) => {
-            for typed in std::mem::take(&mut it.allowed_resources) {
+        Action::DeclarePurpose(purpose) => {
+            for typed in std::mem::take(&mut purpose.allowed_resources) {
                 let (uri, star) = typed
                     .strip_suffix('*')
                     .map_or((typed.as_str(), ""), |prefix| (prefix, "*"));
-                let all = spellings(&it.tenant_id, Dimension::Resource, uri, connection).await?;
-                it.allowed_resources
+                let all =
+                    spellings(&purpose.tenant_id, Dimension::Resource, uri, connection).await?;
+                purpose
+                    .allowed_resources
                     .extend(all.into_iter().map(|uri| uri + star));
             }
-            it.purpose_id = current(
-                &it.tenant_id,
+
+            purpose.purpose_id = current(
+                &purpose.tenant_id,
                 Dimension::Credential,
-                &it.purpose_id,
+                &purpose.purpose_id,
                 connection,
             )?;
         }
         _ => {}
     }
+
     without_addresses(action, connection)
 }
 
@@ -100,6 +106,7 @@ pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<
         },
         TargetKind::Agent | TargetKind::Tenant | TargetKind::Unspecified => vec![typed.id.clone()],
     };
+
     Ok(ids
         .into_iter()
         .map(|id| v1::Target {
@@ -172,11 +179,12 @@ fn without_addresses(action: Action, connection: &Connection) -> Result<Action> 
             action: Some(action.clone()),
         },
     )?;
+
     let mut is_changed = false;
     for fields in command
         .as_object_mut()
         .into_iter()
-        .flat_map(|it| it.values_mut())
+        .flat_map(|object| object.values_mut())
         .filter_map(Value::as_object_mut)
     {
         let tenant = fields
@@ -186,6 +194,7 @@ fn without_addresses(action: Action, connection: &Connection) -> Result<Action> 
             .and_then(Value::as_str)
             .unwrap_or_default()
             .to_owned();
+
         for (_, value) in fields
             .iter_mut()
             .filter(|(name, _)| FREE_TEXT.contains(&name.as_str()))
@@ -196,12 +205,11 @@ fn without_addresses(action: Action, connection: &Connection) -> Result<Action> 
             }
         }
     }
+
     if !is_changed {
         return Ok(action);
     }
-    Ok(
-        proofline_forms::from_json::<v1::Command>("Command", &command)?
-            .action
-            .unwrap_or(action),
-    )
+
+    let filtered = proofline_forms::from_json::<v1::Command>("Command", &command)?;
+    Ok(filtered.action.unwrap_or(action))
 }

@@ -116,11 +116,11 @@ impl RuleCheck {
     }
 
     pub fn invalid(problems: &[RuleProblem]) -> Self {
-        let report = |it: &RuleProblem| ProblemReport {
-            line: it.line,
-            column: it.column,
-            rule: it.rule.clone(),
-            fault: it.fault.to_string(),
+        let report = |problem: &RuleProblem| ProblemReport {
+            line: problem.line,
+            column: problem.column,
+            rule: problem.rule.clone(),
+            fault: problem.fault.to_string(),
         };
         Self::Invalid {
             problems: problems.iter().map(report).collect(),

@@ -59,13 +59,10 @@ pub async fn authority(
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<AuthorityReport>> {
-    let (entries, summary) = lineage::entries(
-        vec![lineage::key(tenant, Dimension::Session, session)],
-        window,
-        connection,
-    )
-    .await?;
+    let key = lineage::key(tenant, Dimension::Session, session);
+    let (entries, summary) = lineage::entries(vec![key], window, connection).await?;
     let authority = authority_of(&entries);
+
     let credentials = authority
         .credentials
         .into_iter()
@@ -79,6 +76,7 @@ pub async fn authority(
             first_used: held.used.map(|(first, _)| first.into()),
             last_used: held.used.map(|(_, last)| last.into()),
         });
+
     let basis = summary.basis();
     let value = AuthorityReport {
         credentials: credentials.collect(),
@@ -161,13 +159,10 @@ pub async fn access(
     connection: &Connection,
 ) -> Result<WithBasis<AccessReport>> {
     let purposes = registry::purposes(tenant, connection).await?;
-    let (entries, summary) = lineage::entries(
-        vec![lineage::key(tenant, Dimension::Agent, agent)],
-        window,
-        connection,
-    )
-    .await?;
+    let key = lineage::key(tenant, Dimension::Agent, agent);
+    let (entries, summary) = lineage::entries(vec![key], window, connection).await?;
     let review = review_access(&entries, &purposes.declarations());
+
     let uses = |all: BTreeMap<String, Usage>| {
         let report = |(name, usage): (String, Usage)| UsageReport {
             name,
@@ -178,6 +173,7 @@ pub async fn access(
         };
         all.into_iter().map(report).collect()
     };
+
     Ok(purposes.map(|_| AccessReport {
         purposes: review
             .purposes

@@ -64,7 +64,9 @@ pub async fn coverage(
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<CoverageReport>> {
-    let (mut keys, mut not_proven, mut reported) = (Vec::new(), Vec::new(), None);
+    let mut keys = Vec::new();
+    let mut not_proven = Vec::new();
+    let mut reported = None;
     if let Some(tenant) = tenant {
         let collectors = collector::list(Some(tenant), connection).await?;
         keys.extend(collectors.registrations().map(collector::key));
@@ -76,11 +78,11 @@ pub async fn coverage(
         not_proven.push("which collectors the tenant has, which comes from the node");
         reported = Some(collectors.basis);
     }
+
     let (entries, summary) = lineage::entries(keys, window, connection).await?;
-    let (counts, basis) = (
-        coverage_of(&entries),
-        reported.unwrap_or_else(|| summary.basis()),
-    );
+    let counts = coverage_of(&entries);
+
+    let basis = reported.unwrap_or_else(|| summary.basis());
     let value = CoverageReport {
         events: counts.events.into(),
         attributed: counts.attributed.into(),
@@ -172,25 +174,22 @@ pub async fn collector_gaps(
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<CollectorReport>> {
-    let (entries, summary) = lineage::entries(
-        vec![lineage::key("", Dimension::Collector, id)],
-        window,
-        connection,
-    )
-    .await?;
+    let key = lineage::key("", Dimension::Collector, id);
+    let (entries, summary) = lineage::entries(vec![key], window, connection).await?;
     let numbering = numbering_of(&entries, silence_s.saturating_mul(SECOND_NS));
+
     let epochs = numbering
         .epochs
         .into_iter()
-        .map(|((lane, epoch), it)| EpochReport {
+        .map(|((lane, epoch), report)| EpochReport {
             lane,
             epoch: epoch.into(),
-            opened: it.opened.map(Into::into),
-            batches: it.batches.into(),
-            events: it.events.into(),
-            rejected: it.rejected.into(),
-            closed: it.closed,
-            missing: it.missing.into_iter().map(Decimal).collect(),
+            opened: report.opened.map(Into::into),
+            batches: report.batches.into(),
+            events: report.events.into(),
+            rejected: report.rejected.into(),
+            closed: report.closed,
+            missing: report.missing.into_iter().map(Decimal).collect(),
         });
     let silences = numbering
         .silences
@@ -201,6 +200,7 @@ pub async fn collector_gaps(
             ns: ns.into(),
         });
     let miscounts = numbering.miscounted.into_iter();
+
     let basis = summary.basis();
     let value = CollectorReport {
         epochs: epochs.collect(),

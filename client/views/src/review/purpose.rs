@@ -55,17 +55,15 @@ pub async fn propose(
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<PurposeProposal>> {
-    let query = Window {
+    let until_now = Window {
         to: None,
         ..window.clone()
-    }
-    .query(
-        vec![lineage::key(tenant, Dimension::Agent, agent)],
-        LineageDirection::Down,
-        DEPTH_MAX,
-    );
+    };
+    let key = lineage::key(tenant, Dimension::Agent, agent);
+    let query = until_now.query(vec![key], LineageDirection::Down, DEPTH_MAX);
     let (entries, summary) = lineage::entries_of_query(query, window, connection).await?;
     let own = agent_entries(&entries, agent);
+
     let is_in_period = |entry: &&LogEntry| match window.to {
         None => true,
         Some(WindowBound::Index(index)) => entry.index.0 < index,
@@ -88,6 +86,7 @@ pub async fn propose(
             }
         })
         .collect();
+
     let calls_allowed = calls
         .iter()
         .filter(|(entry, _)| is_in_period(entry) && verdict(entry) == v1::Verdict::Allow)
@@ -98,12 +97,14 @@ pub async fn propose(
         "agent {agent:?} of tenant {tenant:?} made no allowed call in this period, and history \
          does not count"
     );
+
     let limits = propose_purpose(own.iter().copied().filter(is_in_period));
     let purpose = v1::DeclarePurpose {
         tenant_id: tenant.to_owned(),
         purpose_id: id.to_owned(),
         ..limits
     };
+
     let stopped = calls.iter().map(|(entry, intent)| StoppedCall {
         index: entry.index.into(),
         session_id: session_of(entry).to_owned(),
@@ -143,6 +144,7 @@ fn command(purpose: &v1::DeclarePurpose) -> String {
         ("region", &purpose.regions),
         ("amount-max", amount.as_slice()),
     ];
+
     // An agent chose these names, and one that begins with a hyphen must not become an option.
     let option = |name: &str, value: &String| {
         format!(

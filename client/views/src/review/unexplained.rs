@@ -98,9 +98,10 @@ pub struct TenantCollectors {
 impl TenantCollectors {
     pub async fn load(tenant: &str, connection: &Connection) -> Result<Self> {
         let list = collector::list(Some(tenant), connection).await?;
-        let targets = list.registrations().filter(|it| {
-            it.vantages()
-                .any(|from| from == v1::Vantage::TargetObserved)
+        let targets = list.registrations().filter(|registration| {
+            registration
+                .vantages()
+                .any(|vantage| vantage == v1::Vantage::TargetObserved)
         });
         Ok(Self {
             targets: targets.map(collector::key).collect(),
@@ -121,16 +122,18 @@ impl UnexplainedAccesses {
         progress: impl Fn(),
     ) -> Result<WithBasis<Self>> {
         let mut reported = ReportedAccesses::new(within_s.saturating_mul(SECOND_NS));
-        let (mut first_commit, mut rejected) = (u64::MAX, Vec::new());
+        let mut first_commit = u64::MAX;
+        let mut rejected = Vec::new();
         let add = |entry: &LogEntry| {
             progress();
             first_commit = first_commit.min(entry.committed_unix_ns);
             reported.add(entry);
-            rejected.extend(
-                matches!(entry.body, v1::entry_core::Body::Rejection(_)).then_some(entry.index),
-            );
+            if matches!(entry.body, v1::entry_core::Body::Rejection(_)) {
+                rejected.push(entry.index);
+            }
         };
         let mut summaries = query(&collectors.targets, window, connection, add).await?;
+
         if let Some(earliest) = reported.earliest_intent_ns() {
             // The log records each query, so many keys are not queried in many chunks.
             let keys = if reported.keys().len() <= STARTS_MAX {
@@ -143,33 +146,36 @@ impl UnexplainedAccesses {
                 to: None,
                 purpose: window.purpose.clone(),
             };
+
             let compare = |entry: &LogEntry| {
                 progress();
                 reported.compare(entry);
             };
             summaries.extend(query(&keys, &window, connection, compare).await?);
         }
+
         let agents = agent::list(tenant, None, connection).await?;
         let registered: BTreeSet<_> = agents
             .agents
             .iter()
-            .filter(|it| it.is_registered())
-            .map(|it| it.agent_id.as_str())
+            .filter(|agent| agent.is_registered())
+            .map(|agent| agent.agent_id.as_str())
             .collect();
         let unexplained = reported
             .all()
             .iter()
-            .filter(|it| !matches!(it.explained, IntentMatch::Allowed(_)));
+            .filter(|access| !matches!(access.explained, IntentMatch::Allowed(_)));
         let mut accesses: Vec<_> = unexplained
-            .map(|it| UnexplainedAccess::new(it, &registered))
+            .map(|access| UnexplainedAccess::new(access, &registered))
             .collect();
-        accesses.sort_by_key(|it| (it.actor, it.happened_unix_ns, it.index));
+        accesses.sort_by_key(|access| (access.actor, access.happened_unix_ns, access.index));
+
         let gap = gap(&summaries, &rejected);
         Ok(agents.map(|_| Self {
             reported: reported.all().len().into(),
             unexplained: accesses.len().into(),
             of_unregistered_agents: accesses
-                .partition_point(|it| it.actor == ActorKind::Unregistered)
+                .partition_point(|access| access.actor == ActorKind::Unregistered)
                 .into(),
             completeness: if gap.is_some() {
                 Completeness::Incomplete
@@ -190,7 +196,7 @@ impl UnexplainedAccesses {
     pub fn end(&self) -> u64 {
         self.summaries
             .first()
-            .map_or(0, |it| it.summary.question.to.0)
+            .map_or(0, |result| result.summary.question.to.0)
     }
 }
 
@@ -238,7 +244,10 @@ async fn query(
             window.purpose.clone(),
             connection,
             |page, _| {
-                page.verified.found.iter().for_each(|one| each(&one.entry));
+                page.verified
+                    .found
+                    .iter()
+                    .for_each(|found| each(&found.entry));
                 Ok(())
             },
         );
@@ -258,7 +267,7 @@ fn gap(results: &[QueryResult], rejected: &[EntryIndex]) -> Option<String> {
     };
     results
         .iter()
-        .find(|it| it.completeness() != Completeness::Complete)
+        .find(|result| result.completeness() != Completeness::Complete)
         .map(QueryResult::detail)
         .or(rejected.first().map(of_rejected))
 }

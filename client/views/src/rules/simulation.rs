@@ -86,13 +86,11 @@ pub async fn simulate(
             checkpoint.size
         );
     }
+
     let mut simulation = Simulation::new(candidate, from..to)?;
-    let earlier: u64 = connection
-        .ended_logs()?
-        .iter()
-        .map(|ended| ended.last().size.within_log().0)
-        .sum();
-    let (mut read, total) = (0, earlier + checkpoint.size.within_log().0);
+    let total = entries_in_ended_logs(connection)? + checkpoint.size.within_log().0;
+    let mut read = 0;
+
     // A batch that begins in the window may end after it, so read up to the checkpoint, which never
     // splits a batch.
     let mut entries = EntryReader::new(
@@ -109,10 +107,10 @@ pub async fn simulate(
                 .context("the log is not what its submissions produce")?;
         }
     }
-    connection
-        .losses()?
-        .iter()
-        .for_each(|lost| connection.warn(&format!("{lost}, and are not judged")));
+
+    for lost in connection.losses()? {
+        connection.warn(&format!("{lost}, and are not judged"));
+    }
     result(
         candidate,
         from..to,
@@ -130,23 +128,14 @@ pub async fn simulate_recent(
     mut progress: impl FnMut(u64, u64),
 ) -> Result<WithBasis<SimulationResult>> {
     connection.catch_up().await;
-    let ended: u64 = connection
-        .ended_logs()?
-        .iter()
-        .map(|ended| ended.last().size.within_log().0)
-        .sum();
-    if ended
-        + connection
-            .checked_checkpoint()
-            .await?
-            .checkpoint
-            .size
-            .within_log()
-            .0
-        <= RECENT_EVENTS_MAX as u64
-    {
+    let ended = entries_in_ended_logs(connection)?;
+    let size = connection.checked_checkpoint().await?.checkpoint.size;
+    if ended + size.within_log().0 <= RECENT_EVENTS_MAX as u64 {
         return simulate(candidate, 0, None, connection, progress).await;
     }
+
+    // The checkpoint is fetched again after the facts, and those that it does not cover are
+    // dropped.
     let mut facts = recent_facts(connection).await;
     connection.catch_up().await;
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
@@ -159,8 +148,10 @@ pub async fn simulate_recent(
         );
         return simulate(candidate, 0, None, connection, progress).await;
     };
-    let (mut window, mut comparison, mut read) =
-        (first..last + 1, RuleComparison::new(candidate), 0);
+
+    let mut window = first..last + 1;
+    let mut comparison = RuleComparison::new(candidate);
+    let mut read = 0;
     let mut entries = EntryReader::new(
         connection.client.clone(),
         EntryIndex(first),
@@ -169,9 +160,11 @@ pub async fn simulate_recent(
     while let Some(run) = entries.next().await? {
         for exact in &run.entries {
             let (_, core) = entry::parse(exact).context("an entry cannot be read")?;
-            let (index, Some(decision)) = (core.index, core.decision) else {
+            let index = core.index;
+            let Some(decision) = core.decision else {
                 continue;
             };
+
             match facts.get(&index) {
                 Some(facts) => {
                     let is_judged =
@@ -182,12 +175,17 @@ pub async fn simulate_recent(
                     );
                     read += 1;
                 }
-                // The report names a window, so it has no gaps.
-                None => (window.start, comparison) = (index + 1, RuleComparison::new(candidate)),
+                // The report names one window without gaps, so start again after an event without
+                // facts.
+                None => {
+                    window.start = index + 1;
+                    comparison = RuleComparison::new(candidate);
+                }
             }
         }
         progress(read, facts.len() as u64);
     }
+
     result(
         candidate,
         window,
@@ -195,6 +193,11 @@ pub async fn simulate_recent(
         comparison.finish(),
         connection,
     )
+}
+
+fn entries_in_ended_logs(connection: &Connection) -> Result<u64> {
+    let ended = connection.ended_logs()?;
+    Ok(ended.iter().map(|log| log.last().size.within_log().0).sum())
 }
 
 /// Returns the facts of recent events by their index, from as many nodes as it takes. A node lacks
@@ -263,6 +266,7 @@ fn result(
             .collect(),
     };
     let file = format!("{}\n", serde_json::to_string_pretty(&report)?);
+
     // The entries are not compared with the checkpoint's root.
     Ok(connection.reported_at(
         Some(checkpoint.size.0),

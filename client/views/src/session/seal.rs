@@ -57,6 +57,7 @@ impl Rejections {
             .of_log(logs::log_of(last_index))
             .call(call)
             .await?;
+
         Ok(Self {
             entries: page.rejected,
             is_unknown: page.rejected_unknown,
@@ -72,6 +73,7 @@ impl fmt::Display for Rejections {
                  rejected event",
             );
         }
+
         let named = self
             .entries
             .iter()
@@ -85,6 +87,7 @@ impl fmt::Display for Rejections {
         } else {
             format!(" and {more} more")
         };
+
         match self.entries.len() {
             0 => out.write_str("none"),
             1 => write!(out, "1 event, entry {named}"),
@@ -106,22 +109,19 @@ pub async fn seal_warning(name: &SessionName, connection: &Connection) -> Option
         .session_summary(name)
         .await
         .ok()
-        .filter(|it| !it.sealed)?;
+        .filter(|summary| !summary.sealed)?;
     let session = Session::load(summary, connection).await.ok()?;
     let is_contained = session.containment().is_contained()?;
-    let last = LogEntry::parse(
-        &connection
-            .client
-            .entry(EntryIndex(session.last_index))
-            .await
-            .ok()?,
-    )
-    .ok()?;
+
+    let exact = connection
+        .client
+        .entry(EntryIndex(session.last_index))
+        .await
+        .ok()?;
+    let last = LogEntry::parse(&exact).ok()?;
     let idle = Duration::from_nanos(now_ns().saturating_sub(last.committed_unix_ns));
-    warning(
-        is_contained,
-        Some(idle).filter(|_| matches!(last.body, Body::Event(_))),
-    )
+    let is_event = matches!(last.body, Body::Event(_));
+    warning(is_contained, is_event.then_some(idle))
 }
 
 /// `quiet` is the time since the last entry, if that is an event.
@@ -140,6 +140,7 @@ fn warning(is_stopped: bool, quiet: Option<Duration>) -> Option<String> {
             ago(quiet)
         ),
     };
+
     Some(format!(
         "a seal does not stop this session: {why}. The ledger rejects further events, and \
          `proofline session show` counts them"

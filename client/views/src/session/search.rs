@@ -28,11 +28,10 @@ impl SessionCursor {
         limit: usize,
         client: &Client,
     ) -> Result<(v1::FindSessionsResponse, Option<Self>)> {
-        let (log, before, page_size) = (
-            logs::log_of(self.0),
-            logs::within(self.0),
-            u32::try_from(limit.min(1_000))?,
-        );
+        let log = logs::log_of(self.0);
+        let before = logs::within(self.0);
+        let page_size = u32::try_from(limit.min(1_000))?;
+
         let call = |link: Link| {
             let request = v1::FindSessionsRequest {
                 tenant_id: tenant.to_owned(),
@@ -43,11 +42,10 @@ impl SessionCursor {
             async move { link.browse_api().find_sessions(request).await }
         };
         let page = client.of_log(log).call(call).await?;
+
         let next = match page.next_before {
-            0 => log
-                .checked_sub(1)
-                .filter(|_| client.selected_log().is_none())
-                .map(logs::first),
+            0 if client.selected_log().is_some() => None,
+            0 => log.checked_sub(1).map(logs::first),
             before => Some(logs::first(log).saturating_add(before)),
         };
         Ok((page, next.map(Self)))
@@ -61,18 +59,35 @@ pub async fn newest(
     limit: usize,
     client: &Client,
 ) -> Result<(Vec<v1::SessionSummary>, TreeSize)> {
-    let (mut found, mut places) = (Vec::<v1::SessionSummary>::new(), BTreeMap::new());
-    let (mut cursor, mut size) = (Some(SessionCursor::start(client).await?), None);
-    while let Some(at) = cursor.filter(|_| found.len() < limit) {
-        let (page, next) = at.page(tenant, filter, limit - found.len(), client).await?;
-        (cursor, size) = (next, size.or(Some(page.size)));
-        for part in page.sessions.into_iter().filter_map(|it| it.session) {
-            let place = *places.entry(part.session_id.clone()).or_insert(found.len());
-            match found.get_mut(place) {
+    let mut found = Vec::<v1::SessionSummary>::new();
+    let mut positions = BTreeMap::new();
+    let mut size = None;
+
+    let mut next = Some(SessionCursor::start(client).await?);
+    while let Some(cursor) = next
+        && found.len() < limit
+    {
+        let (page, following) = cursor
+            .page(tenant, filter, limit - found.len(), client)
+            .await?;
+        next = following;
+        size = size.or(Some(page.size));
+
+        // A session that spans several logs is listed in each, the newest part first.
+        for part in page
+            .sessions
+            .into_iter()
+            .filter_map(|listed| listed.session)
+        {
+            let position = *positions
+                .entry(part.session_id.clone())
+                .or_insert(found.len());
+            match found.get_mut(position) {
                 Some(later) => later.entries = later.entries.saturating_add(part.entries),
                 None => found.push(part),
             }
         }
     }
+
     Ok((found, TreeSize(size.unwrap_or_default())))
 }

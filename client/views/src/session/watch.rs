@@ -51,25 +51,27 @@ impl WatchReport {
             coverage.add(&LogEntry::parse(&member.entry)?);
         }
         coverage.read_at(now_ns());
+
         let by = coverage
             .sessions()
             .flat_map(|(_, intervals)| intervals)
-            .map(|it| WatchPeriod {
-                collector_id: it.connector.0.clone(),
-                connector: it.connector.1.clone(),
-                from_unix_ns: it.from_unix_ns.into(),
-                to_unix_ns: it.to_unix_ns.into(),
-                state: match it.state {
+            .map(|interval| WatchPeriod {
+                collector_id: interval.connector.0.clone(),
+                connector: interval.connector.1.clone(),
+                from_unix_ns: interval.from_unix_ns.into(),
+                to_unix_ns: interval.to_unix_ns.into(),
+                state: match interval.state {
                     WatchState::Watching { .. } => WatchStatus::Watching,
                     WatchState::Ended => WatchStatus::Ended,
                     WatchState::Lost => WatchStatus::Lost,
                 },
             });
         let gaps = coverage.gaps(&(session.tenant_id.clone(), session.session_id.clone()));
-        let gaps = gaps.iter().map(|it| WatchGap {
-            from_unix_ns: it.from_unix_ns.into(),
-            to_unix_ns: it.to_unix_ns.map(Decimal),
+        let gaps = gaps.iter().map(|gap| WatchGap {
+            from_unix_ns: gap.from_unix_ns.into(),
+            to_unix_ns: gap.to_unix_ns.map(Decimal),
         });
+
         Ok(Self {
             by: by.collect(),
             gaps: gaps.collect(),
