@@ -112,8 +112,8 @@ pub async fn scope(
         .value;
 
     let not_proven = vec![
-        "which containments the incident has, which comes from the node. What is below them is \
-         proven as far as the summary says",
+        "the incident's list of containments, which the node reported. The lineage below them is \
+         verified as far as the summary says",
     ];
     Ok(all.map(|_| IncidentScope { radius, not_proven }))
 }

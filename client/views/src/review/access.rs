@@ -198,8 +198,8 @@ pub async fn access(
         },
         summary,
         not_proven: vec![
-            "what the purposes grant, which comes from the node. What was used is proven as far \
-             as the summary says",
+            "the access that the purposes grant, which the node reported. The access that was \
+             used is verified as far as the summary says",
         ],
     }))
 }

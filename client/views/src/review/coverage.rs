@@ -75,7 +75,7 @@ pub async fn coverage(
             "tenant {tenant:?} has no collector, so nothing was recorded for it. Check that it is \
              spelled right"
         );
-        not_proven.push("which collectors the tenant has, which comes from the node");
+        not_proven.push("the tenant's list of collectors, which the node reported");
         reported = Some(collectors.basis);
     }
 

@@ -185,8 +185,7 @@ impl UnexplainedAccesses {
             accesses,
             summaries,
             not_proven: vec![
-                "which collectors the tenant has and which agents are registered, which comes \
-                 from the node",
+                "the tenant's lists of collectors and registered agents, which the node reported",
             ],
             gap,
         }))
