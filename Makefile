@@ -175,7 +175,7 @@ released: setup ## build the releases from their commits, and try them with toda
 	.ci/releases.sh $(CACHE)/releases
 	cargo build $(PROGRAMS)
 	PROOFLINE_RELEASED=$(CACHE)/releases cargo test --workspace --test released -- \
-		contract::a_plan contract::the_relay imports:: mixed:: packages:: payloads::batches rules::the_rule_packs upgrade::its_processes
+		contract::plan_gives contract::relay_api imports:: mixed:: packages:: payloads::batches rules::rule_packs upgrade::rolling_upgrade
 	@echo "released: SKIPPED the tests of the releases' recorded data, gRPC descriptors and command lines, which only FROM has. \`make test\` opens a small archive of each release"
 endif
 

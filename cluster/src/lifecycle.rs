@@ -383,5 +383,10 @@ fn is_process_of(plan: &Plan, process: u32) -> bool {
             .any(|window| window == program)
     };
     let is_ours = names(b"proofline-node") || names(b"proofline-relay") || names(b"\0console\0");
-    is_ours && arguments.windows(root.len()).any(|window| window == root)
+
+    // The root must end there: a process of `cluster2` is not one of `cluster`.
+    is_ours
+        && [b"/", b"\0"]
+            .into_iter()
+            .any(|end| names(&[root, end].concat()))
 }

@@ -8,8 +8,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use ed25519_dalek::{SigningKey, pkcs8::EncodePrivateKey as _};
+use ed25519_dalek::SigningKey;
 use proofline_client::{generate_key, generate_rsa_key, policy_of, write_key, write_pem};
+use proofline_joining::RootStore;
 use proofline_ledger::limits::APPLY_VERSION;
 use proofline_proto::v1;
 use prost::Message as _;
@@ -405,13 +406,11 @@ impl Plan {
     }
 
     fn write_certificates(&self) -> Result<()> {
-        let peers = Authority::new("Proofline development peers")?;
-        let clients = Authority::new("Proofline development clients")?;
-
-        let directory = self.root.join("tls");
-        fs::create_dir_all(&directory)?;
-        peers.write(&directory, "peers-root")?;
-        clients.write(&directory, "clients-root")?;
+        // The same root store as `proofline ca init` makes, so `access admit --roots` works with
+        // it.
+        RootStore::create(&self.root.join("tls"), TRUST_DOMAIN, None)?;
+        let peers = self.peer_authority()?;
+        let clients = self.client_authority()?;
 
         for node in &self.nodes {
             self.issue_node(&peers, &clients, node)?;
@@ -562,7 +561,7 @@ fn new_key(path: &Path) -> Result<SigningKey> {
     getrandom::fill(&mut seed)
         .map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
     let key = SigningKey::from_bytes(&seed);
-    write(path, key.to_pkcs8_pem(Default::default())?.as_bytes())?;
+    write(path, proofline_client::key_pem(&key).as_bytes())?;
     Ok(key)
 }
 

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_given_to_one_holder_at_a_time_and_not_where_somebody_listens() {
+    fn port_is_exclusive_and_not_in_use() {
         // Below those that `any` looks through, so that no other test takes it in the end.
         let held = (11_000..PORTS.start)
             .find_map(|port| Port::at((Ipv4Addr::LOCALHOST, port).into()))

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_and_a_doubled_event_are_noticed() {
+    fn lost_and_duplicate_events_are_detected() {
         let input = BTreeMap::from([(span(1), SpanKind::Chat), (span(2), SpanKind::Chat)]);
         let good = [entry(0, 0, &span(1)), entry(1, 1, &span(2))];
         census(&good).unwrap().compare(&input).unwrap();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_in_the_log_or_in_a_session_is_noticed() {
+    fn log_and_session_gaps_are_detected() {
         assert_eq!(
             census(&[entry(1, 0, &span(1))]).unwrap_err(),
             CensusMismatch::Entry(0)

@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_spares_who_is_to_be_spared() {
+    fn majority_excludes_the_spared_node() {
         let places = |of: &[usize]| of.iter().map(|place| Place(*place)).collect::<Vec<_>>();
         assert_eq!(
             majority_after(&places(&[0, 1, 2]), Place(1)),

@@ -314,13 +314,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_the_schedule() {
+    fn seed_decides_the_schedule() {
         assert_eq!(drawn(7, &[FaultGroup::All]), drawn(7, &[FaultGroup::All]));
         assert_ne!(drawn(7, &[FaultGroup::All]), drawn(8, &[FaultGroup::All]));
     }
 
     #[test]
-    fn faults_of_one_lane_do_not_overlap_and_all_end_in_time() {
+    fn lane_faults_never_overlap_and_end_in_time() {
         let schedule = drawn(7, &[FaultGroup::All]);
         for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
             let faults = schedule.lane(lane);
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_schedule_holds_every_fault_and_ends_with_those_that_last() {
+    fn long_schedule_has_all_faults_permanent_last() {
         let schedule = drawn(7, &[FaultGroup::All]);
         let held: std::collections::BTreeSet<Fault> = schedule
             .faults
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_hold_what_their_names_say() {
+    fn fault_groups_match_their_names() {
         assert!(
             FaultGroup::faults(&[FaultGroup::Clock])
                 .iter()

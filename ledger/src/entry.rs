@@ -132,11 +132,13 @@ pub(crate) fn receipt_of(core: v1::EntryCore) -> Option<v1::EventReceipt> {
                 findings: decision.findings,
                 action_digest: decision.action_digest,
                 field: String::new(),
+                duplicate_of: 0,
             })
         }
         Body::Rejection(rejection) => Some(v1::EventReceipt {
             rejection: rejection.reason,
             field: rejection.field,
+            duplicate_of: rejection.duplicate_of,
             ..Default::default()
         }),
         Body::Genesis(_)

@@ -8,6 +8,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod decision;
+pub(crate) mod duplicates;
 pub(crate) mod facts;
 pub(crate) mod loss_reports;
 pub(crate) mod notices;

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_agrees_with_the_strict_one_of_the_library_on_points_of_small_order() {
+    fn small_order_points_match_strict_library() {
         use curve25519_dalek::{EdwardsPoint, Scalar};
         use sha2::{Digest as _, Sha512};
         let point = |of: u8, torsion: usize| {
@@ -348,14 +348,14 @@ mod tests {
     }
 
     #[test]
-    fn claims_that_hold_each_hold_together() {
+    fn valid_signatures_pass_batch_verification() {
         for count in 4..=70 {
             assert_eq!(together(&made(count)), SignatureCheck::Authentic, "{count}");
         }
     }
 
     #[test]
-    fn one_false_claim_among_many_is_found_wherever_it_stands() {
+    fn one_bad_signature_fails_at_any_position() {
         for place in 0..9 {
             for byte in [0, 31, 32, 63] {
                 let mut claims = made(9);
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_weak_key_never_holds_together() {
+    fn weak_key_fails_batch_verification() {
         let mut claims = made(9);
         // Under a key of small order this signature, the identity and zero, fits every message.
         let mut signature = [0; 64];

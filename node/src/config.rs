@@ -598,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn outlets_have_defaults_and_paths_beside_the_file() {
+    fn outlets_have_defaults_and_relative_paths() {
         let settings = of("").unwrap();
         assert_eq!(
             (settings.keys, settings.issuer, settings.plaintext),
@@ -620,7 +620,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_without_its_own_host_and_times_that_make_no_sense_are_refused() {
+    fn invalid_issuer_and_durations_are_refused() {
         for issuer in [
             "http://ledger.example",
             "https://ledger.example/log",
@@ -650,7 +650,7 @@ mod tests {
     }
 
     #[test]
-    fn commitments_come_every_second_unless_the_file_says_otherwise_within_reason() {
+    fn commitment_interval_has_default_and_bounds() {
         assert_eq!(commitment_interval(None).unwrap(), Duration::from_secs(1));
         assert_eq!(
             commitment_interval(Some(100)).unwrap(),

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_failure_wins_and_can_be_awaited_afterwards() {
+    async fn first_failure_wins_and_stays_awaitable() {
         let (reporter, watch) = channel();
         reporter.report(disk("first"));
         reporter.clone().report(disk("second"));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_payload_store_costs_no_node() {
+    fn payload_damage_needs_no_node_replacement() {
         let failure = Failure::from(&VaultError::Damaged { what: "a payload" });
         assert_eq!(ExitCode::from(&failure), ExitCode::StorageDamaged);
         let said = failure.to_string();

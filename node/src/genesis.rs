@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_begins_with_the_genesis_that_the_node_was_given() {
+    fn log_must_start_with_the_configured_genesis() {
         let given = Genesis {
             origin: "example.org/log".to_owned(),
             ..Default::default()

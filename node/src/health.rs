@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_voter_that_could_carry_the_cluster_is_a_spare() {
+    fn only_a_capable_voter_is_a_spare() {
         let three = BTreeSet::from([1, 2, 3]);
         let tolerance = |third: NodeStatus, cosigners: &BTreeSet<u64>| {
             let nodes = [1, 2].map(|node_id| NodeStatus {

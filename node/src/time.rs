@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_step_is_held_back_for_as_long_as_it_lasts() {
+    fn large_step_is_held_back_while_it_lasts() {
         assert_eq!(
             errors([0, YEAR_S, YEAR_S, -YEAR_S, 61, 1]),
             [0, 0, 0, 0, 0, 1]
@@ -206,12 +206,12 @@ mod tests {
     }
 
     #[test]
-    fn a_small_step_is_followed() {
+    fn small_step_is_followed() {
         assert_eq!(errors([60, 30, -30]), [60, 30, -30]);
     }
 
     #[test]
-    fn sleep_is_no_step() {
+    fn sleep_is_not_a_clock_step() {
         assert_eq!(
             StepFilter::following(clocks(0, 0)).read(clocks(YEAR_S, 0)),
             (START_S + YEAR_S) * SECOND_NS
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_step_that_was_seen_is_accepted() {
+    fn only_the_observed_step_is_accepted() {
         let mut filter = StepFilter::following(clocks(0, 0));
         assert!(!filter.accept(clocks(10, 2 * YEAR_S), YEAR_S * SECOND_NS));
         assert_eq!(filter.read(clocks(20, YEAR_S)), (START_S + 20) * SECOND_NS);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_of_time_are_rounded() {
+    fn durations_are_rounded() {
         let described = [61, -600, 28_799, 2 * YEAR_S].map(|seconds| in_words(seconds * SECOND_NS));
         assert_eq!(described, ["61 s", "10 minutes", "8 hours", "730 days"]);
     }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_doubles_up_to_its_limit_until_a_reset() {
+    fn delay_doubles_up_to_its_limit_until_a_reset() {
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
         assert_eq!(
             [(); 5].map(|()| backoff.next_delay().as_secs()),

@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dropped_payload_keeps_its_size_and_its_first_reason() {
+    fn dropped_payload_keeps_size_and_first_reason() {
         let mut commitment = Commitment {
             size_bytes: 1_234,
             ..Default::default()
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_bounded_by_count_and_by_bytes() {
+    fn batch_is_bounded_by_count_and_by_bytes() {
         assert_eq!(
             [
                 batch_len([]),
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_mark_at_the_end_means_cut() {
+    fn only_a_trailing_marker_means_truncated() {
         assert_eq!(
             cut_from(format!("{{\"a\": \"b{}", cut_mark(70_000)).as_bytes()),
             Some(70_000)
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_with_spaces_and_escapes_are_read_as_written() {
+    fn owners_with_spaces_and_escapes_round_trip() {
         let written = ["Dana Smith", "100%20", "p-1"];
         let commitment = Commitment {
             key_ref: owners_ref(written),

@@ -104,6 +104,10 @@ features! {
         /// A result that could not be read counts as untrusted text.
         UnreadResults,
     }
+    4 => {
+        /// An event can ask to be rejected if its id is in the log already.
+        EventDeduplication,
+    }
 }
 
 impl Feature {

@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_names_and_addresses_are_this_machine() {
+    fn loopback_names_and_addresses_are_local() {
         for host in [
             "localhost",
             "LocalHost.",

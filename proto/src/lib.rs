@@ -65,12 +65,21 @@ impl v1::ValueOrigin {
     }
 }
 
+impl v1::Rejection {
+    /// Returns whether the log lacks the rejected event. It does not lack a duplicate: the first
+    /// event with that id is there.
+    #[must_use]
+    pub fn is_gap(&self) -> bool {
+        self.reason() != v1::RejectionReason::Duplicate
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::v1;
 
     #[test]
-    fn a_label_is_the_name_without_the_prefix_of_its_enum() {
+    fn label_strips_the_enum_prefix() {
         assert_eq!(v1::Verdict::RequireApproval.label(), "REQUIRE_APPROVAL");
         assert_eq!(
             v1::ContainmentAction::RevokeSession.label(),

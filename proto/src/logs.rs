@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_origin_of_a_successor_gives_its_number_and_its_ledger() {
+    fn successor_origin_gives_number_and_ledger() {
         let second = successor("example.com/log-7", &[0x0a; 32]);
         assert_eq!(second, "example.com/log-7/log-1-0a0a0a0a");
         assert_eq!(
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_that_only_resembles_a_successor_is_a_first_log() {
+    fn lookalike_origin_is_a_first_log() {
         for origin in [
             "a/log-1",
             "a/log-0-0a0a0a0a",

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_assertion_beside_a_key_does_not_pass_for_a_passkey() {
+    fn assertion_beside_a_key_is_not_a_passkey() {
         let passkey = v1::CommandSignature {
             passkey: Some(v1::PasskeyAssertion::default()),
             ..Default::default()

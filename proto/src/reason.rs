@@ -69,7 +69,7 @@ reasons! {
     /// The request is for a log that has a successor. `successor` and `log` name the newest one.
     ///
     /// Code: FAILED_PRECONDITION. Retry: signed for the successor: see
-    /// docs/operating/end-a-log.md#custom-clients.
+    /// docs/reference/operating-logs.md#following-a-successor.
     LogEnded = "LOG_ENDED",
     /// This node lags, or does not keep that ended log.
     ///
@@ -495,7 +495,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_read_as_it_is_written_and_one_of_tomorrow_has_no_name() {
+    fn reasons_round_trip_and_unknown_is_unnamed() {
         for reason in Reason::ALL {
             assert_eq!(Reason::parse(reason.as_str()), *reason);
         }

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_text_is_one_word() -> std::io::Result<()> {
+    fn any_text_is_quoted_as_one_word() -> std::io::Result<()> {
         let mut texts = [
             "",
             "$(echo a)",

@@ -44,6 +44,7 @@ COMMAND_KINDS = {
     "sign_off_review": Kind.REVIEW,
     "seal_session": Kind.SEAL,
 }
+DUPLICATE = 13
 BODY_KINDS = {
     "containment": Kind.CONTAINMENT,
     "erasure_deferred": Kind.CHANGE,
@@ -77,6 +78,8 @@ def kinds_of(entry: Entry) -> set[Kind]:
         return {COMMAND_KINDS.get(command_of(entry.body)[0], Kind.CHANGE)}
     if is_record_read(entry):
         return {Kind.READ}
+    if entry.kind == "rejection" and entry.body["reason"] == DUPLICATE:
+        return set()
     return {BODY_KINDS[entry.kind]} if entry.kind in BODY_KINDS else set()
 
 

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_take_the_fewest_bytes_and_come_back() {
+    fn numbers_encode_minimally_and_round_trip() {
         for (value, bytes) in [
             (0, 1),
             (23, 1),

@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_of_the_table_is_a_control_of_its_own() {
+    fn every_table_row_is_a_distinct_control() {
         let ids: std::collections::BTreeSet<_> = controls().map(|control| control.id).collect();
         assert_eq!(ids.len(), TABLE.lines().count());
         assert!(
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn every_control_names_a_framework_topics_and_rules_that_exist() {
+    fn control_references_exist() {
         for control in controls() {
             let (id, topics) = (control.id, control.topics());
             assert!(
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shipped_rule_has_words() {
+    fn every_shipped_rule_has_a_description() {
         for (id, _) in shipped_rules() {
             assert!(
                 rule_description(id).is_some_and(|words| words.len() > 10),

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_a_gap_and_the_end_of_a_session_is_none() {
+    fn silence_is_a_gap_but_session_end_is_not() {
         const ON: WatchState = WatchState::Watching { next_within_s: 100 };
         let whole = watched(&[
             ("a", 10, 10, ON),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sign_of_life_that_does_not_come_is_noticed_once_it_was_due() {
+    fn missed_heartbeat_is_detected_when_due() {
         let mut watched = watched(&[("a", 10, 70, WatchState::Watching { next_within_s: 100 })]);
         watched.read_at(170 * NS_PER_S);
         assert_eq!(gaps(&watched), []);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn other_annotations_say_nothing_of_it() {
+    fn unrelated_annotations_are_ignored() {
         let other = |key: &str, value: &str| {
             Watch::from_annotation(&v1::Annotation {
                 key: key.to_owned(),

@@ -112,7 +112,7 @@ mod tests {
     use super::{day_and_time, day_in_words, of_nanoseconds, of_seconds, time_of_day};
 
     #[test]
-    fn known_instants_come_out_as_calendars_have_them() {
+    fn known_instants_format_correctly() {
         let known = [
             (0, "1970-01-01T00:00:00Z"),
             (951_782_400, "2000-02-29T00:00:00Z"),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_numbers_do_not_overflow() {
+    fn largest_numbers_do_not_overflow() {
         assert!(of_nanoseconds(u64::MAX).starts_with("2554-"));
         assert!(of_seconds(u64::MAX).ends_with('Z'));
     }

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_hides_or_covers_text_is_escaped_once() {
+    fn hiding_characters_are_escaped_once() {
         let cases = [
             (
                 "a\u{200d}b\u{fe0f}c\u{e0041}",
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn json_strings_escape_what_a_terminal_would_act_on() {
+    fn json_strings_escape_terminal_controls() {
         assert_eq!(
             escape_json("{\"a\": \"x\u{202e}é\u{1F600}\"}"),
             "{\"a\": \"x\\u202eé\u{1F600}\"}"

@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_sorted_also_inside_the_errors_of_an_operation() {
+    fn nested_errors_get_their_exit_code() {
         let nobody = || gave_up(Fault::Connection("refused".to_owned()));
         let errors = [
             anyhow::Error::from(nobody()),
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_proven_wrong_differs_from_what_is_undecided_and_from_what_failed() {
+    fn wrong_undecided_and_failed_exits_differ() {
         let (path, why) = (std::path::PathBuf::from("held.json"), String::new());
         let errors: [(anyhow::Error, Exit); 6] = [
             (
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_change_of_members_is_followed_by_what_to_do() {
+    fn refused_membership_change_has_a_hint() {
         for (code, reason, exit, said) in [
             (
                 Code::Unavailable,
@@ -530,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_without_a_definite_answer_is_looked_for_before_it_is_given_again() {
+    fn unknown_fate_hints_to_check_before_retry() {
         let error = anyhow::Error::from(CommandError::FateUnknown(gave_up(Fault::TimedOut(
             Duration::from_secs(1),
         ))));
@@ -543,12 +543,12 @@ mod tests {
     }
 
     #[test]
-    fn arguments_that_ask_for_nothing_are_wrong_arguments() {
+    fn usage_error_exits_with_usage_code() {
         assert_eq!(Exit::of(&UsageError("give --tenant").into()), Exit::Usage);
     }
 
     #[test]
-    fn a_key_file_that_is_missing_is_looked_for_before_another_is_made() {
+    fn missing_key_file_hints_at_the_path() {
         let error = |kind: io::ErrorKind| KeyFileError::File {
             path: "alice.key.pem".into(),
             source: kind.into(),
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn a_divergence_proves_the_log_wrong() {
+    fn divergence_proves_the_log_wrong() {
         let index = proofline_ledger::EntryIndex(4);
         assert_eq!(
             Exit::of(&Divergence::Different(index).into()),

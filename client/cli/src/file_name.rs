@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identifier_never_leaves_its_directory() {
+    fn identifier_never_leaves_its_directory() {
         assert_eq!(file_name("gateway-1"), "gateway-1");
         assert_eq!(file_name("../a/b"), "%2e%2e%2fa%2fb");
         assert_eq!(file_name(&"x".repeat(250)).len(), 65);

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelled_identity_is_an_error_and_not_a_default() {
+    fn misspelled_identity_is_an_error() {
         assert_eq!(
             identity("origin = \"o\"").unwrap(),
             ProfileIdentity::default()

@@ -125,3 +125,14 @@ pub(crate) fn warn_of_loss(collector: &Collector) {
         );
     }
 }
+
+/// Says so if the ledger could not do what the events asked for.
+pub(crate) fn warn_of_missing_deduplication(collector: &Collector) {
+    if collector.lacks_deduplication() {
+        errln!(
+            "note: only the journal in {} recognizes these events if they come again. The ledger \
+             does from apply version 4 on",
+            collector.journal_directory().display()
+        );
+    }
+}

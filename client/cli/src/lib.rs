@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_is_told_once() {
+    fn error_chain_omits_repeated_causes() {
         let inner = io::Error::other("disk full");
         let error = Err::<(), _>(inner)
             .context("cannot write: disk full")

@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_shows_control_and_direction_characters_escaped() {
+    fn table_escapes_control_and_bidi_characters() {
         let shown = table(["NAME"], [["evil\u{202e}\u{1b}[2Jname".to_owned()]]);
         assert!(shown.contains("evil\\u{202e}\\u{1b}[2Jname"), "{shown}");
     }

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_is_read_back_text_or_not() {
+    fn text_and_binary_records_round_trip() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("kept.jsonl");
         let kept =

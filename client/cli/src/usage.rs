@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_argument_that_the_environment_could_give_is_named_with_its_variable() {
+    fn missing_argument_names_its_env_variable() {
         let line = words("proofline payload put kept.jsonl --index 41");
         let error = without_environment(command::program())
             .try_get_matches_from(&line)
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_fits_on_one_line() {
+    fn error_fits_on_one_line() {
         let error = command::program()
             .try_get_matches_from(words("proofline entry"))
             .unwrap_err()
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_format_is_found_however_it_is_typed() {
+    fn output_format_is_found_in_any_spelling() {
         for line in [
             "entry --output json",
             "-o json entry",

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_digest_is_the_one_that_codex_lists() {
+    fn digest_matches_codex() {
         let handler = json!({ "type": "command", "command": "x || exit 2", "timeout": 30, "onFailure": "block" });
         assert_eq!(
             digest("PreToolUse", &handler),

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_works_in_every_directory_and_with_any_path() {
+    fn command_works_in_any_directory_and_path() {
         let command = |relay, token| {
             Hook::command(
                 Agent::Codex,
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_have_the_form_of_their_agent_and_block_before_a_call_only() {
+    fn settings_fit_agent_and_block_only_pre_call() {
         let claude_code = printed(
             Agent::ClaudeCode,
             Hook::http(

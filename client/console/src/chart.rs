@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_denial_among_a_million_actions_is_visible() {
+    fn one_denial_in_a_million_is_visible() {
         let counts = Counts {
             actions: 1_000_000,
             denied: 1,
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn the_labels_of_an_axis_are_exact() {
+    fn axis_labels_are_exact() {
         let labels = |value| [axis_top(value), axis_top(value) / 2].map(compact);
         assert_eq!(
             [0, 7, 1_001, 1_000_000].map(labels),

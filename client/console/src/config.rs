@@ -201,7 +201,7 @@ mod tests {
     const EXAMPLE: &str = include_str!("../../../cluster/deploy/console.toml");
 
     #[test]
-    fn the_example_is_valid_and_its_files_are_beside_it() {
+    fn example_is_valid_with_relative_paths() {
         let config = SharedConfig::parse(EXAMPLE, Path::new("/etc/console")).unwrap();
         assert_eq!(
             (config.origin().as_str(), config.tls.key.as_path()),

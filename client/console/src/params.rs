@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_never_leads_away() {
+    fn only_local_urls_are_kept() {
         for away in [
             "//a.example",
             "/\\a.example",

@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_form_of_a_spreadsheet_gives_the_same_person() {
+    fn spreadsheet_formats_give_the_same_person() {
         for text in [
             "subject,name\n00u7,\"Reyes, Dana\"\n",
             "sep=;\nDisplay Name;Team;User ID\nReyes, Dana;Care; 00u7 \n;;\n",
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_file_is_refused_with_its_line() {
+    fn bad_file_is_refused_with_its_line() {
         for (text, says) in [
             ("", "must name the columns"),
             ("00u7,Dana\n", "but it is \"00u7,Dana\""),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_one_issuer_is_not_given_to_the_subject_of_another() {
+    fn names_are_scoped_to_their_issuer() {
         let names = DisplayNames::new(
             &parse("id,name,issuer\n1,Ada,\n1,Dana,okta\n2,Omar,okta\n").unwrap(),
             &[],

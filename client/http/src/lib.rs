@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_request_to_another_machine_takes_the_proxy() {
+    async fn only_remote_requests_use_the_proxy() {
         let (proxy, direct) = (server("proxy").await, server("direct").await);
         let variables = |name: &str| match name {
             "http_proxy" => Some(format!("ann:secret@{proxy}")),
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_proxy_is_an_error_without_its_password() {
+    fn invalid_proxy_error_omits_password() {
         let error = web_proxy(|name| {
             (name == "HTTPS_PROXY").then(|| "http://ann:secret@proxy:port".to_owned())
         })
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_file_without_certificates_is_an_error() {
+    fn root_file_without_certificates_fails() {
         let file = tempfile::NamedTempFile::new().unwrap();
         assert!(
             tls_config(Roots::File(file.path()))

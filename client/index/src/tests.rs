@@ -219,7 +219,7 @@ fn session_ids(reader: &TenantReader, filter: &SessionFilter) -> Vec<String> {
 }
 
 #[test]
-fn each_filter_selects_its_sessions_the_newest_first() {
+fn filters_select_sessions_newest_first() {
     let keys = |keys: &[(Dimension, &[&str])]| SessionFilter {
         keys: keys
             .iter()
@@ -297,7 +297,7 @@ fn each_filter_selects_its_sessions_the_newest_first() {
 }
 
 #[test]
-fn a_session_is_summed_up_over_batches() {
+fn session_totals_span_batches() {
     with_story("acme", |reader| {
         let it = reader
             .sessions(&SessionFilter::default(), 2)
@@ -323,7 +323,7 @@ fn a_session_is_summed_up_over_batches() {
 }
 
 #[test]
-fn totals_count_an_event_when_it_happened_but_never_in_the_future() {
+fn totals_use_event_time_capped_at_now() {
     with_story("acme", |reader| {
         let day = reader.activity(None, Period::until(NOW, 1, 24)).unwrap();
         assert_eq!(
@@ -365,7 +365,7 @@ fn totals_count_an_event_when_it_happened_but_never_in_the_future() {
 }
 
 #[test]
-fn a_finding_counts_for_its_rule_when_it_was_made() {
+fn finding_counts_by_rule_and_time() {
     let mut log = Log::default();
     log.event(
         v1::Event {
@@ -383,7 +383,7 @@ fn a_finding_counts_for_its_rule_when_it_was_made() {
 }
 
 #[test]
-fn search_takes_any_text_literally_and_ignores_case() {
+fn search_is_literal_and_case_insensitive() {
     with_story("acme", |reader| {
         let found = |text| {
             reader
@@ -418,7 +418,7 @@ fn search_takes_any_text_literally_and_ignores_case() {
 }
 
 #[test]
-fn search_is_exact_among_names_that_share_most_trigrams() {
+fn search_is_exact_despite_shared_trigrams() {
     let mut log = Log::default();
     for number in 0..2_000 {
         log.event(
@@ -460,7 +460,7 @@ fn search_is_exact_among_names_that_share_most_trigrams() {
 }
 
 #[test]
-fn an_answer_is_listed_with_its_request() {
+fn answer_is_listed_with_its_request() {
     with_story("acme", |reader| {
         let filter = AnswerFilter {
             operator: Some("rita".to_owned()),
@@ -532,7 +532,7 @@ fn no_query_reaches_another_tenant() {
 }
 
 #[test]
-fn the_file_is_private_and_has_neither_free_text_nor_a_tenant_beyond_its_feed() {
+fn file_is_private_scoped_and_has_no_free_text() {
     let (_store, directory) = story().index(&Feed::Tenant("acme".to_owned()), 100);
     let files: Vec<_> = fs::read_dir(directory.path())
         .unwrap()
@@ -554,7 +554,7 @@ fn the_file_is_private_and_has_neither_free_text_nor_a_tenant_beyond_its_feed() 
 }
 
 #[test]
-fn a_file_that_is_no_index_is_replaced_and_one_in_use_is_left_alone() {
+fn invalid_index_is_replaced_unless_in_use() {
     let (store, directory) = story().index(&Feed::AllTenants, 100);
     let (path, second) = (store.path(), Store::open(directory.path()).unwrap());
     assert_ne!(second.path(), path);

@@ -77,7 +77,7 @@ mod tests {
     use super::Fingerprint;
 
     #[test]
-    fn a_fingerprint_is_what_people_type() {
+    fn fingerprint_parses_in_any_typed_form() {
         let fingerprint = Fingerprint::of(b"answer");
         let text = fingerprint.to_string();
         assert_eq!((text.len(), text.matches('-').count()), (19, 3), "{text}");

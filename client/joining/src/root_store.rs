@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_peer_root_keeps_its_passphrase_and_renews_no_lost_node() {
+    fn new_peer_root_renews_only_the_survivor() {
         let root = tempfile::tempdir().unwrap();
         let roots = root.path().join("roots");
         let mut keeper = RootStore::create(&roots, "ledger.example", None).unwrap();
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_renewed_is_for_the_same_key_and_nobody_else_gets_the_name() {
+    fn renewal_keeps_key_and_name_stays_taken() {
         let root = tempfile::tempdir().unwrap();
         let roots = root.path().join("roots");
         RootStore::create(&roots, "ledger.example", Some("correct horse")).unwrap();

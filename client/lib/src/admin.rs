@@ -9,7 +9,7 @@ mod time;
 pub use command::{CommandError, CommandReceipt, Signatory, sign_command};
 pub use genesis::{GenesisPolicyError, policy_of};
 pub use key::{
-    KeyFileError, generate_key, generate_rsa_key, is_locked, lock_key, read_key, read_key_with,
-    unlock_key, write_key, write_pem,
+    KeyFileError, generate_key, generate_rsa_key, is_locked, key_pem, lock_key, read_key,
+    read_key_with, unlock_key, write_key, write_pem,
 };
 pub use membership::MembershipError;

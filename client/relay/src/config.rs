@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_beside_the_file_and_shipped_maps_are_names() {
+    fn paths_are_relative_shipped_maps_are_names() {
         let config = read(WHOLE).unwrap();
         assert!(
             config.data_dir.is_absolute()
@@ -596,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn invalid_settings_are_reported() {
         let cases = [
             (
                 "socket = \"relay.sock\"",

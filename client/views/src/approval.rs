@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_request_is_pending_until_it_is_stale() {
+    fn unanswered_request_is_pending_until_stale() {
         let earlier_release = 0;
         for (request, now, expected) in [
             (request(NOW, 0), NOW, ApprovalState::Pending),
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answered_request_is_never_stale() {
+    fn answered_request_is_never_stale() {
         let granted = v1::Approval {
             verdict: Verdict::Allow.into(),
             expires_unix_ns: 5,

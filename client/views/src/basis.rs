@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_extends_a_report_but_never_a_proof() {
+    fn stream_extends_a_report_but_never_a_proof() {
         let (mut reported, mut verified) = (
             Basis::Reported {
                 node: "node-1".to_owned(),

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_absolute_or_counts_back_from_now() {
+    fn time_is_absolute_or_relative() {
         let parse = |text| parse_time_at(text, "2026-07-08T15:30:00Z".parse().unwrap());
         let cases = [
             ("2026-07-01T02:00:00+02:00", "2026-07-01T00:00:00Z"),

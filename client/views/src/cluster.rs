@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_lag_behind_are_no_divergence() {
+    fn lagging_nodes_are_not_divergent() {
         assert_eq!(
             health(vec![node(7, 1, ""), node(6, 2, ""), node(7, 1, "")]),
             ClusterHealth::Healthy
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn two_roots_of_one_size_are_proof_that_a_node_is_wrong() {
+    fn two_roots_at_one_size_prove_divergence() {
         let health = health(vec![
             node(7, 1, ""),
             node(7, 2, ""),
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_answer_degrades_the_cluster() {
+    fn unreachable_node_degrades_the_cluster() {
         assert_eq!(
             health(vec![
                 node(7, 1, ""),
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_is_told_once_the_earliest_first() {
+    fn expiries_are_listed_once_earliest_first() {
         let ending = |what: &str, kind: &str, end| v1::EndingCertificate {
             what: what.to_owned(),
             kind: kind.to_owned(),
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_without_a_majority_is_no_quorum() {
+    fn leader_without_a_majority_is_no_quorum() {
         let health = health(vec![
             node(7, 1, ""),
             node(0, 2, "unreachable"),

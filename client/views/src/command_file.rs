@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_comes_back_from_its_file_and_takes_a_second_signature() {
+    fn command_file_round_trips_and_is_cosigned() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("retire-3.command");
         half_signed().create(&path).unwrap();
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_of_something_else_is_noticed() {
+    fn mismatched_description_is_detected() {
         let changes: [(&str, Value); 4] = [
             ("summary", "retire node 4: disk lost".into()),
             ("expires", "2100-01-01T00:00:00.000Z".into()),
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_that_does_not_verify_is_noticed() {
+    fn invalid_signature_is_detected() {
         let mut signed = half_signed().into_signed();
         signed.signatures[0].signature[5] ^= 1;
         assert!(CommandFile::new(signed.clone()).is_err());

@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scope_starts_from_subjects_and_not_from_shared_identities() {
+    fn scope_uses_subjects_not_shared_identities() {
         let target = |kind: v1::TargetKind, id: &str| v1::Target {
             kind: kind.into(),
             tenant_id: "acme".to_owned(),

@@ -239,7 +239,7 @@ mod tests {
 
     /// A browser test opens the same links in the signing page.
     #[test]
-    fn the_links_are_those_that_the_page_is_tested_with() {
+    fn links_match_the_page_fixtures() {
         let hostile =
             json!({ "command": "echo \"<img src=x onerror=alert(1)>\"\n\u{202e}rm -rf /srv" })
                 .to_string();
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_that_no_link_can_hold_are_not_approved() {
+    fn oversized_arguments_are_not_approved() {
         assert!(approval_link(&"x".repeat(ARGUMENTS_BYTES_MAX), None).is_ok());
         assert!(
             approval_link(&"x".repeat(ARGUMENTS_BYTES_MAX + 1), None)
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_no_link_for_what_the_page_would_refuse() {
+    fn no_link_for_commands_the_page_refuses() {
         let link = |action| {
             SigningRequest {
                 page_url: "https://sign.test/",
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_command_of_a_passkey_is_taken_back() {
+    fn only_passkey_commands_are_accepted() {
         let returned = |action, public_key| {
             let signature = v1::CommandSignature {
                 public_key,

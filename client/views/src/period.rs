@@ -74,7 +74,7 @@ mod tests {
     use crate::clock::parse_time;
 
     #[test]
-    fn a_period_is_a_part_of_the_calendar() {
+    fn period_follows_the_calendar() {
         let cases = [
             ("2026-Q4", "2026-10-01", "2027-01-01"),
             (" 2026q1", "2026-01-01", "2026-04-01"),

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_deadline_of_relays_passes_at_its_time_and_not_before() {
+    fn relay_deadline_passes_exactly_on_time() {
         let passed =
             |now_s: u64| RelayDeadline::after(100 * SECOND_NS, 600, now_s * SECOND_NS).passed;
         assert_eq!([passed(699), passed(700)], [false, true]);

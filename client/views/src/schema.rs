@@ -202,7 +202,7 @@ mod tests {
     /// document. Protobuf messages appear by name, since the tests of the released contract cover
     /// their fields.
     #[test]
-    fn the_shapes_of_all_documents_are_these() {
+    fn document_schemas_are_unchanged() {
         let (mut documents, mut definitions) = (Vec::new(), BTreeSet::new());
         for schema in schemas().into_values().map(Schema::to_value) {
             documents.push(shape(&schema));

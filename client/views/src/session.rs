@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_names_the_revocation_and_the_seal() {
+    fn state_names_the_revocation_and_the_seal() {
         let by = |containment_id, action: ContainmentAction| v1::CoveringContainment {
             containment_id,
             action: action.into(),
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_state_is_not_open() {
+    fn unknown_state_is_not_open() {
         assert_eq!(
             serde_json::to_string(&session(false, &ContainmentState::Unknown)).unwrap(),
             r#"{"contained":"unknown"}"#

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unread_pipe_blocks_nobody_and_its_reader_learns_what_it_missed() {
+    fn unread_pipe_never_blocks_and_reports_drops() {
         const LINES: u64 = 3 * QUEUE_LINES as u64;
         let (mut reader, writer) = io::pipe().unwrap();
         let queue = LineQueue::start(writer).unwrap();

@@ -55,7 +55,7 @@ mod tests {
     const CHILD: &str = "IS_THE_CHILD_THAT_PANICS";
 
     #[test]
-    fn a_panic_in_a_task_ends_the_process_with_a_message() {
+    fn task_panic_exits_with_a_message() {
         if env::var_os(CHILD).is_some() {
             panic_in_a_task();
         }

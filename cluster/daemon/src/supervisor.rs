@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_task_that_ends_before_the_shutdown_is_reported() {
+    async fn only_tasks_ending_early_are_reported() {
         let (shutdown, ended) = (CancellationToken::new(), Arc::new(Mutex::new(Vec::new())));
         let report = Arc::clone(&ended);
         let supervisor = Supervisor::new(shutdown.clone(), move |name| {

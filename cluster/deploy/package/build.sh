@@ -42,6 +42,7 @@ install -D -m 644 -t "$root/usr/share/proofline" "$programs/proofline-verify.htm
 install -D -m 644 -t "$root/usr/share/proofline/signing" "$sources"/client/console/signing/*
 install -D -m 644 -t "$root/usr/share/proofline/monitoring" "$sources"/cluster/deploy/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
 install -D -m 644 -t "$root/usr/share/proofline/kubernetes" "$sources"/cluster/deploy/kubernetes/*.yaml
+install -D -m 644 -t "$root/usr/share/proofline/proto/proofline/v1" "$sources"/proto/proofline/v1/*.proto
 (cd "$programs" && sha256sum proofline-verify.html) >"$out/proofline-verify.html.sha256"
 # Pages link to each other and to a few other files, so all of them keep their places.
 for document in "$sources"/*.md "$sources"/{docs,docs/{start,guides,operating,reference,internals},jepsen}/*.md "$sources"/docs/images/*.png "$sources"/client/*/*.md \

@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repair_gives_the_same_bytes_and_takes_no_other_payload() {
+    fn repair_restores_only_the_same_bytes() {
         let Segment { keys, sealed } = segment();
         let mut repaired = Vec::new();
         for (record, content) in keys.records().zip(["one", "two", "three"]) {

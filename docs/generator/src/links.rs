@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_or_heading_is_reported() {
+    fn missing_file_or_heading_is_reported() {
         for link in [
             "b.md",
             "#top",
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_code_names_must_exist() {
+    fn page_that_code_names_must_exist() {
         assert_eq!(
             problems("", "\"see docs/guides/a.md#top\""),
             ["main.rs: there is no docs/guides/a.md#top"]
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_outside_the_navigation_is_reported() {
+    fn page_outside_the_navigation_is_reported() {
         let repository = Repository::with(&[(SUMMARY, ""), ("docs/start/new.md", "")]);
         assert_eq!(
             check(&repository).unwrap(),

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_cannot_break_its_table() {
+    fn cell_cannot_break_its_table() {
         assert_eq!(
             table(["a"], [["x |\n  <y> `<z>`".to_owned()]]),
             "| a |\n|---|\n| x \\| &lt;y> `<z>` |\n"

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_constant_is_shown_with_its_unit() {
+    fn constant_is_shown_with_its_unit() {
         for (constant, expected) in [
             ("A_BYTES_MAX: usize = 4 << 20", "4 MiB"),
             ("A_BYTES_MAX: usize = 60_000", "60,000 bytes"),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_expression_is_an_error() {
+    fn unknown_expression_is_an_error() {
         assert!(formatted("A_MAX: u64 = OTHER * 2").is_err());
     }
 }

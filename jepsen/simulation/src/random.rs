@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_and_a_purpose_decide_the_stream() {
+    fn seed_and_a_purpose_decide_the_stream() {
         let take = |seed, purpose| {
             let mut stream = Random::of(seed, purpose);
             [stream.next(), stream.next()]
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn chances_come_true_about_as_often_as_they_say() {
+    fn chances_match_their_probability() {
         let mut stream = Random::of(1, "chance");
         let happened = (0..10_000)
             .filter(|_| stream.happens(PerMille(200)))

@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn each_damage_says_how_many_bytes_it_changed() {
+    fn damage_reports_changed_byte_count() {
         let mut random = Random::of(1, "test");
         let (_kept, path) = file(&[7; 100]);
         assert_eq!(Damage::BitFlip.apply(&path, &mut random).unwrap(), 1);
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn classes_find_the_largest_file_of_their_own() {
+    fn each_class_finds_its_largest_file() {
         let root = tempfile::tempdir().unwrap();
         for (path, length) in [
             ("journal/4.log", 10),

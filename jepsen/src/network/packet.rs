@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn an_altered_segment_differs_in_one_bit_of_its_payload_and_its_checksum_holds() {
+    fn altered_segment_flips_one_bit_keeps_checksum() {
         let original = segment(b"an odd payload!");
         let mut altered = original.clone();
         assert!(alter(&mut altered, &mut Random::of(1, "test")));
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn who_opened_a_connection_is_seen_by_its_ports_and_its_first_packet() {
+    fn initiator_is_found_by_ports_and_first_packet() {
         let mut packet = segment(b"");
         packet[20..24].copy_from_slice(&[0x80, 0x00, 0x1d, 0x4c]);
         packet[33] = SYN;
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_payload_is_left_alone() {
+    fn packet_without_payload_is_unchanged() {
         let mut packet = segment(b"");
         assert!(!alter(&mut packet, &mut Random::of(1, "test")));
         assert_eq!(packet, segment(b""));

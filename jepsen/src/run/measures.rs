@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_values_that_were_measured() {
+    fn percentiles_are_measured_values() {
         let measured: Vec<u64> = (1..=200).collect();
         assert_eq!(
             (percentile(&measured, 50), percentile(&measured, 99)),

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn only_nodes_that_answer_with_the_same_state_agree() {
+    fn agreement_needs_identical_responses() {
         let both = [NodeId(1), NodeId(2)];
         let status = |second| v1::ClusterStatusResponse {
             nodes: vec![node(1, 7, 3), second],

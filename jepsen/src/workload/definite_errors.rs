@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn only_reasons_that_promise_it_count_as_not_done() {
+    fn only_definite_refusals_count_as_failed() {
         assert!(matches!(
             refused("NO_LEADER"),
             Outcome::Fail {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lists_are_sorted_and_one_is_part_of_the_other() {
+    fn definite_refusals_sorted_include_permanent() {
         assert!(
             DEFINITE_REFUSALS.is_sorted_by_key(|reason| reason.as_str())
                 && PERMANENT_REFUSALS

@@ -168,7 +168,7 @@ fn signal(process: u32, signal: &str) {
 }
 
 #[tokio::test]
-async fn with_recordings_an_import_whose_input_pauses_survives_the_leader_without_more_input() {
+async fn with_recordings_paused_import_survives_kill() {
     let mut world = Gateway::found("self-reported").await;
     let lines = lines();
     let before = world.size().await;
@@ -197,7 +197,7 @@ async fn with_recordings_an_import_whose_input_pauses_survives_the_leader_withou
 }
 
 #[tokio::test]
-async fn with_recordings_a_hundred_real_runs_survive_two_leader_kills_exactly_once() {
+async fn with_recordings_runs_survive_kills_once_each() {
     let mut world = Gateway::found("self-reported").await;
     import_through_crashes(&mut world).await;
 

@@ -134,7 +134,7 @@ fn fact<'a>(value: &'a Value, name: &str) -> &'a str {
 }
 
 #[tokio::test]
-async fn with_recordings_from_a_customer_to_every_action_on_its_reservations() {
+async fn with_recordings_customer_lineage_is_complete() {
     let world = Gateway::found("self-reported").await;
     run(world
         .import(data())

@@ -71,8 +71,7 @@ fn report(fired: &BTreeMap<String, Traces>, incidents: &BTreeMap<String, Vec<Str
 }
 
 #[tokio::test]
-async fn with_recordings_every_incident_of_a_hundred_runs_is_found_and_other_peoples_data_are_out_of_reach()
- {
+async fn with_recordings_rules_find_all_incidents() {
     let world = Gateway::found("gateway-observed").await;
     world.activate();
     let lines = lines();

@@ -10,13 +10,13 @@ async fn findings(scenario: Scenario, bug: Option<&str>) -> Findings {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_ends_under_load_while_a_node_is_killed() {
+async fn log_ends_under_load_while_a_node_is_killed() {
     let found = findings(Scenario::OneKill, None).await;
     assert!(found.holds() && found.figures["kills"] > 0, "{found}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lagging_survivor_lacks_is_reported_and_restored() {
+async fn lagging_survivor_loss_is_reported_restored() {
     let found = findings(Scenario::LaggingSurvivor, None).await;
     assert!(
         found.holds() && found.figures["events restored"] > 0,
@@ -25,13 +25,13 @@ async fn what_a_lagging_survivor_lacks_is_reported_and_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_successor_without_the_heads_of_lanes_is_noticed() {
+async fn successor_without_lane_heads_is_detected() {
     let found = findings(Scenario::Planned, Some("lane-heads-left-behind")).await;
     assert!(found.broken.contains_key(&Predicate::NoneTwice), "{found}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_under_load_outlives_all_nodes() {
+async fn backup_under_load_outlives_all_nodes() {
     let found = findings(Scenario::Backup, None).await;
     assert!(
         found.holds() && found.figures["entries lost"] > 0,

@@ -38,7 +38,7 @@ fn start(bug: Option<&str>) -> (bool, String) {
 }
 
 #[test]
-fn the_shipped_node_holds_no_planted_bug_and_no_lie() {
+fn shipped_node_has_no_planted_bug_or_lie() {
     let (shipped, planted) = (bytes_of("proofline-node"), bytes_of(PROGRAM));
     for name in names().chain([VARIABLE]) {
         assert!(
@@ -50,7 +50,7 @@ fn the_shipped_node_holds_no_planted_bug_and_no_lie() {
 }
 
 #[test]
-fn a_bug_is_chosen_by_name_and_said_aloud() {
+fn bug_is_selected_by_name_and_announced() {
     for wrong in [None, Some(""), Some("no-such-bug")] {
         let (is_success, said) = start(wrong);
         assert!(!is_success && said.contains("error: "), "{wrong:?}: {said}");
@@ -74,7 +74,7 @@ fn a_bug_is_chosen_by_name_and_said_aloud() {
 }
 
 #[test]
-fn every_bug_says_what_must_notice_it() {
+fn every_bug_names_its_detector() {
     assert!(
         BUGS.iter()
             .all(|bug| !bug.breaks.is_empty() && bug.seconds > 0)

@@ -25,7 +25,7 @@ fn changed(source: &str) -> Result<String, String> {
 }
 
 #[test]
-fn a_change_comes_where_its_lines_are() {
+fn patch_applies_at_matching_lines() {
     let source = format!("fn e() {{}}\n{SOURCE}fn g() {{}}\n");
     assert_eq!(
         changed(&source).unwrap(),
@@ -34,7 +34,7 @@ fn a_change_comes_where_its_lines_are() {
 }
 
 #[test]
-fn a_text_that_is_not_there_exactly_once_is_named() {
+fn missing_or_ambiguous_match_is_reported() {
     for (source, times) in [(SOURCE.replace('1', "10"), 0), (SOURCE.repeat(2), 2)] {
         let problem = changed(&source).unwrap_err();
         assert_eq!(
@@ -52,7 +52,7 @@ fn a_text_that_is_not_there_exactly_once_is_named() {
 }
 
 #[test]
-fn a_table_that_does_not_say_what_changes_where_is_refused() {
+fn malformed_patch_is_refused() {
     for wrong in [
         "a line\n",
         "--- a.rs\n+a line\n",
@@ -64,7 +64,7 @@ fn a_table_that_does_not_say_what_changes_where_is_refused() {
 }
 
 #[test]
-fn only_what_can_be_included_is_copied() {
+fn copy_strips_crate_header_and_tests() {
     let root = "//! A crate.\n\
                 #![cfg_attr(\n    \
                 test,\n    \

@@ -249,7 +249,7 @@ fn forgery(plan: &Plan) -> CheckpointForger {
 }
 
 #[tokio::test]
-async fn a_cluster_that_nobody_breaks_passes_every_check_and_no_alteration_of_its_run_does() {
+async fn healthy_run_passes_and_its_mutations_fail() {
     let world = RecordedCluster::begin(Vec::new()).await;
     world.await_enough_history().await;
     let (case, forgery) = world.end().await;
@@ -281,7 +281,7 @@ async fn a_cluster_that_nobody_breaks_passes_every_check_and_no_alteration_of_it
 }
 
 #[tokio::test]
-async fn a_cluster_whose_leader_is_killed_passes_every_check() {
+async fn run_with_leader_kill_passes_every_check() {
     let mut world = RecordedCluster::begin(vec![Fault::KillLeader]).await;
     world.recorder.mark(Mark::Stable).await;
     for _ in 0..2 {

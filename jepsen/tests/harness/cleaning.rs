@@ -146,7 +146,7 @@ fn kill_guard(harness: &Child) {
 
 #[test]
 #[ignore = "needs root"]
-fn what_a_killed_harness_left_behind_is_removed_by_its_guard() {
+fn guard_cleans_up_after_a_killed_harness() {
     let _alone = alone();
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().canonicalize().unwrap().join("run");
@@ -174,7 +174,7 @@ fn what_a_killed_harness_left_behind_is_removed_by_its_guard() {
 
 #[test]
 #[ignore = "needs root"]
-fn what_a_killed_harness_and_its_guard_left_behind_is_removed_by_the_next() {
+fn next_run_cleans_up_after_a_killed_guard() {
     let _alone = alone();
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().canonicalize().unwrap().join("run");
@@ -198,7 +198,7 @@ fn what_a_killed_harness_and_its_guard_left_behind_is_removed_by_the_next() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_harness_that_is_interrupted_removes_everything_itself_and_the_living_are_left_alone() {
+fn interrupt_cleans_up_and_live_runs_are_kept() {
     let _alone = alone();
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().canonicalize().unwrap().join("run");

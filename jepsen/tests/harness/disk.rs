@@ -45,7 +45,7 @@ fn write(path: &Path, bytes: &[u8]) -> File {
 
 #[test]
 #[ignore = "needs root"]
-fn a_wiped_disk_is_empty_also_while_another_mount_namespace_has_the_old_one() {
+fn wipe_works_despite_other_mount_namespace() {
     let mut mounted = mounted();
     write(&mounted.disk.path().join("old"), &[1; 4_096]);
     let mut other = Command::new("unshare");
@@ -66,7 +66,7 @@ fn a_wiped_disk_is_empty_also_while_another_mount_namespace_has_the_old_one() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_loss_of_power_takes_what_was_not_fsynced_and_nothing_else() {
+fn power_loss_drops_only_unsynced_data() {
     let mut mounted = mounted();
     let root = mounted.disk.path().to_owned();
     write(&root.join("kept"), &[1; 4_096]).sync_all().unwrap();
@@ -86,7 +86,7 @@ fn a_loss_of_power_takes_what_was_not_fsynced_and_nothing_else() {
 
 #[test]
 #[ignore = "needs root"]
-fn without_a_loss_of_power_nothing_is_lost() {
+fn nothing_is_lost_without_power_loss() {
     // The control: the same writes, and the same mount, without the fault.
     let mut mounted = mounted();
     let root = mounted.disk.path().to_owned();
@@ -97,7 +97,7 @@ fn without_a_loss_of_power_nothing_is_lost() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_full_disk_has_no_room_until_it_is_released() {
+fn full_disk_stays_full_until_released() {
     let mounted = mounted();
     let root = mounted.disk.path().to_owned();
     assert!(mounted.disk.fill().unwrap() > 10 << 20);
@@ -109,7 +109,7 @@ fn a_full_disk_has_no_room_until_it_is_released() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_power_loss_does_not_fill_a_released_disk_again() {
+fn power_loss_does_not_refill_a_released_disk() {
     let mut mounted = mounted();
     mounted.disk.fill().unwrap();
     File::open(mounted.disk.path()).unwrap().sync_all().unwrap();
@@ -120,7 +120,7 @@ fn a_power_loss_does_not_fill_a_released_disk_again() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_disk_that_refuses_writes_takes_them_again_after_it_is_mounted_again() {
+fn failing_disk_is_writable_after_remount() {
     let mut mounted = mounted();
     let root = mounted.disk.path().to_owned();
     let mut open = write(&root.join("open"), b"before");
@@ -146,7 +146,7 @@ fn a_disk_that_refuses_writes_takes_them_again_after_it_is_mounted_again() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_frozen_disk_lets_writers_wait_until_it_is_thawed() {
+fn frozen_disk_blocks_writers_until_thawed() {
     let mounted = mounted();
     let path = mounted.disk.path().join("file");
     mounted.disk.freeze().unwrap();
@@ -172,7 +172,7 @@ mod acceptance {
 
     #[test]
     #[ignore = "needs root"]
-    fn a_slow_disk_takes_its_time_for_every_fsync() {
+    fn slow_disk_delays_every_fsync() {
         assert!(
             Disk::can_be_slow(),
             "this test needs the cgroup v1 `blkio` controller"

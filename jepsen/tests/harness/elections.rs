@@ -258,21 +258,21 @@ fn restart_the_leader(first: u64, cause: Cause) {
 
 #[test]
 #[ignore = "needs root"]
-fn a_node_that_cannot_resolve_the_others_keeps_nobody_from_leading() {
+fn node_without_dns_does_not_block_elections() {
     restart_the_leader(1, Cause::Names);
     restart_the_leader(2, Cause::Names);
 }
 
 #[test]
 #[ignore = "needs root"]
-fn a_node_whose_certificate_is_for_servers_only_keeps_nobody_from_leading() {
+fn server_only_cert_does_not_block_elections() {
     restart_the_leader(1, Cause::Certificate);
     restart_the_leader(2, Cause::Certificate);
 }
 
 #[test]
 #[ignore = "needs root"]
-fn a_node_whose_connections_do_not_open_keeps_nobody_from_leading() {
+fn failing_connects_do_not_block_elections() {
     restart_the_leader(1, Cause::Packets);
     restart_the_leader(2, Cause::Packets);
 }

@@ -9,7 +9,7 @@ use crate::{
 
 #[test]
 #[ignore = "needs root"]
-fn everybody_joins_by_the_commands_of_the_page() {
+fn documented_join_commands_work() {
     let _alone = alone();
     let mut machines = Machines::new();
     let first_event = machines.found();

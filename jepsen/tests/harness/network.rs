@@ -78,7 +78,7 @@ fn arrives(from: &UdpSocket, to: &UdpSocket, port_index: usize) -> bool {
 
 #[test]
 #[ignore = "needs root"]
-fn a_one_way_cut_stops_one_direction_only_and_heals() {
+fn one_way_cut_blocks_one_direction_and_heals() {
     let net = TestNetwork::of(3);
     let sockets: Vec<UdpSocket> = (0..3).map(|port_index| net.udp(port_index)).collect();
     net.set(0, 1, LinkConditions::cut());
@@ -98,7 +98,7 @@ fn a_one_way_cut_stops_one_direction_only_and_heals() {
 
 #[test]
 #[ignore = "needs root"]
-fn a_round_trip_takes_what_both_directions_take() {
+fn round_trip_time_sums_both_directions() {
     let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
     net.set(
@@ -126,7 +126,7 @@ fn a_round_trip_takes_what_both_directions_take() {
 
 #[test]
 #[ignore = "needs root"]
-fn as_many_packets_are_lost_as_the_link_says() {
+fn packet_loss_matches_the_configured_rate() {
     let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
     net.set(
@@ -151,7 +151,7 @@ fn as_many_packets_are_lost_as_the_link_says() {
 
 #[test]
 #[ignore = "needs root"]
-fn packets_keep_their_order_until_lots_say_otherwise() {
+fn packets_reorder_only_when_configured() {
     let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
     let order = |conditions| {
@@ -191,7 +191,7 @@ fn packets_keep_their_order_until_lots_say_otherwise() {
 
 #[test]
 #[ignore = "needs root"]
-fn altered_bytes_reach_whoever_listens() {
+fn corrupted_bytes_reach_the_receiver() {
     let net = TestNetwork::of(2);
     let listener = net.namespaces[1]
         .inside(|| TcpListener::bind(address(1)).unwrap())
@@ -221,7 +221,7 @@ fn altered_bytes_reach_whoever_listens() {
 
 #[test]
 #[ignore = "needs root"]
-fn nothing_but_the_switch_leads_out_of_a_namespace() {
+fn namespace_is_isolated_except_for_the_switch() {
     let net = TestNetwork::of(2);
     let devices = net.namespaces[0]
         .inside(|| std::fs::read_to_string("/proc/thread-self/net/dev").unwrap())

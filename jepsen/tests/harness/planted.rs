@@ -8,7 +8,7 @@ use crate::alone;
 
 #[test]
 #[ignore = "needs root"]
-fn bugs_on_purpose_are_noticed() {
+fn planted_bugs_are_detected() {
     let _alone = alone();
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().join("planted");

@@ -39,7 +39,7 @@ fn run(arguments: &[&str]) -> (TempDir, String) {
 
 #[test]
 #[ignore = "needs root"]
-fn a_cluster_keeps_its_promises_through_a_minute_of_faults() {
+fn guarantees_hold_through_a_minute_of_faults() {
     let (root, said) = run(&["--seed", "20", "--for", "60s", "--faults", FAULTS]);
     let directory = root.path().join("run");
     let verdict: Value =
@@ -67,7 +67,7 @@ fn a_cluster_keeps_its_promises_through_a_minute_of_faults() {
 
 #[test]
 #[ignore = "needs root"]
-fn every_target_of_a_helix_is_judged_before_a_later_fault_can_remove_it() {
+fn every_helix_target_gets_a_damage_verdict() {
     // Three disks are damaged, so the learner never stops.
     let (root, said) = run(&[
         "--seed",

@@ -403,7 +403,7 @@ mod acceptance {
 
     #[test]
     #[ignore = "needs root"]
-    fn a_cluster_lives_through_three_years_by_the_manual() {
+    fn cluster_runs_three_years_by_the_manual() {
         let _alone = alone();
         let years = &mut begin();
         people_change(years);

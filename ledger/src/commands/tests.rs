@@ -123,7 +123,7 @@ fn needed(action: &Action) -> (&'static str, usize) {
 }
 
 #[test]
-fn the_verifier_and_the_formats_ask_for_the_same_signers() {
+fn verifier_and_formats_need_the_same_signers() {
     let rows = signers_in("reference/formats.md", "\n### 6.3 ");
     let each = rows.iter().flat_map(|(names, role, signers)| {
         names
@@ -157,7 +157,7 @@ fn the_verifier_and_the_formats_ask_for_the_same_signers() {
 }
 
 #[test]
-fn the_page_on_roles_says_who_signs() {
+fn roles_docs_match_required_signers() {
     let rows = signers_in("operating/grant-access.md", "\n## Commands and signers\n");
     // It also depends on the agent's state, which the command table does not know.
     let names_it = |names: &str, called: &str| {
@@ -190,7 +190,7 @@ fn the_page_on_roles_says_who_signs() {
 }
 
 #[test]
-fn a_command_that_an_earlier_release_cannot_read_needs_a_later_version() {
+fn new_commands_need_a_later_version() {
     for Sample {
         field,
         message,
@@ -217,7 +217,7 @@ fn a_command_that_an_earlier_release_cannot_read_needs_a_later_version() {
 }
 
 #[test]
-fn a_command_that_names_a_tenant_is_of_that_tenant() {
+fn command_belongs_to_the_tenant_it_names() {
     for Sample {
         message, action, ..
     } in every_command()
@@ -233,7 +233,7 @@ fn a_command_that_names_a_tenant_is_of_that_tenant() {
 }
 
 #[test]
-fn a_command_is_found_by_everything_that_it_names() {
+fn command_is_indexed_by_all_it_names() {
     for Sample {
         message, action, ..
     } in every_command()
@@ -289,7 +289,7 @@ fn a_command_is_found_by_everything_that_it_names() {
 }
 
 #[test]
-fn every_command_is_listed_under_a_tenant_and_the_verifier_agrees() {
+fn command_tenants_match_the_verifier() {
     for Sample {
         message, action, ..
     } in every_command()

@@ -248,12 +248,12 @@ mod tests {
     }
 
     #[test]
-    fn the_log_tree_has_the_shape_of_rfc_6962() {
+    fn log_tree_has_the_shape_of_rfc_6962() {
         root_equals_the_definition_for_every_size::<LogHash>();
     }
 
     #[test]
-    fn the_content_tree_has_the_shape_of_rfc_6962() {
+    fn content_tree_has_the_shape_of_rfc_6962() {
         root_equals_the_definition_for_every_size::<ContentHash>();
     }
 
@@ -312,13 +312,13 @@ mod tests {
     }
 
     #[test]
-    fn leaves_together_are_leaves_one_by_one_in_both_kinds_of_tree() {
+    fn bulk_push_matches_single_pushes() {
         leaves_together_are_leaves_one_by_one::<LogHash>();
         leaves_together_are_leaves_one_by_one::<ContentHash>();
     }
 
     #[test]
-    fn a_frontier_with_the_wrong_number_of_peaks_is_refused() {
+    fn wrong_peak_count_is_refused() {
         assert!(Frontier::<LogHash>::restore(3, vec![Hash::ZERO]).is_none());
     }
 }

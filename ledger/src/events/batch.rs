@@ -25,6 +25,7 @@ use crate::commands::containment;
 use crate::commands::holds;
 use crate::crypto::hash::Hash;
 use crate::events::decision;
+use crate::events::duplicates;
 use crate::events::facts;
 use crate::events::loss_reports;
 use crate::events::notices;
@@ -238,6 +239,12 @@ impl BatchApplier<'_> {
             return Ok(Err(EventRejection::impossible_loss()));
         }
 
+        // Before the session is entered: a repeat changes nothing, and is no event after a seal.
+        let collector_id = &self.batch.statement.collector_id;
+        if let Some(first) = duplicates::find(writes, collector_id, event, ledger.log.kept_from)? {
+            return Ok(Err(EventRejection::duplicate(first)));
+        }
+
         let Some(claim) = SessionClaim::of(event) else {
             return Ok(Ok(AdmittedEvent {
                 event,
@@ -337,6 +344,12 @@ impl BatchApplier<'_> {
         };
         let facts = observed.settle(ledger, writes, &decision, contained)?;
         containment::note_covered(writes, &cover, ledger.log.next());
+        duplicates::remember(
+            writes,
+            &self.batch.statement.collector_id,
+            event,
+            ledger.log.next(),
+        );
 
         // Append: write the entry, which advances the state digest over the writes above.
         let grown = session.and_then(|slot| ledger.sessions.grow_at(slot));
@@ -375,6 +388,7 @@ impl BatchApplier<'_> {
             findings,
             action_digest,
             field: String::new(),
+            duplicate_of: 0,
         })
     }
 
@@ -387,7 +401,11 @@ impl BatchApplier<'_> {
         writes: &mut WriteSet<'_, S>,
         offset: usize,
         (prepared, content): (&PreparedEvent, &ParsedEvent),
-        EventRejection { reason, field }: EventRejection,
+        EventRejection {
+            reason,
+            field,
+            duplicate_of,
+        }: EventRejection,
     ) -> Result<v1::EventReceipt, StoreFault> {
         let has_details = Feature::RejectionDetails.is_in(ledger.log.version);
         let mut body = v1::Rejection {
@@ -400,6 +418,7 @@ impl BatchApplier<'_> {
             } else {
                 String::new()
             },
+            duplicate_of,
             ..Default::default()
         };
 
@@ -423,6 +442,7 @@ impl BatchApplier<'_> {
         let receipt = v1::EventReceipt {
             rejection: reason.into(),
             field: body.field.clone(),
+            duplicate_of,
             ..Default::default()
         };
         ledger

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_keeps_neither_names_nor_large_room_of_the_one_before() {
+    fn reused_list_drops_old_names_and_capacity() {
         let mut list = vec![
             "z".repeat(40_000),
             "y".to_owned(),

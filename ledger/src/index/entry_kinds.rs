@@ -144,7 +144,9 @@ pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)>
             change.targets.first()?.tenant_id.clone(),
             EntryKind::Containment,
         ),
-        Body::Rejection(rejection) => (rejection.tenant_id.clone(), EntryKind::Gap),
+        Body::Rejection(rejection) if rejection.is_gap() => {
+            (rejection.tenant_id.clone(), EntryKind::Gap)
+        }
         Body::Equivocation(_) => (String::new(), EntryKind::Gap),
         Body::AccessRecorded(access) if access.kind() == v1::AccessKind::TenantRecord => (
             v1::TenantQuery::decode(access.question.as_slice())
@@ -153,6 +155,7 @@ pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)>
             EntryKind::Read,
         ),
         Body::Event(_)
+        | Body::Rejection(_)
         | Body::Genesis(_)
         | Body::LaneOpened(_)
         | Body::LaneClosed(_)

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_is_taken_apart() {
+    fn url_is_parsed_into_parts() {
         assert_eq!(
             parts("https://idp.example.com/ssf?tenant=1"),
             Some((Scheme::Https, "idp.example.com", 443, "/ssf?tenant=1"))
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_mean_another_place_is_refused() {
+    fn ambiguous_or_invalid_urls_are_refused() {
         let long = format!("https://a/{}", "x".repeat(URL_BYTES_MAX));
         for url in [
             "",

@@ -6,7 +6,7 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use proofline_proto::v1;
 
-use crate::ids::UnixNanos;
+use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{ID_BYTES_MAX, KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX};
 
 /// Returns an event's age by its collector's clock; 0 if it has no timestamp.
@@ -76,6 +76,8 @@ pub(crate) struct EventRejection {
     pub(crate) reason: v1::RejectionReason,
     /// For a malformed event, the first invalid field.
     pub(crate) field: &'static str,
+    /// For a duplicate, the entry of the first event; otherwise 0.
+    pub(crate) duplicate_of: u64,
 }
 
 /// An event that passed the stateless checks, or its rejection.
@@ -83,15 +85,27 @@ pub(crate) type ParsedEvent = Result<v1::Event, EventRejection>;
 
 impl From<v1::RejectionReason> for EventRejection {
     fn from(reason: v1::RejectionReason) -> Self {
-        Self { reason, field: "" }
+        Self {
+            reason,
+            field: "",
+            duplicate_of: 0,
+        }
     }
 }
 
 impl EventRejection {
     fn malformed(field: &'static str) -> Self {
         Self {
-            reason: v1::RejectionReason::Malformed,
             field,
+            ..v1::RejectionReason::Malformed.into()
+        }
+    }
+
+    /// The event repeats the one in entry `first`.
+    pub(crate) fn duplicate(first: EntryIndex) -> Self {
+        Self {
+            duplicate_of: first.0,
+            ..v1::RejectionReason::Duplicate.into()
         }
     }
 
@@ -107,14 +121,19 @@ impl EventRejection {
 
     /// Rebuilds a rejection from its entry. A field unknown to this release produces a different
     /// entry, which replay reports.
-    pub(crate) fn recorded(reason: v1::RejectionReason, field: &str) -> Self {
+    pub(crate) fn recorded(rejection: &v1::Rejection) -> Self {
         let field = PARTS
             .iter()
             .map(|(part, _)| field_of(part))
             .chain([ENCODING])
-            .find(|name| *name == field)
+            .find(|name| *name == rejection.field)
             .unwrap_or_default();
-        Self { reason, field }
+
+        Self {
+            reason: rejection.reason(),
+            field,
+            duplicate_of: rejection.duplicate_of,
+        }
     }
 }
 

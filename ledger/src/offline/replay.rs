@@ -259,10 +259,7 @@ impl<S: WritableStore> Replay<S> {
             Body::Rejection(rejection) => {
                 let leaf =
                     Hash::from_slice(&rejection.event_leaf).ok_or(Divergence::Unreadable(index))?;
-                let rejected = Err(EventRejection::recorded(
-                    rejection.reason(),
-                    &rejection.field,
-                ));
+                let rejected = Err(EventRejection::recorded(&rejection));
                 let event = PreparedEvent {
                     leaf,
                     bytes: rejection.event_bytes,

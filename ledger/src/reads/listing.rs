@@ -31,7 +31,7 @@ pub use decisions::{
     holds, incidents, operator_decision, purposes, rejected, rule_bundle, rule_sets, servers,
     tools, unresolved,
 };
-pub use lanes::lane_events;
+pub use lanes::{find_events, lane_events};
 pub use signatures::signatures;
 pub use succession::{
     command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, loss_reports,
@@ -705,7 +705,7 @@ mod tests {
     use crate::storage::store::{Change, Changes, MapStore};
 
     #[test]
-    fn a_truncated_state_digest_is_a_fault() {
+    fn truncated_state_digest_is_a_fault() {
         let mut store = MapStore::default();
         assert!(head(&store).is_ok());
         let row = HeadRow {

@@ -250,7 +250,7 @@ impl<S: Store> Search<'_, S> {
                     }
                     Some(Body::ActionIntent(_)) => drop(open.insert(event.event_id)),
                     Some(Body::ActionOutcome(outcome)) => {
-                        drop(open.remove(&outcome.intent_event_id))
+                        open.remove(&outcome.intent_event_id);
                     }
                     Some(Body::RunStarted(_)) => found.outcome = 0,
                     Some(Body::RunEnded(run)) => found.outcome = run.status,

@@ -629,7 +629,7 @@ pub fn holds(
     limit: usize,
 ) -> Result<Vec<v1::HoldSummary>, StoreFault> {
     let mut found = Vec::new();
-    for tenant in ["*", tenant] {
+    for tenant in std::iter::once("*").chain((tenant != "*").then_some(tenant)) {
         let from = key::text(tenant);
         let rows = store.scan(
             Table::HeldTargets,

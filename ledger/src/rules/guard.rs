@@ -307,7 +307,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(128))]
 
         #[test]
-        fn what_a_guard_rules_out_the_engine_finds_false(values in prop::collection::vec(any::<u8>(), 101), action in 0..34_usize) {
+        fn guard_skips_only_non_matching_rules(values in prop::collection::vec(any::<u8>(), 101), action in 0..34_usize) {
             let (name, _) = *crate::model::act::ACTIONS.get(action).unwrap();
             let facts = Facts { action: name.to_owned(), ..message(&values) };
             for text in [include_str!("../../../client/rules/proofline.cedar"), include_str!("../../../client/rules/airline.cedar"), TRAPS] {
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn the_guards_of_the_shipped_pack_are_understood() {
+    fn shipped_pack_guards_are_parsed() {
         let rules = RuleSet::parse(include_str!("../../../client/rules/proofline.cedar")).unwrap();
         let quiet = super::super::unremarkable("tool_call");
         let of = rules.by_action.get("tool_call").unwrap();

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_no_event_has_is_found_in_every_form_of_comparison() {
+    fn impossible_literal_is_found_in_any_comparison() {
         let cases = [
             (r#"context.environment == "Production""#, "Production"),
             (

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn points_of_small_order_pass_exactly_where_they_pass_in_the_library() {
+    fn small_order_points_match_the_library() {
         let passed = |torsions| {
             (0..64)
                 .filter(|seed| compared(&signed(*seed, torsions)))
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_that_cancel_out_and_an_unreduced_s_are_refused() {
+    fn cancelling_errors_and_unreduced_s_fail() {
         let mut swapped = signed(0, (0, 0));
         let [one, other] = [swapped.0[0], swapped.0[2]];
         swapped.0[0] = Signature::from_components(*one.r_bytes(), *other.s_bytes());

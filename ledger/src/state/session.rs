@@ -573,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn traits_are_counted_as_long_as_they_are_held() {
+    fn trait_bytes_count_only_while_cached() {
         let mut sessions = SessionCache::default();
         let (one, other) = (hold(&mut sessions, 1), hold(&mut sessions, 2));
         sessions.keep_traits(one, CachedTraits::of_row(vec![1; 100]));
@@ -593,7 +593,7 @@ mod tests {
     }
 
     #[test]
-    fn too_much_of_traits_is_forgotten_between_two_applies() {
+    fn trim_evicts_traits_over_the_limit() {
         let row = vec![1; TRAITS_OF_ONE_MAX / 2 - 512];
         let mut sessions = SessionCache::default();
         for number in 0..TRAITS_BYTES_MAX / (2 * row.len()) {

@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_its_pieces_whatever_their_length() {
+    fn key_concatenates_parts_of_any_length() {
         for length in [
             0,
             1,

@@ -186,7 +186,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_holds_what_an_ordinary_map_holds_while_values_grow_shrink_and_go(
+        fn row_map_matches_btree_map(
             steps in prop::collection::vec((prop::collection::vec(0..3_u8, 0..3), any::<Option<Vec<u8>>>(), 0..60), 0..200),
         ) {
             let (mut map, mut model) = (RowMap::default(), BTreeMap::new());
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_grows_a_byte_at_a_time_leaves_little_behind() {
+    fn growing_row_wastes_little_memory() {
         let mut map = RowMap::default();
         (0..4_000).for_each(|length| map.insert(b"key", Some(&vec![7; length])));
         assert!(map.bytes() < 5 * 4_000, "{}", map.bytes());

@@ -176,7 +176,8 @@ tables! {
     ToolDefinitions = 34 "tool_definitions" Digested Absent Held Inherited;
     /// Tenant, store and record -> who wrote a memory last.
     MemoryRecords = 35 "memory_records" Digested Absent Read Inherited;
-    /// Tenant, session and event id of an intent, and whether it was allowed -> its entry.
+    /// Tenant, session and event id of an intent, and whether it was allowed -> its entry. Also
+    /// collector, session and id of an event that is deduplicated -> its entry.
     Intents = 36 "intents" Digested Absent Read Swept;
     /// Tenant and entry index of an intent that was allowed and has no outcome -> when it was
     /// committed.

@@ -190,7 +190,7 @@ mod tests {
     use crate::storage::store::{Change, MapStore};
 
     #[test]
-    fn a_tally_that_followed_the_changes_equals_one_made_afterwards() -> Result<(), StoreFault> {
+    fn incremental_tally_matches_recomputed() -> Result<(), StoreFault> {
         let mut random = blake3::Hasher::new().update(b"seed").finalize_xof();
         let (mut store, mut following) = (MapStore::default(), ChunkHasher::default());
         for round in 0..120 {

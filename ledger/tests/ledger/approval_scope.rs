@@ -154,7 +154,7 @@ fn asking(session: &str, tool: &str, uris: &[&str]) -> v1::Event {
 }
 
 #[test]
-fn an_approval_covers_its_agent_tool_and_resources_until_it_expires() {
+fn approval_covers_its_scope_until_expiry() {
     let mut log = PackedWorld::under(3);
     log.approve(asking("s", "comment", &["shop"]));
     assert_eq!(
@@ -187,7 +187,7 @@ fn an_approval_covers_its_agent_tool_and_resources_until_it_expires() {
 }
 
 #[test]
-fn an_answered_request_stays_listed_when_its_action_is_requested_again() {
+fn answered_request_stays_listed_on_repeat() {
     for (version, kept) in [(2, 0), (3, 1)] {
         let mut log = PackedWorld::under(version);
         let reset = call(
@@ -224,7 +224,7 @@ fn an_answered_request_stays_listed_when_its_action_is_requested_again() {
 }
 
 #[test]
-fn a_confirmed_or_cut_resource_opens_nothing() {
+fn confirm_or_cut_resource_grants_no_scope() {
     let mut log = PackedWorld::under(3);
     log.approve(call(
         "s",
@@ -246,7 +246,7 @@ fn a_confirmed_or_cut_resource_opens_nothing() {
 }
 
 #[test]
-fn a_withdrawal_ends_what_a_used_approval_covers() {
+fn withdrawal_ends_scope_of_used_approval() {
     let mut log = PackedWorld::under(3);
     let withdrawal = log.approve(asking("s", "Bash", &["push"]));
     log.world.command(&[RESPONDER], withdrawal.clone()).unwrap();
@@ -262,7 +262,7 @@ fn a_withdrawal_ends_what_a_used_approval_covers() {
 }
 
 #[test]
-fn the_packs_work_under_version_2_and_use_the_new_facts_after_the_upgrade() {
+fn packs_work_before_and_after_the_upgrade() {
     let mut log = PackedWorld::under(2);
     log.approve(asking("s", "Bash", &["push"]));
     log.world.now += 2 * APPROVAL_COVERS_NS;
@@ -276,7 +276,7 @@ fn the_packs_work_under_version_2_and_use_the_new_facts_after_the_upgrade() {
 }
 
 #[test]
-fn only_resources_outside_development_suspend_a_session() {
+fn development_resources_never_suspend_session() {
     for (environment, expected) in [
         (Environment::Development, Verdict::Allow),
         (Environment::Staging, Verdict::Deny),

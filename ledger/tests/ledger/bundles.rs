@@ -54,7 +54,7 @@ fn stage(world: &mut World, deflated: &[u8]) -> Result<u64, Refusal> {
 }
 
 #[test]
-fn five_hundred_rules_that_compress_badly_are_activated_at_once() {
+fn large_incompressible_rule_set_activates() {
     let noise = |number: u32, salt: u32| blake3::hash(&(number * 4 + salt).to_be_bytes()).to_hex();
     let rule = |n| {
         alert(
@@ -128,7 +128,7 @@ fn five_hundred_rules_that_compress_badly_are_activated_at_once() {
 }
 
 #[test]
-fn a_stream_must_be_exactly_what_the_signers_listed() {
+fn stream_must_match_the_signed_list() {
     let (mut world, right) = (under(3), pack_bundle(&[map("aaaa")]).unwrap());
     let with = |text: &str| v1::RuleBundle {
         deflated: pack_bundle(&[map(text)]).unwrap().deflated,

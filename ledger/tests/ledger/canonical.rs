@@ -83,7 +83,7 @@ fn compare(room: &mut v1::Event, bytes: &[u8]) -> bool {
 
 proptest! {
     #[test]
-    fn an_event_keeps_nothing_of_the_one_that_it_is_read_over(events in prop::collection::vec(encoded::<v1::Event>("proofline.v1.Event"), 8)) {
+    fn reused_event_keeps_no_old_fields(events in prop::collection::vec(encoded::<v1::Event>("proofline.v1.Event"), 8)) {
         let mut room = v1::Event::default();
         for bytes in events {
             prop_assert!(compare(&mut room, &bytes));
@@ -91,7 +91,7 @@ proptest! {
     }
 
     #[test]
-    fn altered_bytes_are_taken_exactly_where_they_are_canonical(
+    fn altered_bytes_are_accepted_iff_canonical(
         bytes in encoded::<v1::Event>("proofline.v1.Event"),
         changes in prop::collection::vec((any::<prop::sample::Index>(), prop_oneof![0..3_u8, 127..130_u8, any::<u8>()]), 24),
     ) {
@@ -106,7 +106,7 @@ proptest! {
     }
 
     #[test]
-    fn facts_are_written_as_prost_writes_them(bytes in encoded::<v1::Facts>("proofline.v1.Facts")) {
+    fn facts_encoding_matches_prost(bytes in encoded::<v1::Facts>("proofline.v1.Facts")) {
         let mut written = Vec::new();
         v1::Facts::decode(&*bytes).unwrap().write_to(&mut written);
         prop_assert_eq!(written, bytes);
@@ -114,7 +114,7 @@ proptest! {
 }
 
 #[test]
-fn each_other_encoding_of_a_value_is_refused() {
+fn non_canonical_encodings_are_refused() {
     let ten = |first: u8, last: u8| [&[0x20, first][..], &[0xff; 8], &[last]].concat();
     let hints = |flag: u8| vec![0xb2, 0x02, 4, 0x22, 2, 0x08, flag];
     let size = |last: u8| [&[0x42, 11, 0x20][..], &[0xff; 9], &[last]].concat();

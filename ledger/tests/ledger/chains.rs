@@ -9,7 +9,7 @@ use v1::entry_core::Body;
 use crate::world::*;
 
 #[test]
-fn nothing_is_taken_before_genesis() {
+fn nothing_is_accepted_before_genesis() {
     let mut world = World::empty();
     let mut collector = Collector::new("gateway-1", 50);
     assert_eq!(collector.open(&mut world), Err(Refusal::NotBegun));
@@ -17,7 +17,7 @@ fn nothing_is_taken_before_genesis() {
 }
 
 #[test]
-fn a_batch_becomes_entries_in_order_with_dense_session_positions() {
+fn batch_yields_ordered_dense_entries() {
     let (mut world, mut collector) = World::with_collector();
     let before = world.ledger.tree_size().0;
     let receipt = collector
@@ -45,7 +45,7 @@ fn a_batch_becomes_entries_in_order_with_dense_session_positions() {
 }
 
 #[test]
-fn the_same_batch_again_gets_the_first_receipt_however_late() {
+fn retry_returns_first_receipt() {
     let (mut world, mut collector) = World::with_collector();
     let batch = collector.batch(vec![
         event("s", "a").encode_to_vec().into(),
@@ -63,7 +63,7 @@ fn the_same_batch_again_gets_the_first_receipt_however_late() {
 }
 
 #[test]
-fn the_same_batch_twice_in_one_group_is_one_batch() {
+fn duplicate_batch_in_a_group_applies_once() {
     let (mut world, collector) = World::with_collector();
     let batch = collector.batch(vec![event("s", "a").encode_to_vec().into()]);
     let outcomes = world.apply_group(vec![
@@ -75,7 +75,7 @@ fn the_same_batch_twice_in_one_group_is_one_batch() {
 }
 
 #[test]
-fn a_gap_a_wrong_previous_and_an_unopened_epoch_are_refused_with_what_was_expected() {
+fn chain_errors_report_the_expected_value() {
     let (mut world, mut collector) = World::with_collector();
     collector.append(&mut world, vec![event("s", "a")]).unwrap();
     let events = vec![event("s", "a").encode_to_vec().into()];
@@ -105,7 +105,7 @@ fn a_gap_a_wrong_previous_and_an_unopened_epoch_are_refused_with_what_was_expect
 }
 
 #[test]
-fn a_new_epoch_fences_the_zombie_of_the_old_one() {
+fn new_epoch_fences_the_old_writer() {
     let (mut world, mut zombie) = World::with_collector();
     zombie.append(&mut world, vec![event("s", "a")]).unwrap();
     let mut successor = zombie.clone();
@@ -123,7 +123,7 @@ fn a_new_epoch_fences_the_zombie_of_the_old_one() {
 }
 
 #[test]
-fn opening_with_the_same_nonce_again_changes_nothing() {
+fn open_with_the_same_nonce_is_idempotent() {
     let (mut world, mut collector) = World::with_collector();
     let request = collector.open_request();
     let first = world.apply(peer::item::Item::OpenLane(request.clone()));
@@ -133,7 +133,7 @@ fn opening_with_the_same_nonce_again_changes_nothing() {
 }
 
 #[test]
-fn a_second_signature_for_one_position_is_recorded_once_per_epoch() {
+fn equivocation_is_recorded_once_per_epoch() {
     let (mut world, mut collector) = World::with_collector();
     let fork = |text: &str, of: &Collector| {
         of.batch_at(
@@ -162,7 +162,7 @@ fn a_second_signature_for_one_position_is_recorded_once_per_epoch() {
 }
 
 #[test]
-fn a_closing_batch_ends_the_epoch() {
+fn closing_batch_ends_the_epoch() {
     let (mut world, mut collector) = World::with_collector();
     collector.append(&mut world, vec![event("s", "a")]).unwrap();
     collector.append(&mut world, vec![]).unwrap();
@@ -175,7 +175,7 @@ fn a_closing_batch_ends_the_epoch() {
 }
 
 #[test]
-fn a_batch_that_is_not_authentic_here_is_refused() {
+fn unauthentic_batch_is_refused() {
     let (mut world, collector) = World::with_collector();
     let good = collector.batch(vec![event("s", "a").encode_to_vec().into()]);
     let forged = Err(Refusal::Forged {
@@ -201,7 +201,7 @@ fn a_batch_that_is_not_authentic_here_is_refused() {
 }
 
 #[test]
-fn a_weak_key_that_fits_every_message_signs_nothing() {
+fn weak_key_signature_is_refused() {
     let (mut world, collector) = World::with_collector();
     // The neutral element as key and as R, and S = 0: the equation holds whatever was signed.
     let neutral = |length: usize| [vec![1], vec![0; length - 1]].concat();
@@ -227,7 +227,7 @@ fn a_weak_key_that_fits_every_message_signs_nothing() {
 }
 
 #[test]
-fn strangers_revoked_collectors_and_other_keys_are_refused() {
+fn unknown_revoked_or_wrong_keys_are_refused() {
     let (mut world, mut collector) = World::with_collector();
     let mut stranger = Collector::new("stranger", 51);
     assert_eq!(
@@ -260,7 +260,7 @@ fn strangers_revoked_collectors_and_other_keys_are_refused() {
 }
 
 #[test]
-fn events_outside_the_scope_are_rejected_and_still_consume_the_position() {
+fn out_of_scope_event_is_rejected_uses_position() {
     let mut world = World::new();
     let mut collector = Collector::new("gateway-1", 50);
     let scope = v1::RegisterCollector {
@@ -317,7 +317,7 @@ fn events_outside_the_scope_are_rejected_and_still_consume_the_position() {
 }
 
 #[test]
-fn bytes_that_are_no_canonical_event_are_rejected() {
+fn non_canonical_event_is_rejected() {
     let (mut world, mut collector) = World::with_collector();
     let good = event("s", "a").encode_to_vec();
     let unknown_field = [good.as_slice(), &[0xf8, 0x07, 0x01]].concat();
@@ -355,7 +355,7 @@ fn bytes_that_are_no_canonical_event_are_rejected() {
 }
 
 #[test]
-fn an_event_that_says_why_it_is_unattributed_is_recorded_and_marked() {
+fn unattributed_event_with_reason_is_marked() {
     let (mut world, mut collector) = World::with_collector();
     let reason = v1::UnattributedReason::NoIdentityInSource.into();
     let attribution = Some(v1::Attribution {
@@ -375,7 +375,7 @@ fn an_event_that_says_why_it_is_unattributed_is_recorded_and_marked() {
 }
 
 #[test]
-fn observed_times_far_from_committed_time_are_recorded_and_marked() {
+fn skewed_observed_time_is_recorded_and_marked() {
     let (mut world, mut collector) = World::with_collector();
     world.command(&[ALICE], register_agent("a")).unwrap();
     let observed = [
@@ -400,7 +400,7 @@ fn observed_times_far_from_committed_time_are_recorded_and_marked() {
 }
 
 #[test]
-fn a_used_up_quota_refuses_the_whole_batch_until_the_next_hour() {
+fn spent_quota_refuses_batch_until_next_hour() {
     let mut world = World::new();
     let mut collector = Collector::new("gateway-1", 50);
     let scope = v1::RegisterCollector {
@@ -442,7 +442,7 @@ fn a_used_up_quota_refuses_the_whole_batch_until_the_next_hour() {
 }
 
 #[test]
-fn a_batch_larger_than_the_whole_hour_is_told_that_it_never_fits() {
+fn batch_above_hourly_quota_never_fits() {
     let mut world = World::new();
     let mut collector = Collector::new("gateway-1", 50);
     let scope = v1::RegisterCollector {
@@ -506,7 +506,7 @@ fn a_batch_larger_than_the_whole_hour_is_told_that_it_never_fits() {
 }
 
 #[test]
-fn what_events_commit_to_is_counted_and_what_is_too_long_to_be_kept_is_not() {
+fn payload_quota_skips_oversized_payloads() {
     let mut world = World::new();
     let mut collector = Collector::new("gateway-1", 50);
     let scope = v1::RegisterCollector {
@@ -573,7 +573,7 @@ fn what_events_commit_to_is_counted_and_what_is_too_long_to_be_kept_is_not() {
 }
 
 #[test]
-fn each_opening_of_a_lane_costs_one_event_of_the_hour() {
+fn opening_a_lane_costs_one_event_of_quota() {
     let mut world = World::new();
     let mut collector = Collector::new("gateway-1", 50);
     let scope = v1::RegisterCollector {
@@ -605,7 +605,7 @@ fn each_opening_of_a_lane_costs_one_event_of_the_hour() {
 }
 
 #[test]
-fn the_newest_sixteen_openings_of_a_lane_are_remembered() {
+fn last_sixteen_lane_opens_are_remembered() {
     let (mut world, mut collector) = World::with_collector();
     let requests: Vec<_> = (0..16).map(|_| collector.open_request()).collect();
     let open = |world: &mut World, n: usize| match world
@@ -642,7 +642,7 @@ fn the_newest_sixteen_openings_of_a_lane_are_remembered() {
 }
 
 #[test]
-fn a_batch_beyond_the_limits_is_refused_whole() {
+fn batch_beyond_the_limits_is_refused_whole() {
     let (mut world, collector) = World::with_collector();
     let many = collector.batch(vec![vec![1].into(); 4097]);
     assert!(matches!(
@@ -674,7 +674,7 @@ fn a_batch_beyond_the_limits_is_refused_whole() {
 }
 
 #[test]
-fn any_bytes_at_all_have_an_outcome() {
+fn arbitrary_bytes_get_an_outcome() {
     let (mut world, _) = World::with_collector();
     for bytes in [
         &[][..],

@@ -56,7 +56,7 @@ fn not_cosigned(cosigned: usize, nodes: usize) -> Outcome {
 }
 
 #[test]
-fn a_note_that_a_majority_cosigned_is_published_once() {
+fn majority_cosigned_note_is_published_once() {
     let mut world = World::new();
     let note = note(&text(&world, ORIGIN, 1), &[1, 3]);
     assert_eq!(publish(&mut world, note.clone()), Outcome::Published);
@@ -71,7 +71,7 @@ fn a_note_that_a_majority_cosigned_is_published_once() {
 }
 
 #[test]
-fn a_note_that_too_few_cosigned_is_not() {
+fn note_without_a_majority_is_not_published() {
     let mut world = World::new();
     let text = text(&world, ORIGIN, 1);
     assert_eq!(publish(&mut world, note(&text, &[2])), not_cosigned(1, 3));
@@ -96,7 +96,7 @@ fn a_note_that_too_few_cosigned_is_not() {
 }
 
 #[test]
-fn a_retired_node_stands_behind_nothing() {
+fn retired_node_cosignature_does_not_count() {
     let mut world = World::new();
     let retire = Action::RetireNode(v1::RetireNode {
         node_id: 3,
@@ -115,7 +115,7 @@ fn a_retired_node_stands_behind_nothing() {
 }
 
 #[test]
-fn a_note_about_another_log_or_beyond_this_one_is_malformed() {
+fn foreign_or_future_note_is_malformed() {
     let mut world = World::new();
     let malformed = Outcome::Refused(Refusal::Malformed("checkpoint"));
     let own = text(&world, ORIGIN, 1);
@@ -143,7 +143,7 @@ fn a_note_about_another_log_or_beyond_this_one_is_malformed() {
 }
 
 #[test]
-fn the_last_checkpoint_of_a_set_of_nodes_is_kept() {
+fn last_checkpoint_of_a_set_of_nodes_is_kept() {
     let retire = |node_id| {
         Action::RetireNode(v1::RetireNode {
             node_id,

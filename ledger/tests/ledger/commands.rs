@@ -42,7 +42,7 @@ fn seal(session: &str) -> Action {
 }
 
 #[test]
-fn a_command_stands_in_the_log_with_its_exact_bytes() {
+fn command_is_logged_with_its_exact_bytes() {
     let mut world = World::new();
     let command = world.signed_command(&[ALICE], register_agent("a"));
     let index = world.submit(command.clone()).unwrap();
@@ -53,7 +53,7 @@ fn a_command_stands_in_the_log_with_its_exact_bytes() {
 }
 
 #[test]
-fn commands_that_are_unsigned_forged_expired_replayed_or_elsewhere_change_nothing() {
+fn unauthorized_commands_change_nothing() {
     let mut world = World::new();
     let good = world.signed_command(&[ALICE], register_agent("a"));
     let unsigned = v1::SignedCommand {
@@ -108,7 +108,7 @@ fn commands_that_are_unsigned_forged_expired_replayed_or_elsewhere_change_nothin
 }
 
 #[test]
-fn the_role_of_the_key_decides() {
+fn key_role_limits_commands() {
     let mut world = World::new();
     let lacks = |name: &str| {
         Err(Refusal::OperatorLacksRole {
@@ -131,7 +131,7 @@ fn the_role_of_the_key_decides() {
 }
 
 #[test]
-fn commands_about_authority_need_two_persons_with_two_keys() {
+fn authority_changes_need_two_people_and_keys() {
     let mut world = World::new();
     assert_eq!(
         world.command(&[ALICE], register_operator("carol", 4)),
@@ -209,7 +209,7 @@ fn weak_keys_are_never_registered() {
 }
 
 #[test]
-fn a_registration_again_replaces_the_key_from_that_entry_on() {
+fn re_registration_replaces_the_key() {
     let (mut world, mut collector) = World::with_collector();
     collector.append(&mut world, vec![event("s", "a")]).unwrap();
     let old = collector.clone();
@@ -221,7 +221,7 @@ fn a_registration_again_replaces_the_key_from_that_entry_on() {
 }
 
 #[test]
-fn a_collector_never_changes_its_tenant() {
+fn collector_never_changes_its_tenant() {
     let (mut world, collector) = World::with_collector();
     let moved = v1::RegisterCollector {
         tenant_id: "other".to_owned(),
@@ -234,7 +234,7 @@ fn a_collector_never_changes_its_tenant() {
 }
 
 #[test]
-fn unknown_agents_surface_and_decommissioned_ones_are_recorded_and_denied() {
+fn unknown_agents_are_listed_retired_denied() {
     let (mut world, mut collector) = World::with_collector();
     let receipt = collector
         .append(&mut world, vec![event("s", "shadow")])
@@ -275,7 +275,7 @@ fn unknown_agents_surface_and_decommissioned_ones_are_recorded_and_denied() {
 }
 
 #[test]
-fn a_page_of_agents_in_one_state_looks_at_a_bounded_number_and_says_where_to_go_on() {
+fn filtered_agent_page_is_bounded_with_cursor() {
     let (mut world, mut collector) = World::with_collector();
     let names: Vec<String> = (0..LOOKED_AT_MAX + 2)
         .map(|n| format!("agent-{n:06}"))
@@ -323,7 +323,7 @@ fn a_page_of_agents_in_one_state_looks_at_a_bounded_number_and_says_where_to_go_
 }
 
 #[test]
-fn a_seal_is_the_last_entry_of_its_session() {
+fn seal_is_the_last_entry_of_its_session() {
     let (mut world, mut collector) = World::with_collector();
     collector
         .append(&mut world, vec![event("s", "a"), event("s", "a")])
@@ -395,7 +395,7 @@ fn roles_are_granted_per_tenant_and_revoked() {
 }
 
 #[test]
-fn a_genesis_that_one_person_could_take_over_is_refused() {
+fn genesis_one_person_controls_is_refused() {
     use proofline_ledger::Outcome;
     use proofline_proto::peer::item::Item;
     let refused = |change: fn(&mut v1::Genesis)| {
@@ -431,7 +431,7 @@ fn a_genesis_that_one_person_could_take_over_is_refused() {
 }
 
 #[test]
-fn a_node_may_have_exactly_the_names_that_a_policy_can_have() {
+fn node_names_follow_policy_name_rules() {
     let long = ["n".repeat(255), "n".repeat(256)];
     let names = [
         "ledger.test/node-4",
@@ -487,7 +487,7 @@ fn a_node_may_have_exactly_the_names_that_a_policy_can_have() {
 }
 
 #[test]
-fn two_nodes_of_a_genesis_have_different_names() {
+fn genesis_node_names_must_be_unique() {
     let mut genesis = genesis();
     let name = genesis.nodes[0].name.clone();
     genesis.nodes[1].name = name;
@@ -498,7 +498,7 @@ fn two_nodes_of_a_genesis_have_different_names() {
 }
 
 #[test]
-fn the_last_node_that_can_cosign_is_not_retired() {
+fn last_cosigning_node_cannot_be_retired() {
     let mut world = World::new();
     let retire = |node_id| {
         Action::RetireNode(v1::RetireNode {

@@ -70,7 +70,7 @@ fn sign(mut it: v1::AccessRecorded, seed: u8) -> v1::AccessRecorded {
 }
 
 #[test]
-fn a_commitment_is_taken_over_what_is_there_and_behind_the_one_before() {
+fn commitment_must_fit_log_and_follow_previous() {
     let (mut world, _) = World::with_collector();
     let said = commit(&mut world);
     assert_eq!(
@@ -129,7 +129,7 @@ fn a_commitment_is_taken_over_what_is_there_and_behind_the_one_before() {
 }
 
 #[test]
-fn an_access_is_recorded_when_a_registered_node_vouches_for_it() {
+fn access_record_needs_a_registered_node() {
     let mut world = World::new();
     let question = v1::LineageQuestion::default();
     let good = access(1, 21, &question);
@@ -182,7 +182,7 @@ fn replayed(world: &World) -> Result<Hash, Divergence> {
 }
 
 #[test]
-fn replay_computes_every_commitment_again_and_finds_the_first_that_is_false() {
+fn replay_finds_the_first_false_commitment() {
     let (mut world, mut collector) = World::with_collector();
     commit(&mut world);
     collector
@@ -248,7 +248,7 @@ fn replay_computes_every_commitment_again_and_finds_the_first_that_is_false() {
 }
 
 #[test]
-fn the_map_does_not_depend_on_the_steps_that_led_to_it() {
+fn map_is_independent_of_step_size() {
     let (mut world, mut collector) = World::with_collector();
     for number in 0..40 {
         let session = format!("s-{}", number % 7);
@@ -635,7 +635,7 @@ fn entries(world: &World, of: v1::LineageQuestion, page_entries: usize) -> BTree
 }
 
 #[test]
-fn a_question_leads_where_the_table_says_and_no_further() {
+fn query_follows_direction_and_depth() {
     use Dimension::{Credential, Resource, Session};
     use LineageDirection::{Both, Down, Unspecified, Up};
     let world = family();
@@ -698,7 +698,7 @@ fn kinds_and_windows_narrow_an_answer() {
 }
 
 #[test]
-fn a_key_that_nothing_carries_is_proven_absent() {
+fn unused_key_is_proven_absent() {
     let world = family();
     let pages = ask(
         &world,
@@ -724,7 +724,7 @@ fn a_key_that_nothing_carries_is_proven_absent() {
 }
 
 #[test]
-fn pages_of_any_size_give_the_same_entries_and_the_same_lists() {
+fn results_are_independent_of_page_size() {
     let (mut world, mut collector) = World::with_collector();
     for number in 0..60 {
         let events = (0..5)
@@ -763,7 +763,7 @@ fn pages_of_any_size_give_the_same_entries_and_the_same_lists() {
 }
 
 #[test]
-fn without_keys_the_window_is_given_densely_up_to_the_checkpoint() {
+fn keyless_query_is_dense_up_to_checkpoint() {
     let world = family();
     let size = world.ledger.tree_size().0;
     let pages = ask(
@@ -787,7 +787,7 @@ fn without_keys_the_window_is_given_densely_up_to_the_checkpoint() {
 }
 
 #[test]
-fn times_become_indexes_and_their_neighbours_show_it() {
+fn time_bounds_are_proven_by_neighbors() {
     let world = family();
     let at = START_NS + SECOND_NS;
     let of = v1::LineageQuestion {
@@ -823,7 +823,7 @@ fn times_become_indexes_and_their_neighbours_show_it() {
 }
 
 #[test]
-fn what_is_no_question_is_refused() {
+fn invalid_query_is_refused() {
     let world = family();
     let mid = start(Dimension::Session, "mid");
     let of = |alter: fn(&mut v1::LineageQuestion)| {
@@ -899,7 +899,7 @@ fn what_is_no_question_is_refused() {
 }
 
 #[test]
-fn a_question_without_an_end_falls_short_while_an_entry_with_a_key_is_not_committed_to() {
+fn open_ended_query_is_short_until_commitment() {
     let (mut world, mut collector) = World::with_collector();
     let reached = |world: &World, of: &v1::LineageQuestion| {
         reach(&world.store, of, world.ledger.tree_size()).unwrap()
@@ -985,7 +985,7 @@ fn a_question_without_an_end_falls_short_while_an_entry_with_a_key_is_not_commit
 }
 
 #[test]
-fn an_answer_that_leads_to_too_much_says_so_behind_its_pages() {
+fn too_wide_answer_ends_with_an_error() {
     let (mut world, mut collector) = World::with_collector();
     let touches = |number: usize| {
         let mut event = event("wide", "agent-1");
@@ -1026,7 +1026,7 @@ fn an_answer_that_leads_to_too_much_says_so_behind_its_pages() {
 }
 
 #[test]
-fn a_page_that_is_long_in_coming_can_be_given_up() {
+fn slow_page_can_be_cancelled() {
     let (mut world, mut collector) = World::with_collector();
     for _ in 0..30 {
         collector
@@ -1066,7 +1066,7 @@ fn a_page_that_is_long_in_coming_can_be_given_up() {
 }
 
 #[test]
-fn the_verifier_accepts_every_answer() {
+fn verifier_accepts_every_answer() {
     let world = family();
     let (dimensions, mut asked) = (
         [

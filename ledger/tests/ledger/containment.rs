@@ -86,7 +86,7 @@ const ALLOW: Verdict = Verdict::Allow;
 const DENY: Verdict = Verdict::Deny;
 
 #[test]
-fn a_contained_session_goes_on_to_be_recorded_and_is_denied() {
+fn contained_session_is_recorded_and_denied() {
     let (mut world, mut collector) = World::with_collector();
     assert_eq!(
         verdicts(
@@ -127,7 +127,7 @@ fn a_contained_session_goes_on_to_be_recorded_and_is_denied() {
 }
 
 #[test]
-fn everything_below_is_contained_with_it_also_what_begins_later() {
+fn current_and_later_descendants_are_contained() {
     let (mut world, mut collector) = World::with_collector();
     let family = vec![
         event("root", "a"),
@@ -151,7 +151,7 @@ fn everything_below_is_contained_with_it_also_what_begins_later() {
 }
 
 #[test]
-fn a_child_that_names_no_parent_is_found_by_who_spawned_it() {
+fn child_without_parent_is_found_by_spawn() {
     let (mut world, mut collector) = World::with_collector();
     let mut spawn = event("root", "a");
     let spawned = v1::SubAgentSpawned {
@@ -182,7 +182,7 @@ fn a_child_that_names_no_parent_is_found_by_who_spawned_it() {
 /// The events of a family come through several collectors, in any order: a session may be spawned
 /// and named as a parent before anything of it is seen.
 #[test]
-fn a_session_below_one_that_was_spawned_and_not_seen_is_contained_too() {
+fn child_of_unseen_spawned_session_is_contained() {
     let (mut world, mut collector) = World::with_collector();
     let mut spawn = below("root", "child", "b");
     let spawned = v1::SubAgentSpawned {
@@ -209,7 +209,7 @@ fn a_session_below_one_that_was_spawned_and_not_seen_is_contained_too() {
 
 /// A spawn event binds the session only for the agent that it names.
 #[test]
-fn a_session_that_turns_out_to_be_another_agents_is_not_contained_by_who_claimed_it() {
+fn false_spawn_claim_contains_no_other_agent() {
     let (mut world, mut collector) = World::with_collector();
     let mut claim = event("root", "a");
     let spawned = v1::SubAgentSpawned {
@@ -231,7 +231,7 @@ fn a_session_that_turns_out_to_be_another_agents_is_not_contained_by_who_claimed
 }
 
 #[test]
-fn who_shares_a_credential_or_an_instance_with_a_contained_session_does_not_escape() {
+fn shared_credential_or_instance_is_contained() {
     let (mut world, mut collector) = World::with_collector();
     let before = vec![
         shown("s", "a", "token-1", "pod-1"),
@@ -267,7 +267,7 @@ fn who_shares_a_credential_or_an_instance_with_a_contained_session_does_not_esca
 }
 
 #[test]
-fn what_a_contained_session_shows_later_is_drawn_in_and_said_so() {
+fn containment_extends_to_later_identities() {
     let (mut world, mut collector) = World::with_collector();
     verdicts(
         &mut world,
@@ -294,7 +294,7 @@ fn what_a_contained_session_shows_later_is_drawn_in_and_said_so() {
 }
 
 #[test]
-fn agents_credentials_servers_and_tenants_are_contained_each_by_its_action() {
+fn each_target_kind_is_contained_by_its_action() {
     let on_server = |server: &str| {
         let mut event = event("s", "a");
         let tool = Some(v1::Tool {
@@ -367,7 +367,7 @@ fn agents_credentials_servers_and_tenants_are_contained_each_by_its_action() {
 }
 
 #[test]
-fn two_responders_release_and_what_another_containment_holds_stays() {
+fn release_needs_two_keeps_other_containments() {
     let (mut world, mut collector) = World::with_collector();
     verdicts(
         &mut world,
@@ -494,7 +494,7 @@ fn bad_commands_change_nothing() {
 }
 
 #[test]
-fn a_restart_in_between_and_a_replay_of_the_entries_lead_to_the_same_state() {
+fn restart_and_replay_give_the_same_state() {
     let (mut world, mut collector) = World::with_collector();
     verdicts(
         &mut world,
@@ -537,7 +537,7 @@ fn a_restart_in_between_and_a_replay_of_the_entries_lead_to_the_same_state() {
 }
 
 #[test]
-fn a_replay_misses_no_entry_that_the_ledger_makes_by_itself() {
+fn replay_detects_missing_derived_entries() {
     let (mut world, mut collector) = World::with_collector();
     verdicts(&mut world, &mut collector, vec![event("s", "a")]);
     let command = usize::try_from(world.command(&[RESPONDER], revoke("s")).unwrap()).unwrap();
@@ -563,7 +563,7 @@ fn a_replay_misses_no_entry_that_the_ledger_makes_by_itself() {
 }
 
 #[test]
-fn a_sealed_session_is_contained_beside_its_tree() {
+fn sealed_session_is_contained_without_new_leaf() {
     let (mut world, mut collector) = World::with_collector();
     verdicts(
         &mut world,
@@ -587,7 +587,7 @@ fn a_sealed_session_is_contained_beside_its_tree() {
 }
 
 #[test]
-fn a_change_with_many_targets_is_spread_over_entries_that_fit() {
+fn large_change_is_split_across_entries() {
     let (mut world, mut collector) = World::with_collector();
     let long = |kind: &str, n: usize| format!("{kind}-{n:0>240}");
     let family: Vec<v1::Event> = (0..8)
@@ -637,7 +637,7 @@ fn a_change_with_many_targets_is_spread_over_entries_that_fit() {
 }
 
 #[test]
-fn a_declared_parent_hides_no_spawner_and_one_spawner_hides_no_other() {
+fn parent_or_spawner_hides_no_other_spawner() {
     let (mut world, mut collector) = World::with_collector();
     let spawn = |from: &str, child: &str, agent: &str| {
         let mut event = event(from, "a");
@@ -677,7 +677,7 @@ fn a_declared_parent_hides_no_spawner_and_one_spawner_hides_no_other() {
 }
 
 #[test]
-fn nobody_is_contained_by_what_an_agent_says_of_itself_or_by_a_name_that_two_agents_use() {
+fn self_reports_and_shared_names_do_not_spread() {
     let (mut world, mut gateway) = World::with_collector();
     let mut sidecar = Collector::new("sidecar-1", 51);
     let scope = v1::RegisterCollector {
@@ -713,7 +713,7 @@ fn nobody_is_contained_by_what_an_agent_says_of_itself_or_by_a_name_that_two_age
 }
 
 #[test]
-fn every_containment_of_a_session_holds_what_it_comes_to_show() {
+fn each_containment_keeps_later_identities() {
     let (mut world, mut collector) = World::with_collector();
     verdicts(
         &mut world,
@@ -749,7 +749,7 @@ fn every_containment_of_a_session_holds_what_it_comes_to_show() {
 }
 
 #[test]
-fn a_page_of_containments_is_full_whatever_stands_between() {
+fn filtered_containment_pages_are_full() {
     let (mut world, mut collector) = World::with_collector();
     let sessions: Vec<String> = (0..9).map(|n| format!("s-{n}")).collect();
     verdicts(
@@ -783,7 +783,7 @@ fn a_page_of_containments_is_full_whatever_stands_between() {
 }
 
 #[test]
-fn more_than_is_remembered_of_a_session_is_said_to_be_missing() {
+fn identity_overflow_is_marked_incomplete() {
     let (mut world, mut collector) = World::with_collector();
     for n in 0..17 {
         verdicts(
@@ -804,7 +804,7 @@ fn more_than_is_remembered_of_a_session_is_said_to_be_missing() {
 }
 
 #[test]
-fn a_lineage_too_wide_to_look_through_is_denied_while_anything_is_contained() {
+fn too_wide_lineage_is_denied_under_containment() {
     let (mut world, mut collector) = World::with_collector();
     let mut parents: Vec<String> = vec!["s".to_owned()];
     let mut events = vec![event("s", "a")];

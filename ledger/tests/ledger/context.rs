@@ -167,7 +167,7 @@ fn history(event: v1::Event) -> v1::Event {
 }
 
 #[test]
-fn an_agent_cannot_drop_or_widen_its_purpose() {
+fn agent_cannot_drop_or_widen_its_purpose() {
     let mut guarded = GuardedWorld::under(3);
     assert_eq!(
         guarded.verdict(call("s", "read", "reading")),
@@ -202,7 +202,7 @@ fn an_agent_cannot_drop_or_widen_its_purpose() {
 }
 
 #[test]
-fn a_declared_intent_binds_and_only_a_gateway_begins_another_task() {
+fn declared_intent_binds_until_gateway_resets() {
     let mut guarded = GuardedWorld::under(3);
     guarded.verdict(declaring("s", "answer the customer"));
     assert_eq!(guarded.verdict(call("s", "pay", "")), Verdict::Allow);
@@ -228,7 +228,7 @@ fn a_declared_intent_binds_and_only_a_gateway_begins_another_task() {
 }
 
 #[test]
-fn before_the_upgrade_only_the_named_purpose_counts_and_new_fields_are_refused() {
+fn before_upgrade_only_named_purpose_counts() {
     let mut guarded = GuardedWorld::under(2);
     assert_eq!(
         (
@@ -248,7 +248,7 @@ fn before_the_upgrade_only_the_named_purpose_counts_and_new_fields_are_refused()
 }
 
 #[test]
-fn a_contained_credential_stops_the_sessions_that_reported_it_and_no_others() {
+fn contained_credential_stops_only_its_sessions() {
     for (version, expected) in [(2, Verdict::Allow), (3, Verdict::Deny)] {
         let mut guarded = GuardedWorld::under(version);
         guarded.verdict(with_token(call("s", "read", "")));
@@ -280,7 +280,7 @@ fn a_contained_credential_stops_the_sessions_that_reported_it_and_no_others() {
 }
 
 #[test]
-fn a_tool_drifts_for_the_agent_that_reports_a_change_until_that_is_accepted() {
+fn tool_drifts_per_agent_until_accepted() {
     let mut guarded = GuardedWorld::under(3);
     for digest in [1, 2] {
         let defined = v1::ToolDefined {
@@ -341,7 +341,7 @@ fn a_tool_drifts_for_the_agent_that_reports_a_change_until_that_is_accepted() {
 }
 
 #[test]
-fn history_gets_findings_and_changes_nothing_for_live_sessions() {
+fn history_gets_findings_without_live_effects() {
     let mut guarded = GuardedWorld::under(3);
     let production = |path: &str| {
         let (mut event, environment) = (call(path, "read", ""), v1::Environment::Production.into());
@@ -397,7 +397,7 @@ fn history_gets_findings_and_changes_nothing_for_live_sessions() {
 }
 
 #[test]
-fn history_is_judged_by_the_time_at_which_it_happened() {
+fn history_is_judged_at_its_observed_time() {
     let mut guarded = GuardedWorld::under(3);
     // Tuesday, 7 November 2023.
     let at = |hour: u64| {

@@ -122,7 +122,7 @@ fn page() -> String {
 }
 
 #[test]
-fn the_page_on_formats_lists_every_field_of_an_event() {
+fn format_docs_list_every_event_field() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let lines = Types::of(pool.get_message_by_name("proofline.v1.Event").unwrap()).lines();
     let page = page();
@@ -147,7 +147,7 @@ fn listed<'a>(page: &'a str, message: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_page_on_formats_lists_every_command_and_its_fields() {
+fn format_docs_list_every_command_and_field() {
     let (pool, page) = (
         DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap(),
         page(),

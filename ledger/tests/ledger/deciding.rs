@@ -74,7 +74,7 @@ pub fn with_tool(session: &str, tool: &str) -> v1::Event {
 }
 
 #[test]
-fn a_rule_that_contains_stops_the_next_event_of_the_same_batch() {
+fn rule_containment_applies_within_the_batch() {
     let (mut world, mut collector) = World::with_collector();
     activate(
         &mut world,
@@ -119,7 +119,7 @@ fn a_rule_that_contains_stops_the_next_event_of_the_same_batch() {
 }
 
 #[test]
-fn an_entry_commits_to_its_facts_and_to_the_rules() {
+fn entry_commits_to_its_facts_and_to_the_rules() {
     let (mut world, mut collector) = World::with_collector();
     let before = collector
         .append(&mut world, vec![event("s-1", "agent-1")])
@@ -149,7 +149,7 @@ fn an_entry_commits_to_its_facts_and_to_the_rules() {
 }
 
 #[test]
-fn an_observing_rule_finds_and_does_nothing() {
+fn observe_only_rule_reports_without_acting() {
     let (mut world, mut collector) = World::with_collector();
     let observing = rule("watch", "revoke_session", "true").replacen(
         "@severity",
@@ -176,7 +176,7 @@ fn an_observing_rule_finds_and_does_nothing() {
 }
 
 #[test]
-fn a_rule_that_errs_is_a_finding_and_does_what_it_says_for_that() {
+fn rule_error_is_a_finding_with_its_fail_mode() {
     let (mut world, mut collector) = World::with_collector();
     let overflows = "context.session_calls * 9223372036854775807 * 2 > 0";
     let rules = format!(
@@ -207,7 +207,7 @@ fn a_rule_that_errs_is_a_finding_and_does_what_it_says_for_that() {
 }
 
 #[test]
-fn the_strongest_verdict_holds() {
+fn strongest_verdict_wins() {
     let (mut world, mut collector) = World::with_collector();
     let rules = format!(
         "{}{}",
@@ -226,7 +226,7 @@ fn the_strongest_verdict_holds() {
 }
 
 #[test]
-fn rules_need_two_registrars_a_simulation_and_this_engine() {
+fn rules_need_registrars_simulation_and_engine() {
     let (mut world, _) = World::with_collector();
     let good = activation(&alert("a", "true"));
     let refused = |world: &mut World, signers: &[_], it: v1::ActivateRules| {
@@ -282,7 +282,7 @@ fn rules_need_two_registrars_a_simulation_and_this_engine() {
 }
 
 #[test]
-fn rules_hold_after_a_restart_until_others_take_their_place() {
+fn rules_survive_restart_until_replaced() {
     let (mut world, mut collector) = World::with_collector();
     activate(&mut world, &alert("first", "true")).unwrap();
     world.reopen();
@@ -324,7 +324,7 @@ pub fn asking() -> (World, Collector, v1::ResolveApproval) {
 }
 
 #[test]
-fn an_approval_lets_the_exact_action_through_once() {
+fn approval_allows_the_exact_action_once() {
     let (mut world, mut collector, approval) = asking();
     world
         .command(&[RESPONDER], Action::ResolveApproval(approval))
@@ -363,7 +363,7 @@ fn an_approval_lets_the_exact_action_through_once() {
 }
 
 #[test]
-fn a_denied_or_expired_approval_does_not_let_through() {
+fn denied_or_expired_approval_allows_nothing() {
     let (mut world, mut collector, approval) = asking();
     let denied = v1::ResolveApproval {
         verdict: v1::Verdict::Deny.into(),
@@ -388,7 +388,7 @@ fn a_denied_or_expired_approval_does_not_let_through() {
 }
 
 #[test]
-fn an_approval_is_refused_from_whoever_asked_and_for_what_nobody_asked() {
+fn self_or_unrequested_approval_is_refused() {
     let (mut world, _, approval) = asking();
     let operator = v1::OperatorKey {
         operator_id: "uma".to_owned(),
@@ -445,7 +445,7 @@ fn an_approval_is_refused_from_whoever_asked_and_for_what_nobody_asked() {
 }
 
 #[test]
-fn what_an_agent_says_of_itself_stops_only_its_own_session() {
+fn self_report_stops_only_its_own_session() {
     let (mut world, _) = World::with_collector();
     let mut agent = Collector::new("self", 61);
     let mut scope = agent.scope();
@@ -474,7 +474,7 @@ fn what_an_agent_says_of_itself_stops_only_its_own_session() {
 }
 
 #[test]
-fn the_deepest_rule_decides_the_same_on_a_small_stack() {
+fn deepest_rule_runs_on_a_small_stack() {
     let deepest = (0..29).fold("context.session_calls == 1".to_owned(), |inner, _| {
         format!("if {inner} then true else false")
     });
@@ -495,7 +495,7 @@ fn the_deepest_rule_decides_the_same_on_a_small_stack() {
 }
 
 #[test]
-fn an_approval_outlives_what_else_is_in_the_way() {
+fn approval_survives_another_blocking_verdict() {
     let (mut world, mut collector, approval) = asking();
     world
         .command(&[RESPONDER], Action::ResolveApproval(approval))
@@ -523,7 +523,7 @@ fn an_approval_outlives_what_else_is_in_the_way() {
 }
 
 #[test]
-fn an_approval_is_good_for_the_rules_that_asked() {
+fn approval_covers_only_the_requesting_rules() {
     let (mut world, mut collector, approval) = asking();
     world
         .command(&[RESPONDER], Action::ResolveApproval(approval))
@@ -540,7 +540,7 @@ fn an_approval_is_good_for_the_rules_that_asked() {
 }
 
 #[test]
-fn leaving_the_initiator_out_does_not_hide_who_asks() {
+fn omitted_initiator_does_not_hide_requester() {
     let (mut world, mut collector) = World::with_collector();
     activate(
         &mut world,
@@ -565,7 +565,7 @@ fn leaving_the_initiator_out_does_not_hide_who_asks() {
 }
 
 #[test]
-fn an_entry_holds_the_gravest_findings_and_says_that_there_are_more() {
+fn entry_keeps_worst_findings_marks_overflow() {
     let (mut world, mut collector) = World::with_collector();
     let many: String = (0..60)
         .map(|n| alert(&format!("a{n:02}"), "true"))
@@ -594,7 +594,7 @@ fn an_entry_holds_the_gravest_findings_and_says_that_there_are_more() {
 }
 
 #[test]
-fn waiting_for_a_yes_is_no_denial() {
+fn pending_approval_is_not_a_denial() {
     let (mut world, mut collector, _) = asking();
     activate(
         &mut world,
@@ -624,7 +624,7 @@ fn withdrawal(of: &v1::ResolveApproval) -> Action {
 }
 
 #[test]
-fn a_withdrawn_approval_lets_nothing_through_and_the_log_says_who_and_why() {
+fn withdrawn_approval_blocks_and_is_logged() {
     let (mut world, mut collector, approval) = asking();
     world
         .command(&[RESPONDER], Action::ResolveApproval(approval.clone()))
@@ -682,7 +682,7 @@ fn a_withdrawn_approval_lets_nothing_through_and_the_log_says_who_and_why() {
 }
 
 #[test]
-fn only_a_yes_that_still_holds_can_be_withdrawn_and_only_by_a_responder() {
+fn withdrawal_needs_live_approval_and_responder() {
     let (mut world, _, approval) = asking();
     let refused = |world: &mut World, by, of: &v1::ResolveApproval| {
         world.command(&[by], withdrawal(of)).unwrap_err()

@@ -168,7 +168,7 @@ fn eventful() -> World {
 }
 
 #[test]
-fn whole_sessions_verify_at_every_size_that_covers_them() {
+fn sessions_verify_at_every_covering_size() {
     let world = eventful();
     let size = world.ledger.tree_size();
     for session in ["s0", "s1", "s2"] {
@@ -206,7 +206,7 @@ fn whole_sessions_verify_at_every_size_that_covers_them() {
 }
 
 #[test]
-fn one_place_of_a_session_verifies_across_chunks() {
+fn session_position_verifies_across_chunks() {
     let (mut world, mut collector) = World::with_collector();
     for _ in 0..25 {
         collector
@@ -249,7 +249,7 @@ fn one_place_of_a_session_verifies_across_chunks() {
 }
 
 #[test]
-fn an_entry_dropped_added_or_reordered_is_proven_wrong() {
+fn dropped_added_or_reordered_entry_fails() {
     let world = eventful();
     let good = session_evidence(&world, "s2", world.ledger.tree_size());
     let wrong = |change: fn(&mut v1::SessionEvidence)| {

@@ -83,7 +83,7 @@ pub fn seen(world: &mut World, collector: &mut Collector, event: v1::Event) -> V
 }
 
 #[test]
-fn a_resource_is_new_to_its_agent_once_over_all_sessions() {
+fn resource_is_first_seen_once_per_agent() {
     let (mut world, mut collector) =
         watching(&["context.first_seen_resource", "context.first_seen_tool"]);
     let touch = |session: &str| {
@@ -103,7 +103,7 @@ fn a_resource_is_new_to_its_agent_once_over_all_sessions() {
 }
 
 #[test]
-fn an_event_without_a_session_has_nothing_of_the_session_before_it() {
+fn sessionless_event_inherits_no_session_facts() {
     let (mut world, mut collector) = watching(&[
         r#"context.session_tags.contains("secret")"#,
         r#"context.session_tool_names.contains("query")"#,
@@ -155,7 +155,7 @@ fn committed_and_observed_hours_are_two_facts() {
 }
 
 #[test]
-fn a_session_reaches_what_those_below_it_reach() {
+fn session_reach_includes_descendants() {
     let (mut world, mut collector) = watching(&[
         "context.reach_resources == 2 && context.session_resources == 1",
         "context.depth == 1",
@@ -181,7 +181,7 @@ fn a_session_reaches_what_those_below_it_reach() {
 }
 
 #[test]
-fn a_parent_that_comes_late_reaches_what_was_below_it_before() {
+fn late_parent_gains_reach_of_its_descendants() {
     let (mut world, mut collector) =
         watching(&["context.reach_resources == 2 && context.reach_systems == 1"]);
     let mut below = intent(
@@ -202,7 +202,7 @@ fn a_parent_that_comes_late_reaches_what_was_below_it_before() {
 }
 
 #[test]
-fn what_was_untrusted_taints_the_session_and_those_below_it() {
+fn untrusted_input_taints_session_and_children() {
     let (mut world, mut collector) = watching(&["context.tainted && context.egress"]);
     let read = |session: &str| {
         let page = v1::Resource {
@@ -257,7 +257,7 @@ fn what_was_untrusted_taints_the_session_and_those_below_it() {
 }
 
 #[test]
-fn a_memory_carries_taint_from_one_session_to_another() {
+fn memory_carries_taint_between_sessions() {
     let (mut world, mut collector) = watching(&[
         "context.memory_tainted && context.memory_foreign",
         "context.tainted",
@@ -306,7 +306,7 @@ fn a_memory_carries_taint_from_one_session_to_another() {
 }
 
 #[test]
-fn a_write_knows_whether_its_resource_was_read_and_in_which_turn() {
+fn write_knows_if_and_when_resource_was_read() {
     let (mut world, mut collector) = watching(&[
         "context.resource_unread",
         "context.turn_first_read",
@@ -372,7 +372,7 @@ fn showing(of: &v1::Event, uri: &str, owner: &str) -> v1::Event {
 }
 
 #[test]
-fn what_a_write_of_the_session_showed_is_not_unread() {
+fn resource_returned_by_a_write_counts_as_read() {
     let (mut world, mut collector) =
         watching(&["context.resource_unread", "context.turn_first_read"]);
     let book = with_verb(
@@ -392,7 +392,7 @@ fn what_a_write_of_the_session_showed_is_not_unread() {
 }
 
 #[test]
-fn a_write_that_shows_an_owner_teaches_it() {
+fn owner_is_learned_from_a_write() {
     let (mut world, mut collector) = watching(&["context.foreign_owner"]);
     for owner in ["u-2", "u-1"] {
         let book = with_verb(
@@ -412,7 +412,7 @@ fn a_write_that_shows_an_owner_teaches_it() {
 }
 
 #[test]
-fn distinct_reads_are_counted_in_the_system_of_the_event() {
+fn distinct_reads_are_counted_per_system() {
     let (mut world, mut collector) =
         watching(&["context.action == \"action_outcome\" && context.reads_here == 2"]);
     let mut read = |id, uri, system| {
@@ -435,7 +435,7 @@ fn distinct_reads_are_counted_in_the_system_of_the_event() {
 }
 
 #[test]
-fn failures_are_counted_by_tool_and_resource_and_for_writes_of_the_session() {
+fn failures_count_by_tool_resource_and_session() {
     let (mut world, mut collector) = watching(&[
         "context.failures_here == 2",
         "context.session_writes_failed == 2",
@@ -503,7 +503,7 @@ fn refusals_of_a_tool_on_a_resource_are_counted() {
 }
 
 #[test]
-fn an_owner_that_was_learned_is_known_at_the_next_intent() {
+fn learned_owner_is_known_at_next_intent() {
     let (mut world, mut collector) = watching(&["context.foreign_owner", "context.owner_unknown"]);
     let record = |uri: &str| v1::Resource {
         kind: v1::ResourceKind::Record.into(),
@@ -554,7 +554,7 @@ fn an_owner_that_was_learned_is_known_at_the_next_intent() {
 }
 
 #[test]
-fn a_credential_has_an_age_an_end_and_a_session() {
+fn credential_has_age_expiry_and_session() {
     let (mut world, mut collector) = watching(&[
         "context.credential_expired",
         "context.credential_replayed",
@@ -585,7 +585,7 @@ fn a_credential_has_an_age_an_end_and_a_session() {
 }
 
 #[test]
-fn a_declared_purpose_bounds_tools_resources_and_time() {
+fn purpose_bounds_tools_resources_and_time() {
     let (mut world, mut collector) = watching(&[
         "context.purpose_declared && !context.tool_in_purpose",
         "!context.resources_in_purpose",
@@ -627,7 +627,7 @@ fn a_declared_purpose_bounds_tools_resources_and_time() {
 }
 
 #[test]
-fn another_definition_under_the_same_name_is_drift() {
+fn changed_tool_definition_is_drift() {
     let (mut world, mut collector) = watching(&[
         "context.tool_drift",
         "context.server != \"\" && !context.server_known",
@@ -662,7 +662,7 @@ fn another_definition_under_the_same_name_is_drift() {
 }
 
 #[test]
-fn a_second_purpose_in_one_session_is_a_change_and_leaving_it_out_is_not() {
+fn new_purpose_is_a_change_omitted_one_is_not() {
     let rules = [
         "context.purpose_changed",
         "context.session_purpose == \"refunds\" && context.purpose == \"\"",
@@ -708,7 +708,7 @@ fn a_second_purpose_in_one_session_is_a_change_and_leaving_it_out_is_not() {
 }
 
 #[test]
-fn a_pinned_definition_is_good_and_any_other_drifts() {
+fn only_the_pinned_definition_does_not_drift() {
     let (mut world, mut collector) = watching(&["context.tool_drift"]);
     let called = |digest: u8| {
         let mut event = intent("s-1", 1, "query", Vec::new());
@@ -814,7 +814,7 @@ fn a_pinned_definition_is_good_and_any_other_drifts() {
 }
 
 #[test]
-fn a_tool_can_be_pinned_before_it_is_seen_and_no_agent_moves_the_pin() {
+fn unseen_tool_can_be_pinned_and_pin_holds() {
     let (mut world, _) = World::with_collector();
     let mut agent = Collector::new("self", 61);
     let mut scope = agent.scope();
@@ -880,7 +880,7 @@ fn a_tool_can_be_pinned_before_it_is_seen_and_no_agent_moves_the_pin() {
 }
 
 #[test]
-fn an_outcome_of_what_was_denied_is_seen() {
+fn outcome_of_denied_intent_is_detected() {
     let (mut world, mut collector) = World::with_collector();
     let rules = format!(
         "{}{}",
@@ -902,7 +902,7 @@ fn an_outcome_of_what_was_denied_is_seen() {
 }
 
 #[test]
-fn only_the_identity_provider_can_say_that_somebody_authenticated() {
+fn only_identity_provider_reports_sign_ins() {
     let (mut world, _) = World::with_collector();
     let mut idp = Collector::new("idp", 60);
     let mut scope = idp.scope();
@@ -948,7 +948,7 @@ fn only_the_identity_provider_can_say_that_somebody_authenticated() {
 }
 
 #[test]
-fn asking_twice_teaches_an_agent_nothing() {
+fn retry_does_not_mark_a_resource_as_seen() {
     let (mut world, mut collector) = World::with_collector();
     let rules = crate::deciding::rule("first", "require_approval", "context.first_seen_resource");
     activate(&mut world, &rules).unwrap();
@@ -970,7 +970,7 @@ fn asking_twice_teaches_an_agent_nothing() {
 }
 
 #[test]
-fn what_an_agent_reports_of_itself_teaches_nothing_about_others() {
+fn self_report_does_not_affect_other_agents() {
     let (mut world, mut collector) =
         watching(&["context.credential_replayed", "context.first_seen_resource"]);
     let mut own = Collector::new("self", 61);
@@ -1021,7 +1021,7 @@ fn what_an_agent_reports_of_itself_teaches_nothing_about_others() {
 }
 
 #[test]
-fn a_parent_that_is_only_named_gets_no_reach_and_lends_no_owner() {
+fn merely_named_parent_shares_no_reach_or_owner() {
     let (mut world, mut collector) = watching(&["context.reach_resources > 1", "context.owned"]);
     let owner = v1::RegisterAgent {
         tenant_id: TENANT.to_owned(),
@@ -1062,7 +1062,7 @@ fn a_parent_that_is_only_named_gets_no_reach_and_lends_no_owner() {
 }
 
 #[test]
-fn a_spawn_that_is_recorded_late_links_all_the_same() {
+fn late_spawn_still_links_sessions() {
     let (mut world, mut collector) =
         watching(&["context.depth == 1", "context.reach_resources == 1"]);
     let mut helper = intent("below", 1, "query", vec![resource("a", "x")]);
@@ -1089,7 +1089,7 @@ fn a_spawn_that_is_recorded_late_links_all_the_same() {
 }
 
 #[test]
-fn a_denied_intent_is_not_made_good_by_another_under_its_id() {
+fn reused_intent_id_does_not_clear_a_denial() {
     let (mut world, mut collector) = World::with_collector();
     let drop = crate::deciding::rule("no-drop", "deny", "context.tool == \"drop\"");
     activate(
@@ -1116,7 +1116,7 @@ fn a_denied_intent_is_not_made_good_by_another_under_its_id() {
 }
 
 #[test]
-fn an_outcome_finds_its_intent_wherever_in_the_group_that_stands() {
+fn outcome_finds_its_intent_anywhere_in_group() {
     for (between, batch_events) in [
         (0, 1_000),
         (1, 1_000),
@@ -1166,7 +1166,7 @@ fn an_outcome_finds_its_intent_wherever_in_the_group_that_stands() {
 }
 
 #[test]
-fn taint_below_reaches_what_is_above() {
+fn taint_propagates_to_ancestors() {
     let (mut world, mut collector) = watching(&["context.tainted"]);
     seen(&mut world, &mut collector, event("top", "agent-1"));
     let page = v1::Resource {
@@ -1192,7 +1192,7 @@ fn taint_below_reaches_what_is_above() {
 }
 
 #[test]
-fn one_event_enters_a_bounded_number_of_members() {
+fn reach_added_per_event_is_bounded() {
     let (mut world, mut collector) = watching(&[
         "context.overflow",
         "context.reach_resources + context.reach_systems > 128",

@@ -92,7 +92,7 @@ fn append(world: &mut World, collector: &mut Collector, events: Vec<v1::Event>) 
 }
 
 #[test]
-fn an_erasure_takes_two_registrars_a_ground_and_a_subject_with_payloads() {
+fn erasure_needs_registrars_ground_and_payloads() {
     let (mut world, mut collector) = World::with_collector();
     append(
         &mut world,
@@ -151,7 +151,7 @@ fn an_erasure_takes_two_registrars_a_ground_and_a_subject_with_payloads() {
 }
 
 #[test]
-fn one_content_is_committed_to_once_in_an_event_so_that_it_has_one_subject() {
+fn duplicate_payload_in_an_event_is_rejected() {
     let (mut world, mut collector) = World::with_collector();
     let of = |subjects: [&str; 2], contents: [&[u8]; 2]| {
         let payloads = subjects
@@ -177,7 +177,7 @@ fn one_content_is_committed_to_once_in_an_event_so_that_it_has_one_subject() {
 }
 
 #[test]
-fn a_subject_that_only_an_event_without_a_session_names_can_be_erased() {
+fn subject_of_sessionless_event_is_erasable() {
     let (mut world, mut collector) = World::with_collector();
     let mut lone = v1::Event {
         payloads: vec![commitment(b"x", "subject:https://idp.test u-9")],
@@ -189,7 +189,7 @@ fn a_subject_that_only_an_event_without_a_session_names_can_be_erased() {
 }
 
 #[test]
-fn where_too_many_sessions_are_above_any_hold_defers() {
+fn any_hold_defers_when_ancestry_is_too_large() {
     let (mut world, mut collector) = World::with_collector();
     let spawn = |session: usize, child: usize| {
         let (child_session_id, child_agent_id) = (format!("s-{child}"), "agent".to_owned());
@@ -223,7 +223,7 @@ fn where_too_many_sessions_are_above_any_hold_defers() {
 }
 
 #[test]
-fn the_entry_alone_says_whose_a_payload_is() {
+fn payload_subject_is_derived_from_the_entry() {
     let of = |key_ref: &str, event: v1::Event| {
         Subject::of(&event, &commitment(b"x", key_ref)).map(|it| (it.issuer, it.subject))
     };
@@ -271,7 +271,7 @@ fn the_entry_alone_says_whose_a_payload_is() {
 }
 
 #[test]
-fn whatever_covers_a_payload_of_the_subject_defers_the_erasure() {
+fn any_covering_hold_defers_the_erasure() {
     use v1::TargetKind::{Agent, AgentInstance, Credential, Server, Session, Tenant};
     let (mut world, mut collector) = World::with_collector();
     let mut shown = with_payload("below", "worker", "");
@@ -361,7 +361,7 @@ fn whatever_covers_a_payload_of_the_subject_defers_the_erasure() {
 }
 
 #[test]
-fn a_deferred_erasure_repeated_gets_its_first_answer_and_no_second_entry() {
+fn deferred_erasure_retry_is_idempotent() {
     let (mut world, mut collector) = World::with_collector();
     append(&mut world, &mut collector, vec![with_payload("s", "a", "")]);
     world
@@ -384,7 +384,7 @@ fn a_deferred_erasure_repeated_gets_its_first_answer_and_no_second_entry() {
 }
 
 #[test]
-fn a_hold_behind_one_that_was_just_lifted_still_counts() {
+fn second_hold_counts_after_first_is_lifted() {
     let (mut world, mut collector) = World::with_collector();
     append(&mut world, &mut collector, vec![with_payload("s", "a", "")]);
     for _ in 0..2 {
@@ -406,7 +406,7 @@ fn a_hold_behind_one_that_was_just_lifted_still_counts() {
 }
 
 #[test]
-fn what_a_replay_makes_of_erasures_and_deferrals_is_the_same_log() {
+fn erasures_and_deferrals_replay_identically() {
     let (mut world, mut collector) = World::with_collector();
     append(&mut world, &mut collector, vec![with_payload("s", "a", "")]);
     world
@@ -449,7 +449,7 @@ fn what_a_replay_makes_of_erasures_and_deferrals_is_the_same_log() {
 }
 
 #[test]
-fn retention_is_never_below_the_floor() {
+fn retention_is_never_below_the_minimum() {
     let mut world = World::new();
     for days in [0, 1, 182] {
         assert_eq!(
@@ -480,7 +480,7 @@ fn retention_is_never_below_the_floor() {
 }
 
 #[test]
-fn a_payload_is_past_its_time_by_committed_time_unless_held() {
+fn payload_expires_by_log_time_unless_held() {
     let (mut world, mut collector) = World::with_collector();
     let index = append(&mut world, &mut collector, vec![with_payload("s", "a", "")]);
     let of = |world: &World| {

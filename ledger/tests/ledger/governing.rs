@@ -52,7 +52,7 @@ fn state(world: &World) -> AgentState {
 }
 
 #[test]
-fn only_the_legal_ways_through_an_agents_life_are_open() {
+fn only_valid_lifecycle_transitions_pass() {
     use AgentState::{Approved, Decommissioned, Production, Registered, Suspended, Unregistered};
     let all = [
         Unregistered,
@@ -112,7 +112,7 @@ fn only_the_legal_ways_through_an_agents_life_are_open() {
 }
 
 #[test]
-fn production_takes_owners_a_revocation_path_and_rules() {
+fn production_needs_owners_revocation_and_rules() {
     let mut world = World::new();
     world.command(&[ALICE], registration(false)).unwrap();
     world
@@ -150,7 +150,7 @@ fn production_takes_owners_a_revocation_path_and_rules() {
 }
 
 #[test]
-fn a_suspended_agent_is_denied_until_two_persons_approve_it_again() {
+fn suspended_agent_is_denied_until_reapproved() {
     let (mut world, mut collector) = World::with_collector();
     world.command(&[ALICE], registration(true)).unwrap();
     world
@@ -211,7 +211,7 @@ fn advance(world: &mut World, stage: IncidentStage, cause: IncidentCause) -> Res
 }
 
 #[test]
-fn an_incident_goes_through_its_stages_in_order_with_a_clock() {
+fn incident_stages_are_ordered_and_timed() {
     let mut world = World::new();
     let opened = v1::OpenIncident {
         tenant_id: TENANT.to_owned(),
@@ -300,7 +300,7 @@ fn an_incident_goes_through_its_stages_in_order_with_a_clock() {
 }
 
 #[test]
-fn a_containment_holds_its_evidence_in_the_same_commit() {
+fn containment_holds_evidence_in_same_commit() {
     let (mut world, mut collector) = World::with_collector();
     activate(
         &mut world,

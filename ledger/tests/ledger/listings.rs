@@ -103,7 +103,7 @@ fn answer(world: &mut World, asked: &v1::Approval) {
 }
 
 #[test]
-fn a_page_of_approvals_reads_no_more_than_it_answers_with() {
+fn approval_page_reads_only_returned_rows() {
     let (mut world, mut collector) = World::with_collector();
     activate(
         &mut world,
@@ -191,7 +191,7 @@ fn unresolved(
 }
 
 #[test]
-fn unresolved_intents_are_found_without_reading_those_of_others() {
+fn unresolved_intent_scan_skips_other_rows() {
     let (mut world, mut collector) = World::with_collector();
     let mut crowd = of_tenant(&mut world, "crowd", 70);
     crowd
@@ -251,7 +251,7 @@ fn unresolved_intents_are_found_without_reading_those_of_others() {
 }
 
 #[test]
-fn tenants_without_an_old_intent_are_skipped_within_a_bound() {
+fn skipping_tenants_is_bounded() {
     let (mut world, _) = World::with_collector();
     let mut one = of_tenant(&mut world, "a", 70);
     let mut two = of_tenant(&mut world, "b", 71);
@@ -291,7 +291,7 @@ fn tenants_without_an_old_intent_are_skipped_within_a_bound() {
 }
 
 #[test]
-fn more_tenants_than_one_page_skips_are_left_to_the_next() {
+fn remaining_tenants_go_to_the_next_page() {
     let (mut world, _) = World::with_collector();
     world.now += HOUR_NS;
     let young = UnixNanos(world.now);
@@ -344,7 +344,7 @@ fn place(world: &mut World, tenant: &str, id: &str) {
 }
 
 #[test]
-fn holds_of_a_tenant_are_paged_by_its_own_range_and_that_of_everybody() {
+fn hold_pages_include_tenant_and_global_holds() {
     let mut world = World::new();
     for n in 0..50 {
         place(&mut world, "other", &format!("s-{n}"));
@@ -430,7 +430,7 @@ fn tools_are_paged_within_their_tenant() {
 }
 
 #[test]
-fn what_was_done_against_a_denial_is_found_from_its_outcome() {
+fn outcome_leads_to_the_denied_intent() {
     let (mut world, mut collector) = World::with_collector();
     activate(
         &mut world,
@@ -477,7 +477,7 @@ fn what_was_done_against_a_denial_is_found_from_its_outcome() {
 }
 
 #[test]
-fn nobody_waits_for_an_answer_once_the_action_is_over() {
+fn approval_request_ends_with_its_action() {
     let (mut world, mut collector) = World::with_collector();
     activate(
         &mut world,

@@ -78,7 +78,7 @@ fn event_with(way: &[FieldDescriptor], count: usize) -> Bytes {
 }
 
 #[test]
-fn no_repeated_field_of_an_event_takes_more_values_than_the_limit() {
+fn repeated_event_fields_are_bounded() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let ways = repeated(&pool.get_message_by_name("proofline.v1.Event").unwrap());
     assert!(

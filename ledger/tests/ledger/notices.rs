@@ -100,7 +100,7 @@ fn check_replay(world: &World) {
 }
 
 #[test]
-fn people_hear_of_an_approval_that_waits_and_of_a_grave_finding_once_in_a_session() {
+fn approvals_and_severe_findings_notify_once() {
     let (mut world, mut collector) = listening(vec![on_call(), webhook("gateway")]);
     let paid = call(&mut world, &mut collector, "s-1", "pay");
     call(&mut world, &mut collector, "s-1", "pay");
@@ -147,7 +147,7 @@ fn people_hear_of_an_approval_that_waits_and_of_a_grave_finding_once_in_a_sessio
 }
 
 #[test]
-fn what_happened_long_before_it_was_recorded_wakes_nobody() {
+fn old_events_send_no_notification() {
     let (mut world, mut collector) = listening(vec![on_call()]);
     let last_month = world.now - 700 * HOUR_NS;
     call_at(&mut world, &mut collector, ("s-1", "pay"), last_month);
@@ -165,7 +165,7 @@ fn what_happened_long_before_it_was_recorded_wakes_nobody() {
 }
 
 #[test]
-fn only_a_webhook_of_its_own_says_what_waits_or_was_found() {
+fn notices_need_a_direct_webhook_and_version_2() {
     let (mut world, _) = begun();
     let last = v1::Outlet {
         escalations_only: true,
@@ -194,7 +194,7 @@ fn only_a_webhook_of_its_own_says_what_waits_or_was_found() {
 }
 
 #[test]
-fn a_request_for_an_approval_lapses_after_a_day_and_is_asked_anew() {
+fn approval_request_lapses_after_a_day() {
     let (mut world, mut collector) = listening(vec![on_call()]);
     let asked = call(&mut world, &mut collector, "s-1", "pay");
     let digest = |world: &World, index| world.entry(index).decision.unwrap().action_digest;

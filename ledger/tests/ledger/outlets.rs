@@ -216,7 +216,7 @@ fn check_replay(world: &World) {
 }
 
 #[test]
-fn a_contained_session_is_told_of_with_whom_it_was_begun_for_and_its_credentials() {
+fn containment_signals_subject_and_credentials() {
     let (mut world, mut collector) =
         telling(vec![stream("idp", SubjectForm::Simple), webhook("hook")]);
     collector
@@ -272,7 +272,7 @@ fn a_contained_session_is_told_of_with_whom_it_was_begun_for_and_its_credentials
 }
 
 #[test]
-fn a_suspended_session_is_ended_and_its_credentials_allow_nothing() {
+fn suspension_ends_session_and_credentials() {
     let (mut world, mut collector) = telling(vec![stream("idp", SubjectForm::Simple)]);
     collector
         .append(&mut world, vec![shown("s", "token-1")])
@@ -293,7 +293,7 @@ fn a_suspended_session_is_ended_and_its_credentials_allow_nothing() {
 }
 
 #[test]
-fn a_stream_of_simple_subjects_counts_what_it_cannot_name() {
+fn simple_stream_counts_unaddressable_signals() {
     let (mut world, _) = telling(vec![
         stream("simple", SubjectForm::Simple),
         stream("complex", SubjectForm::Complex),
@@ -348,7 +348,7 @@ fn a_stream_of_simple_subjects_counts_what_it_cannot_name() {
 }
 
 #[test]
-fn what_a_stream_cannot_name_goes_to_the_webhook_that_it_escalates_to_at_once() {
+fn unaddressable_signal_escalates_at_once() {
     let last = v1::Outlet {
         escalations_only: true,
         ..webhook("gateway")
@@ -396,7 +396,7 @@ fn what_a_stream_cannot_name_goes_to_the_webhook_that_it_escalates_to_at_once() 
 }
 
 #[test]
-fn an_outlet_hears_of_its_tenant_and_of_what_concerns_all() {
+fn outlet_gets_tenant_and_global_signals() {
     let of = |id: &str, tenant: &str| v1::Outlet {
         tenant_id: tenant.to_owned(),
         ..webhook(id)
@@ -426,7 +426,7 @@ fn an_outlet_hears_of_its_tenant_and_of_what_concerns_all() {
 }
 
 #[test]
-fn a_delivery_is_recorded_once_and_the_message_leaves_the_outbox() {
+fn delivery_is_recorded_once_and_dequeued() {
     let (mut world, _) = telling(vec![webhook("hook")]);
     let change = world.command(&[RESPONDER], revoke("s")).unwrap() + 1;
     let index = deliver(
@@ -468,7 +468,7 @@ fn a_delivery_is_recorded_once_and_the_message_leaves_the_outbox() {
 }
 
 #[test]
-fn a_delivery_that_no_registered_node_signed_is_refused() {
+fn delivery_needs_a_registered_node_signature() {
     let (mut world, _) = telling(vec![webhook("hook")]);
     let change = world.command(&[RESPONDER], revoke("s")).unwrap() + 1;
     let good = delivery("hook", 1, change, 0, DeliveryResult::Delivered);
@@ -537,7 +537,7 @@ fn a_delivery_that_no_registered_node_signed_is_refused() {
 }
 
 #[test]
-fn a_paused_or_disabled_outlet_keeps_what_waits_until_it_is_resumed() {
+fn paused_or_disabled_outlet_keeps_its_queue() {
     let (mut world, _) = telling(vec![webhook("hook")]);
     let change = world.command(&[RESPONDER], revoke("s")).unwrap() + 1;
     for (result, state) in [
@@ -575,7 +575,7 @@ fn a_paused_or_disabled_outlet_keeps_what_waits_until_it_is_resumed() {
 }
 
 #[test]
-fn what_is_not_acknowledged_in_time_or_given_up_goes_on_to_the_next_outlet() {
+fn late_or_abandoned_message_escalates() {
     let last = v1::Outlet {
         escalations_only: true,
         ..webhook("gateway")
@@ -653,7 +653,7 @@ fn what_is_not_acknowledged_in_time_or_given_up_goes_on_to_the_next_outlet() {
 }
 
 #[test]
-fn an_outlet_is_registered_by_two_and_in_one_form_only() {
+fn outlet_needs_two_registrars_and_valid_form() {
     let (mut world, _) = World::with_collector();
     assert_eq!(
         world
@@ -722,7 +722,7 @@ fn an_outlet_is_registered_by_two_and_in_one_form_only() {
 }
 
 #[test]
-fn registering_again_replaces_and_removing_forgets_what_waits() {
+fn re_register_replaces_and_remove_drops_queue() {
     let (mut world, _) = telling(vec![webhook("hook"), webhook("other")]);
     let change = world.command(&[RESPONDER], revoke("s")).unwrap() + 1;
     deliver(
@@ -777,7 +777,7 @@ fn registering_again_replaces_and_removing_forgets_what_waits() {
 }
 
 #[test]
-fn where_others_escalate_to_stays_what_it_is() {
+fn escalation_target_cannot_change_while_used() {
     let last = v1::Outlet {
         escalations_only: true,
         ..webhook("gateway")
@@ -813,7 +813,7 @@ fn where_others_escalate_to_stays_what_it_is() {
 }
 
 #[test]
-fn what_finds_no_room_is_counted() {
+fn outbox_overflow_is_counted() {
     let (mut world, mut collector) = telling(vec![webhook("hook")]);
     collector
         .append(&mut world, vec![event("s", "agent-1")])
@@ -851,7 +851,7 @@ fn pause_and_resume(world: &mut World, containment: u64, entry: u64) -> u64 {
 }
 
 #[test]
-fn a_full_stream_hears_that_it_is_enabled_and_stays_bounded() {
+fn full_stream_gets_enabled_signal_within_limit() {
     let (mut world, _) = begun();
     world
         .command(REGISTRARS, register(stream("idp", SubjectForm::Complex)))
@@ -913,7 +913,7 @@ fn a_full_stream_hears_that_it_is_enabled_and_stays_bounded() {
 }
 
 #[test]
-fn under_the_first_version_a_stream_hears_nothing_of_its_pause() {
+fn version_1_stream_gets_no_pause_signal() {
     let (mut world, _) = telling(vec![stream("idp", SubjectForm::Complex)]);
     let change = world.command(&[RESPONDER], revoke("s")).unwrap() + 1;
     pause_and_resume(&mut world, 1, change);
@@ -925,7 +925,7 @@ fn under_the_first_version_a_stream_hears_nothing_of_its_pause() {
 }
 
 #[test]
-fn what_happened_after_a_containment_is_found_without_looking_at_the_rest() {
+fn entries_after_containment_are_indexed() {
     let (mut world, mut collector) = telling(vec![webhook("hook")]);
     collector
         .append(
@@ -1000,7 +1000,7 @@ fn verify(id: &str, state: &str) -> Action {
 }
 
 #[test]
-fn a_stream_is_verified_on_request_and_the_result_is_recorded_once() {
+fn stream_verification_is_recorded_once() {
     let gateway = v1::Outlet {
         escalations_only: true,
         ..webhook("gateway")
@@ -1049,7 +1049,7 @@ fn a_stream_is_verified_on_request_and_the_result_is_recorded_once() {
 }
 
 #[test]
-fn a_verification_is_refused_where_nothing_would_be_sent() {
+fn undeliverable_verification_is_refused() {
     let (mut world, _) = telling(vec![webhook("hook"), stream("idp", SubjectForm::Simple)]);
     let refused = |world: &mut World, action| world.command(&[ALICE], action).unwrap_err();
     assert!(matches!(
@@ -1107,7 +1107,7 @@ fn a_verification_is_refused_where_nothing_would_be_sent() {
 }
 
 #[test]
-fn slack_and_a_shared_console_need_version_3_and_the_secret_path_is_refused() {
+fn slack_needs_version_3_secret_path_is_refused() {
     let slack = |endpoint: &str| {
         let webhook = v1::Webhook {
             endpoint: endpoint.to_owned(),

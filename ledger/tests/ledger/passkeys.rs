@@ -205,7 +205,7 @@ fn registry_after(log: &[Vec<u8>]) -> Registry {
 }
 
 #[test]
-fn a_passkey_approves_contains_and_handles_an_incident() {
+fn passkey_approves_contains_handles_incidents() {
     let (mut world, mut collector, approve, phone) = enrolled();
     phone.command(&mut world, approve).unwrap();
     assert_eq!(
@@ -253,7 +253,7 @@ fn a_passkey_approves_contains_and_handles_an_incident() {
 }
 
 #[test]
-fn client_data_may_end_after_the_origin_or_go_on_after_cross_origin() {
+fn client_data_may_omit_or_extend_cross_origin() {
     let (mut world, _, _, phone) = enrolled();
     for (session, end) in [
         ("a", "}"),
@@ -274,7 +274,7 @@ fn client_data_may_end_after_the_origin_or_go_on_after_cross_origin() {
 }
 
 #[test]
-fn a_replayed_assertion_is_refused() {
+fn replayed_assertion_is_refused() {
     let (mut world, _, _, phone) = enrolled();
     let command = phone.signed(&mut world, suspend("s"));
     let at = EntryIndex(world.submit(command.clone()).unwrap());
@@ -307,7 +307,7 @@ fn a_replayed_assertion_is_refused() {
 }
 
 #[test]
-fn an_assertion_for_another_command_or_log_is_refused() {
+fn assertion_for_other_command_or_log_fails() {
     let (mut world, _, approve, phone) = enrolled();
     let command = phone.signed(&mut world, suspend("s"));
     let swapped = v1::Command {
@@ -335,7 +335,7 @@ fn an_assertion_for_another_command_or_log_is_refused() {
 }
 
 #[test]
-fn an_assertion_of_another_host_origin_frame_or_ceremony_is_refused() {
+fn assertion_from_other_context_is_refused() {
     let (mut world, _, approve, phone) = enrolled();
     assert_eq!(
         Device {
@@ -365,7 +365,7 @@ fn an_assertion_of_another_host_origin_frame_or_ceremony_is_refused() {
 }
 
 #[test]
-fn an_assertion_without_presence_or_verification_is_refused() {
+fn assertion_needs_presence_and_verification() {
     let (mut world, _, approve, phone) = enrolled();
     for flags in [0x19, 0x1c] {
         assert_eq!(
@@ -381,7 +381,7 @@ fn an_assertion_without_presence_or_verification_is_refused() {
 }
 
 #[test]
-fn a_high_s_or_another_key_is_refused() {
+fn high_s_or_another_key_is_refused() {
     let (mut world, _, approve, phone) = enrolled();
     let mut command = phone.signed(&mut world, approve);
     let low = Signature::from_slice(&command.signatures[0].signature).unwrap();
@@ -398,7 +398,7 @@ fn a_high_s_or_another_key_is_refused() {
 }
 
 #[test]
-fn a_passkey_signs_only_for_its_tenants() {
+fn passkey_signs_only_for_its_tenants() {
     let (mut world, _, _, phone) = enrolled();
     let other = contain(
         ContainmentAction::SuspendSession,
@@ -433,7 +433,7 @@ fn a_passkey_signs_only_for_its_tenants() {
 }
 
 #[test]
-fn a_passkey_neither_releases_nor_halts_all_tenants_nor_registers_even_for_a_registrar() {
+fn passkey_cannot_release_halt_all_or_register() {
     let (mut world, _, _, _) = enrolled();
     world.command(&[RESPONDER], suspend("s")).unwrap();
     let seal = v1::SealSession {
@@ -499,7 +499,7 @@ fn two_devices_never_count_as_two_signers() {
 }
 
 #[test]
-fn a_command_may_live_five_minutes_and_no_longer() {
+fn command_lifetime_is_at_most_five_minutes() {
     let (mut world, _, approve, phone) = enrolled();
     let mut living = |life_ns| {
         let unsigned = v1::SignedCommand {
@@ -524,7 +524,7 @@ fn a_command_may_live_five_minutes_and_no_longer() {
 }
 
 #[test]
-fn nobody_approves_their_own_call_with_any_of_their_keys() {
+fn self_approval_is_refused_with_any_key() {
     let (mut world, _, approve, _) = enrolled();
     let own = |operator: &str| {
         Err(Refusal::ApproverIsRequester {
@@ -566,7 +566,7 @@ fn nobody_approves_their_own_call_with_any_of_their_keys() {
 }
 
 #[test]
-fn revoking_a_person_ends_their_passkeys_for_good() {
+fn revoking_a_person_revokes_their_passkeys() {
     let (mut world, _, _, phone) = enrolled();
     let of_rita = Device::new("rita", 2);
     of_rita.enrol(&mut world, "u-rita");
@@ -600,7 +600,7 @@ fn revoking_a_person_ends_their_passkeys_for_good() {
 }
 
 #[test]
-fn a_lost_device_is_revoked_alone() {
+fn lost_device_is_revoked_alone() {
     let (mut world, _, _, phone) = enrolled();
     let laptop = Device::new("dana", 2);
     laptop.enrol(&mut world, "u-dana");
@@ -622,7 +622,7 @@ fn a_lost_device_is_revoked_alone() {
 }
 
 #[test]
-fn an_enrolment_takes_two_registrars_named_tenants_and_a_key_of_its_own() {
+fn enrollment_needs_registrars_tenants_new_key() {
     let (mut world, _, _, phone) = enrolled();
     let good = Device::new("erin", 2).enrolment("u-erin");
     assert_eq!(
@@ -681,7 +681,7 @@ fn an_enrolment_takes_two_registrars_named_tenants_and_a_key_of_its_own() {
 }
 
 #[test]
-fn version_2_asks_for_the_upgrade_and_drops_an_assertion_beside_a_key() {
+fn version_2_refuses_or_strips_assertions() {
     let mut world = World::new();
     raise(&mut world, 2);
     let (phone, later) = (
@@ -701,7 +701,7 @@ fn version_2_asks_for_the_upgrade_and_drops_an_assertion_beside_a_key() {
 }
 
 #[test]
-fn every_webhook_of_the_tenant_announces_a_command_of_a_passkey() {
+fn passkey_command_notifies_tenant_webhooks() {
     let (mut world, _, approve, phone) = enrolled();
     let of = |id: &str, tenant: &str| v1::Outlet {
         tenant_id: tenant.to_owned(),
@@ -733,7 +733,7 @@ fn every_webhook_of_the_tenant_announces_a_command_of_a_passkey() {
 }
 
 #[test]
-fn a_thousand_people_do_not_keep_a_log_from_ending_and_sign_in_the_next() {
+fn thousand_passkeys_survive_succession() {
     let (mut world, _, approve, phone) = enrolled();
     let people: Vec<_> = (2..1_002)
         .map(|seed| Device::new(&format!("person-{seed}"), seed))
@@ -794,7 +794,7 @@ fn a_thousand_people_do_not_keep_a_log_from_ending_and_sign_in_the_next() {
 }
 
 #[test]
-fn a_recovery_repeats_the_lost_changes_of_passkeys() {
+fn recovery_repeats_lost_passkey_changes() {
     let (mut world, _, _, phone) = enrolled();
     let laptop = Device::new("dana", 2);
     let lost = v1::RevokePasskey {

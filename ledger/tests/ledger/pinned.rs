@@ -115,14 +115,14 @@ fn story(version: u32) -> (u64, String, String) {
 // needs a new apply version.
 
 #[test]
-fn a_story_leaves_what_it_always_left() {
+fn version_1_root_and_digest_are_unchanged() {
     let root = "9aa33ab477557931ba2fea6c308efd32c3135d09ebb08762330daec17981f8c9";
     let digest = "c80015a56512b1dfea9eeeb3b6555cbddc8efa1effab4f9e7c0f77b02f537b23";
     assert_eq!(story(1), (529, root.to_owned(), digest.to_owned()));
 }
 
 #[test]
-fn under_the_second_version_too() {
+fn version_2_root_and_digest_are_unchanged() {
     let root = "e4cd88795fffbedcce97d0410893dd5d71aafb130ed0ac4d166de00e2e30ec73";
     let digest = "8999f2287d2620103561c4d97bba9398cbd94e2d3c147fd0f6d8d665300ffed3";
     assert_eq!(story(2), (526, root.to_owned(), digest.to_owned()));

@@ -96,7 +96,7 @@ impl Store for Counting<'_> {
 }
 
 #[test]
-fn a_chunk_of_entries_is_bounded_by_bytes_before_it_is_read() {
+fn entry_chunk_is_bounded_before_reading() {
     let world = grown(3, 300);
     let (first, behind) = (EntryIndex(3), EntryIndex(303));
     let all = listing::entries(&world.store, first, behind, usize::MAX).unwrap();
@@ -125,7 +125,7 @@ fn a_chunk_of_entries_is_bounded_by_bytes_before_it_is_read() {
 }
 
 #[test]
-fn the_head_is_what_an_opened_ledger_says_of_itself() {
+fn stored_head_matches_the_open_ledger() {
     for entries in [0, 1, 255, 300] {
         let world = grown(3, entries);
         let ledger = &world.ledger;
@@ -147,7 +147,7 @@ fn leaves(world: &World) -> Vec<Hash> {
 }
 
 #[test]
-fn log_paths_equal_the_definition_at_every_kind_of_size() {
+fn log_paths_match_the_definition() {
     let world = grown(7, 70_000);
     let leaves = leaves(&world);
     for size in [
@@ -253,7 +253,7 @@ fn nothing_is_proven_beyond_the_size() {
 }
 
 #[test]
-fn session_paths_equal_the_definition_across_chunks() {
+fn session_paths_match_across_chunks() {
     let (mut world, mut collector) = World::with_collector();
     let mut sizes = Vec::new();
     for _ in 0..37 {
@@ -311,7 +311,7 @@ fn session_paths_equal_the_definition_across_chunks() {
 }
 
 #[test]
-fn batch_paths_lead_to_the_root_that_the_collector_signed_past_rejections() {
+fn batch_paths_verify_despite_rejections() {
     let (mut world, mut collector) = World::with_collector();
     let mut events: Vec<prost::bytes::Bytes> = (0..13)
         .map(|n| prost::Message::encode_to_vec(&event(&format!("s{n}"), "a")).into())

@@ -738,7 +738,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn the_entries_alone_re_derive_entries_and_state(steps in prop::collection::vec(step(), 1..40)) {
+    fn entries_alone_re_derive_entries_and_state(steps in prop::collection::vec(step(), 1..40)) {
         let (world, _) = live(&steps);
         let (ledger, store) = replay(&world);
         prop_assert_eq!(ledger.state_digest(), world.ledger.state_digest());
@@ -788,7 +788,7 @@ proptest! {
     }
 
     #[test]
-    fn what_applies_find_of_keys_is_what_the_entries_carry(
+    fn applied_keys_match_keys_from_entries(
         steps in prop::collection::vec(step(), 1..40),
         (kept, asked, grouped) in any::<(u64, u64, u64)>(),
         (within, restart) in any::<(prop::sample::Index, prop::sample::Index)>(),
@@ -833,7 +833,7 @@ proptest! {
     }
 
     #[test]
-    fn the_size_of_the_stack_changes_nothing(steps in prop::collection::vec(step(), 1..40), stack in prop::sample::select(vec![512_usize << 10, 1 << 20, 32 << 20])) {
+    fn stack_size_changes_nothing(steps in prop::collection::vec(step(), 1..40), stack in prop::sample::select(vec![512_usize << 10, 1 << 20, 32 << 20])) {
         let (world, log) = live(&steps);
         let replayed = std::thread::Builder::new().stack_size(stack).spawn(move || {
             let mut other = World::empty();
@@ -849,7 +849,7 @@ proptest! {
     }
 
     #[test]
-    fn an_altered_entry_is_refused_or_leads_to_another_root(steps in prop::collection::vec(step(), 5..20), pick in any::<u64>(), bit in any::<u64>()) {
+    fn altered_entry_fails_or_changes_the_root(steps in prop::collection::vec(step(), 5..20), pick in any::<u64>(), bit in any::<u64>()) {
         let (world, _) = live(&steps);
         let mut entries = world.entries();
         let victim = 1 + (pick as usize) % (entries.len() - 1);
@@ -867,7 +867,7 @@ proptest! {
 }
 
 #[test]
-fn a_log_that_ends_inside_a_batch_is_incomplete() {
+fn log_that_ends_inside_a_batch_is_incomplete() {
     let (mut world, mut collector) = World::with_collector();
     let receipt = collector
         .append(&mut world, vec![event("s", "a"), event("s", "a")])

@@ -16,7 +16,7 @@ fn problems(text: &str) -> String {
 }
 
 #[test]
-fn each_fault_is_named_with_its_place() {
+fn errors_name_their_location() {
     let text = r#"
 // A rule with three faults.
 @id("built-in/mine") @containment("explode") @colour("red")
@@ -45,7 +45,7 @@ forbid(principal, action, resource) when { "a; // b" == context.tool };
 }
 
 #[test]
-fn a_name_that_the_schema_does_not_have_is_pointed_at() {
+fn unknown_schema_name_is_located() {
     let said = problems(&alert("late", "\n  context.hours < 6"));
     assert!(
         said.starts_with("2:")
@@ -69,13 +69,13 @@ fn a_name_that_the_schema_does_not_have_is_pointed_at() {
 }
 
 #[test]
-fn what_is_no_cedar_says_where() {
+fn syntax_error_is_located() {
     let said = problems("@id(\"a\")\nforbid(principal, action, resource) when { context.hour < };");
     assert!(said.starts_with("2:"), "{said}");
 }
 
 #[test]
-fn sets_that_are_too_deep_too_many_or_too_long_are_refused() {
+fn rule_sets_over_the_limits_are_refused() {
     let deep = (0..40).fold("context.owned".to_owned(), |inner, _| {
         format!("if {inner} then true else false")
     });
@@ -127,7 +127,7 @@ fn sets_that_are_too_deep_too_many_or_too_long_are_refused() {
 }
 
 #[test]
-fn a_set_that_denies_everything_is_known_as_such() {
+fn deny_all_rule_set_is_detected() {
     assert!(
         RuleSet::parse(&rule("all", "deny", "true"))
             .unwrap()
@@ -154,7 +154,7 @@ fn a_set_that_denies_everything_is_known_as_such() {
 }
 
 #[test]
-fn rules_are_indexed_by_the_actions_that_they_name() {
+fn rules_are_indexed_by_action() {
     let text = "@id(\"a\") @containment(\"alert\") @severity(\"low\") forbid(principal, action in Action::\"intent\", resource);
         @id(\"b\") @containment(\"alert\") @severity(\"low\") forbid(principal, action == Action::\"payment\", resource);
         @id(\"c\") @containment(\"alert\") @severity(\"low\") forbid(principal, action in [Action::\"heartbeat\", Action::\"report\"], resource);";
@@ -165,7 +165,7 @@ fn rules_are_indexed_by_the_actions_that_they_name() {
 }
 
 #[test]
-fn every_fact_is_an_attribute_of_its_kind() {
+fn every_fact_is_a_typed_attribute() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let facts = pool.get_message_by_name("proofline.v1.Facts").unwrap();
     for field in facts.fields() {

@@ -74,7 +74,7 @@ fn after_allow(second: v1::Event) -> (Verdict, bool) {
 }
 
 #[test]
-fn a_stricter_report_is_judged_again() {
+fn stricter_report_is_judged_again() {
     for protocol in ["mcp", "otlp"] {
         for stricter in [
             report(protocol, |_, resource| {
@@ -100,7 +100,7 @@ fn a_stricter_report_is_judged_again() {
 }
 
 #[test]
-fn an_equal_or_weaker_report_counts_once() {
+fn equal_or_weaker_report_counts_once() {
     let weaker = |_: &mut v1::ActionIntent, it: &mut v1::Resource| {
         *it = v1::Resource {
             uri: it.uri.clone(),
@@ -117,7 +117,7 @@ fn an_equal_or_weaker_report_counts_once() {
 }
 
 #[test]
-fn an_allow_is_not_carried_over_a_rule_that_only_the_second_report_matches() {
+fn allow_is_not_reused_if_a_new_rule_matches() {
     let mut second = report("mcp", |_, _| ());
     second.attribution.as_mut().unwrap().credential = Some(v1::Credential {
         credential_id: "token".to_owned(),

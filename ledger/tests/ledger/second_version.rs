@@ -91,7 +91,7 @@ fn replayed(world: &World) {
 }
 
 #[test]
-fn what_a_person_approved_is_not_new_any_more_whoever_reports_it() {
+fn approved_resource_is_no_longer_first_seen() {
     let (mut world, mut collector) = begun();
     activate(
         &mut world,
@@ -137,7 +137,7 @@ fn what_a_person_approved_is_not_new_any_more_whoever_reports_it() {
 }
 
 #[test]
-fn who_is_not_known_as_a_person_approves_nothing_and_may_say_no() {
+fn unidentified_operator_may_deny_not_approve() {
     let (mut world, mut collector) = begun();
     activate(&mut world, &rule("asks", "require_approval", "true")).unwrap();
     one(&mut world, &mut collector, reads("s", "a"));
@@ -203,7 +203,7 @@ fn verdicts<const N: usize>(
 }
 
 #[test]
-fn a_contained_session_stops_no_other_customer_of_its_agent() {
+fn containment_spares_the_agents_other_users() {
     let (mut world, mut collector) = begun();
     let family = [
         shown("s", "token", "pod"),
@@ -271,7 +271,7 @@ fn a_contained_session_stops_no_other_customer_of_its_agent() {
 }
 
 #[test]
-fn more_sessions_than_are_counted_are_told_as_that_many_in_one_group_or_many() {
+fn session_count_cap_ignores_grouping() {
     let in_use = |grouped: bool| {
         let (mut world, mut collector) = begun();
         let events: Vec<_> = (0..1_003)
@@ -290,7 +290,7 @@ fn more_sessions_than_are_counted_are_told_as_that_many_in_one_group_or_many() {
 }
 
 #[test]
-fn a_rule_says_whether_it_contains_the_identities_and_needs_the_version_for_that() {
+fn rule_identity_containment_needs_version_2() {
     let with = rule("leak", "revoke_session", "context.tool == \"query\"").replacen(
         "@severity",
         "@with_identities(\"true\") @severity",
@@ -335,7 +335,7 @@ fn a_rule_says_whether_it_contains_the_identities_and_needs_the_version_for_that
 }
 
 #[test]
-fn a_malformed_event_is_recorded_with_its_first_wrong_field() {
+fn malformed_event_records_first_bad_field() {
     let of = |change: fn(&mut v1::Event)| {
         let mut event = event("s", "a");
         change(&mut event);
@@ -451,7 +451,7 @@ fn reported(events: Vec<v1::Event>, rule: &str) -> (Vec<bool>, Vec<Verdict>) {
 }
 
 #[test]
-fn one_call_that_several_report_counts_once_and_gets_one_decision() {
+fn call_with_many_reports_gets_one_decision() {
     use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
     let third_is_denied = rule("budget", "deny", "context.session_amount > 200");
     let (hook, proxy, telemetry) = (
@@ -484,7 +484,7 @@ fn one_call_that_several_report_counts_once_and_gets_one_decision() {
 }
 
 #[test]
-fn late_telemetry_of_an_allowed_call_is_allowed_and_a_question_needs_the_same_arguments() {
+fn late_report_reuses_allow_only_for_same_call() {
     use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
     let second_is_denied = rule("budget", "deny", "context.session_calls > 1");
     let late = |report| {
@@ -525,7 +525,7 @@ fn late_telemetry_of_an_allowed_call_is_allowed_and_a_question_needs_the_same_ar
 }
 
 #[test]
-fn without_an_id_reports_of_different_vantages_are_paired_each_once() {
+fn reports_without_id_pair_once_per_vantage() {
     use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
     let alert = rule("any", "alert", "context.session_amount > 1000");
     let (own, gateway) = (|| pays(Own, "hook", "", 1), || pays(Gateway, "mcp", "", 1));
@@ -551,7 +551,7 @@ fn without_an_id_reports_of_different_vantages_are_paired_each_once() {
 }
 
 #[test]
-fn an_id_that_was_used_before_hides_no_call_and_carries_no_yes() {
+fn reused_call_id_hides_no_call_reuses_no_allow() {
     use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
     let large = rule("large", "deny", "context.session_amount > 250");
     let gateway = || pays(Gateway, "mcp", "c1", 1);
@@ -569,7 +569,7 @@ fn an_id_that_was_used_before_hides_no_call_and_carries_no_yes() {
 }
 
 #[test]
-fn a_call_that_was_announced_as_less_than_it_is_is_judged_and_counted() {
+fn understated_call_is_judged_and_counted() {
     use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
     let large = rule("large", "deny", "context.session_amount > 50");
     let mut announced = pays(Own, "hook", "c1", 1);
@@ -593,7 +593,7 @@ fn a_call_that_was_announced_as_less_than_it_is_is_judged_and_counted() {
 }
 
 #[test]
-fn the_outcome_of_one_call_counts_once() {
+fn outcome_of_one_call_counts_once() {
     use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
     let (mut world, mut collector) = begun();
     activate(
@@ -663,7 +663,7 @@ fn step(stage: v1::IncidentStage, containment_ids: &[u64]) -> Action {
 }
 
 #[test]
-fn an_incident_takes_in_what_was_contained_before_it_was_opened() {
+fn incident_includes_earlier_containments() {
     let (mut world, mut collector) = begun();
     activate(
         &mut world,
@@ -730,7 +730,7 @@ fn an_incident_takes_in_what_was_contained_before_it_was_opened() {
 }
 
 #[test]
-fn what_comes_for_a_sealed_session_is_found_under_it_and_under_what_contains_it() {
+fn sealed_session_rejections_are_indexed() {
     let (mut world, mut collector) = begun();
     let below = || crate::world::child("below", "s");
     verdicts(&mut world, &mut collector, [event("s", "agent-1"), below()]);

@@ -165,7 +165,7 @@ fn filter(agent: &str, tool: &str, verdict: Verdict) -> v1::SessionFilter {
 }
 
 #[test]
-fn every_filter_finds_the_same_sessions_at_any_page_size_also_while_the_index_lags() {
+fn filters_ignore_page_size_and_index_lag() {
     let (store, all) = interleaved(600, 150);
     let size = listing::head(&store).unwrap().size;
     let (whole, lagging) = (
@@ -205,7 +205,7 @@ fn every_filter_finds_the_same_sessions_at_any_page_size_also_while_the_index_la
 }
 
 #[test]
-fn a_rare_filter_takes_one_page_and_a_common_one_is_complete_beyond_the_work_of_a_page() {
+fn rare_filter_takes_one_page_common_completes() {
     let (store, all) = interleaved(12_000, 12_000);
     let store = indexed(store.clone(), listing::head(&store).unwrap().size);
     assert!(all.len() > 5_000);

@@ -7,7 +7,7 @@ use v1::RejectionReason::{
 use crate::world::*;
 
 #[test]
-fn a_session_stays_with_its_agent_initiator_and_parent() {
+fn session_keeps_agent_initiator_and_parent() {
     let (mut world, mut collector) = World::with_collector();
     let mut other_human = event("s", "a");
     other_human.attribution.as_mut().unwrap().initiator = Some(human("u-2"));
@@ -35,7 +35,7 @@ fn a_session_stays_with_its_agent_initiator_and_parent() {
 }
 
 #[test]
-fn one_session_id_of_two_tenants_is_two_sessions() {
+fn session_ids_are_scoped_by_tenant() {
     let (mut world, mut ours) = World::with_collector();
     let mut theirs = Collector::new("gateway-2", 51);
     let scope = v1::RegisterCollector {
@@ -59,7 +59,7 @@ fn one_session_id_of_two_tenants_is_two_sessions() {
 }
 
 #[test]
-fn an_agent_left_open_is_bound_by_the_first_entry_that_names_it() {
+fn first_named_agent_binds_the_session() {
     let (mut world, mut collector) = World::with_collector();
     let receipt = collector
         .append(
@@ -93,7 +93,7 @@ fn limited_to(agent: &str, world: &mut World) -> Collector {
 }
 
 #[test]
-fn a_collector_of_one_agent_writes_into_no_session_of_another() {
+fn collector_cannot_write_other_agents_session() {
     let (mut world, mut gateway) = World::with_collector();
     let mut limited = limited_to("a", &mut world);
     gateway
@@ -111,7 +111,7 @@ fn a_collector_of_one_agent_writes_into_no_session_of_another() {
 }
 
 #[test]
-fn a_collector_of_one_agent_begins_no_session_without_naming_it() {
+fn scoped_collector_must_name_its_agent() {
     let (mut world, mut gateway) = World::with_collector();
     let mut limited = limited_to("a", &mut world);
     gateway
@@ -142,7 +142,7 @@ fn a_collector_of_one_agent_begins_no_session_without_naming_it() {
 }
 
 #[test]
-fn an_event_that_names_no_agent_is_judged_by_the_agent_of_its_session() {
+fn event_without_agent_uses_the_sessions_agent() {
     let (mut world, mut collector) = World::with_collector();
     collector.append(&mut world, vec![event("s", "a")]).unwrap();
     let revoke = v1::RevokeAgent {
@@ -172,7 +172,7 @@ fn an_event_that_names_no_agent_is_judged_by_the_agent_of_its_session() {
 }
 
 #[test]
-fn a_cycle_of_parents_is_refused_in_either_order() {
+fn cycle_of_parents_is_refused_in_either_order() {
     let (mut world, mut collector) = World::with_collector();
     let receipt = collector
         .append(&mut world, vec![child("self", "self")])
@@ -195,7 +195,7 @@ fn a_cycle_of_parents_is_refused_in_either_order() {
 }
 
 #[test]
-fn depth_is_bounded_whether_parents_or_children_come_first() {
+fn depth_is_bounded_in_either_order() {
     let depth = u64::from(SESSION_DEPTH_MAX);
     let names: Vec<String> = (0..=depth).map(|n| format!("s{n}")).collect();
     let chain = |n: usize| {
@@ -226,7 +226,7 @@ fn depth_is_bounded_whether_parents_or_children_come_first() {
 }
 
 #[test]
-fn ten_thousand_sessions_at_once_have_dense_positions() {
+fn concurrent_sessions_have_dense_positions() {
     let (mut world, mut collector) = World::with_collector();
     for round in 0..2 {
         for part in 0..5 {

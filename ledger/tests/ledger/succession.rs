@@ -220,7 +220,7 @@ proptest! {
 }
 
 #[test]
-fn after_the_order_the_log_takes_only_a_commitment_over_everything() {
+fn ending_log_accepts_only_a_full_commitment() {
     let (mut world, mut collector) = World::with_collector();
     let ordered = |world: &mut World, signers, seed| {
         world.command(signers, Action::EndLog(order(world, seed)))
@@ -279,7 +279,7 @@ fn after_the_order_the_log_takes_only_a_commitment_over_everything() {
 }
 
 #[test]
-fn the_first_entry_of_a_session_in_a_log_names_its_earlier_root() {
+fn continued_session_names_its_earlier_root() {
     let (mut world, mut collector) = World::with_collector();
     raise(&mut world);
     let last_index = collector
@@ -339,7 +339,7 @@ fn the_first_entry_of_a_session_in_a_log_names_its_earlier_root() {
 }
 
 #[test]
-fn a_refused_seal_of_an_earlier_logs_session_changes_nothing() {
+fn refused_seal_of_old_session_changes_nothing() {
     let (mut world, mut collector) = World::with_collector();
     raise(&mut world);
     collector.append(&mut world, vec![event("s", "a")]).unwrap();
@@ -412,7 +412,7 @@ fn sweep(world: &mut World) -> Vec<Table> {
 }
 
 #[test]
-fn a_node_that_has_swept_decides_as_one_that_has_not() {
+fn sweep_does_not_change_decisions() {
     use proptest::{strategy::ValueTree as _, test_runner::TestRunner};
     let mut script = Script::new();
     raise(&mut script.world);
@@ -494,7 +494,7 @@ fn a_node_that_has_swept_decides_as_one_that_has_not() {
 }
 
 #[test]
-fn every_inherited_row_is_proven_under_the_root_in_the_genesis() {
+fn inherited_rows_are_proven_by_the_genesis() {
     let (mut world, mut collector) = World::with_collector();
     raise(&mut world);
     collector
@@ -552,7 +552,7 @@ fn root_of(row: &v1::InheritedRow) -> Hash {
 }
 
 #[test]
-fn after_lost_entries_every_action_is_denied_until_two_responders_confirm() {
+fn loss_denies_all_until_responders_confirm() {
     let (mut world, mut collector) = World::with_collector();
     let said = commitment(&world);
     let loss = v1::Loss {

@@ -97,7 +97,7 @@ fn access(kind: v1::AccessKind, question: Vec<u8>) -> Item {
 }
 
 #[test]
-fn version_2_refuses_all_of_it_and_changes_nothing() {
+fn version_2_refuses_version_3_features() {
     let (mut world, mut collector) = under(2);
     append(&mut world, &mut collector, call("s", "a", "owners:c-1"));
     let question = v1::SearchScope {
@@ -162,7 +162,7 @@ fn version_2_refuses_all_of_it_and_changes_nothing() {
 }
 
 #[test]
-fn the_initiator_or_any_owner_erases_a_payload_recorded_under_version_3() {
+fn initiator_or_any_owner_erases_a_payload() {
     let (mut world, mut collector) = under(2);
     let early = append(&mut world, &mut collector, call("s", "early", "owners:c-2"));
     raise(&mut world, 3);
@@ -182,7 +182,7 @@ fn the_initiator_or_any_owner_erases_a_payload_recorded_under_version_3() {
 }
 
 #[test]
-fn a_session_loses_its_earlier_payloads_and_an_entry_every_copy_in_its_session() {
+fn session_and_entry_erasures_cover_their_scope() {
     let (mut world, mut collector) = under(3);
     let calls = [
         ("s", "secret"),
@@ -226,7 +226,7 @@ fn a_session_loses_its_earlier_payloads_and_an_entry_every_copy_in_its_session()
 }
 
 #[test]
-fn a_command_must_describe_what_it_erases() {
+fn erasure_must_describe_its_target() {
     let (mut world, mut collector) = under(3);
     let right = of_entry(&append(&mut world, &mut collector, call("s", "a", "")));
     append(&mut world, &mut collector, call("t", "b", ""));
@@ -289,7 +289,7 @@ fn a_command_must_describe_what_it_erases() {
 }
 
 #[test]
-fn every_hold_on_a_payload_defers_every_kind_of_erasure() {
+fn any_hold_defers_any_kind_of_erasure() {
     use TargetKind::{Agent, AgentInstance, Credential, Server, Session, Tenant};
     let (mut world, mut collector) = under(3);
     let mut shown = call("below", "a", "owners:c-1");
@@ -355,7 +355,7 @@ fn every_hold_on_a_payload_defers_every_kind_of_erasure() {
 }
 
 #[test]
-fn for_a_session_from_before_the_upgrade_any_held_credential_counts() {
+fn any_credential_hold_covers_older_sessions() {
     let (mut world, mut collector) = under(2);
     append(&mut world, &mut collector, call("old", "a", ""));
     raise(&mut world, 3);
@@ -371,7 +371,7 @@ fn for_a_session_from_before_the_upgrade_any_held_credential_counts() {
 }
 
 #[test]
-fn a_successor_keeps_the_erasures_and_erases_entries_of_the_ended_log() {
+fn successor_keeps_and_extends_erasures() {
     let (mut world, mut collector) = under(3);
     let [before, after] =
         ["s", "t"].map(|session| append(&mut world, &mut collector, call(session, "a", "")));
@@ -385,7 +385,7 @@ fn a_successor_keeps_the_erasures_and_erases_entries_of_the_ended_log() {
 }
 
 #[test]
-fn a_denied_command_that_failed_has_run_only_under_version_3() {
+fn failed_denied_command_ran_only_in_version_3() {
     for (version, error_type, has_run) in [
         (2, "exit_code_1", false),
         (3, "exit_code_1", true),
@@ -411,7 +411,7 @@ fn a_denied_command_that_failed_has_run_only_under_version_3() {
 }
 
 #[test]
-fn a_marked_field_is_stripped_under_earlier_versions_only() {
+fn marked_field_is_stripped_in_older_versions() {
     let command = v1::Command {
         action: Some(Action::ErasePayloads(of_sessions(&["s"]))),
     };
@@ -425,7 +425,7 @@ fn a_marked_field_is_stripped_under_earlier_versions_only() {
 
 /// If this fails, mark what you added as CONTRIBUTING.md says. The number never changes.
 #[test]
-fn every_field_and_enum_value_of_the_log_is_of_version_2_or_marked() {
+fn fields_newer_than_version_2_are_marked() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
     let is_marked = |file: prost_reflect::FileDescriptor, path: &[i32]| {
         let locations = &file

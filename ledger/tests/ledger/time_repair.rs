@@ -77,7 +77,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, rng_seed: proptest::test_runner::RngSeed::Fixed(3), ..ProptestConfig::default() })]
 
     #[test]
-    fn the_stretch_holds_the_true_time_of_every_misdated_entry_and_a_replay_agrees(
+    fn repair_range_covers_true_times_and_replays(
         right in 0..5_usize, wrong in 1..5_usize, frozen in 0..3_usize, error_hours in 1..20_000_u64,
     ) {
         let (mut world, mut collector) = under_version(4);
@@ -104,7 +104,7 @@ proptest! {
 }
 
 #[test]
-fn a_repair_needs_version_4_two_registrars_and_a_time_that_is_ahead() {
+fn repair_needs_v4_registrars_and_future_time() {
     for version in [3, 4] {
         let (mut world, mut collector) = under_version(version);
         let repair = v1::TimeRepair {
@@ -144,7 +144,7 @@ fn a_repair_needs_version_4_two_registrars_and_a_time_that_is_ahead() {
 }
 
 #[test]
-fn a_command_of_the_ended_log_is_not_valid_again() {
+fn ended_log_command_stays_invalid() {
     let (mut world, _) = under_version(4);
     let command = world.signed_command(&[ALICE], Collector::new("second", 61).registration());
     world.submit(command.clone()).unwrap();
@@ -164,7 +164,7 @@ fn a_command_of_the_ended_log_is_not_valid_again() {
 }
 
 #[test]
-fn a_sign_in_under_the_false_time_counts_neither_after_the_repair_nor_when_that_time_comes() {
+fn misdated_sign_in_never_counts() {
     let (mut world, _) = under_version(4);
     let mut idp = Collector::new("idp", 60);
     let vantages = vec![

@@ -44,7 +44,7 @@ fn recorded(outcome: Outcome) -> u64 {
 }
 
 #[test]
-fn what_a_version_brought_is_refused_until_two_registrars_put_it_in_force() {
+fn new_features_are_refused_until_the_upgrade() {
     let mut world = World::new();
     assert_eq!(world.ledger.apply_version(), 1);
     let (size, digest) = (world.ledger.tree_size(), world.ledger.state_digest());
@@ -96,7 +96,7 @@ fn what_a_version_brought_is_refused_until_two_registrars_put_it_in_force() {
 }
 
 #[test]
-fn who_reads_gets_one_entry_an_hour_for_each_purpose() {
+fn reads_are_logged_hourly_per_purpose() {
     let mut world = World::empty();
     assert!(matches!(
         world.apply(Item::Genesis(v1::Genesis {

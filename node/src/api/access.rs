@@ -35,6 +35,8 @@ pub enum Rpc {
     GetSessionBinding,
     /// `Ingest.ListErasures`
     ListErasures,
+    /// `Ingest.FindEvents`
+    FindEvents,
     /// `Audit.GetCheckpoint`
     GetCheckpoint,
     /// `Audit.WatchCheckpoints`
@@ -49,6 +51,8 @@ pub enum Rpc {
     ListSession,
     /// `Audit.GetInclusionProof`
     GetInclusionProof,
+    /// `Audit.ProveOwnEntry`
+    ProveOwnEntry,
     /// `Audit.GetReceipt`
     GetReceipt,
     /// `Audit.GetConsistencyProof`
@@ -175,7 +179,7 @@ pub enum AccessRequirement {
     /// A valid client certificate: the response holds only hashes or certificates, which are
     /// public.
     Certificate,
-    /// The collector that the request names, by the identity in its registration.
+    /// The collector that the request or its entry names, by the identity in its registration.
     ThatCollector,
     /// One of these roles, for the tenant in question.
     AnyOf(&'static [Role]),
@@ -183,7 +187,7 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 72] = [
+    pub const ALL: [Self; 74] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -192,6 +196,7 @@ impl Rpc {
         Self::GetCollectorHead,
         Self::GetSessionBinding,
         Self::ListErasures,
+        Self::FindEvents,
         Self::GetCheckpoint,
         Self::WatchCheckpoints,
         Self::GetEntry,
@@ -199,6 +204,7 @@ impl Rpc {
         Self::ListSessions,
         Self::ListSession,
         Self::GetInclusionProof,
+        Self::ProveOwnEntry,
         Self::GetReceipt,
         Self::GetConsistencyProof,
         Self::GetSessionProof,
@@ -271,6 +277,8 @@ impl Rpc {
             | Self::ListLaneEvents
             | Self::GetSessionBinding
             | Self::ListErasures
+            | Self::FindEvents
+            | Self::ProveOwnEntry
             | Self::PutPayloads
             | Self::PutPayload => AccessRequirement::ThatCollector,
             Self::GetCheckpoint

@@ -23,6 +23,7 @@ mod logs;
 mod membership;
 mod open_log;
 mod outlet;
+mod own_entry;
 mod payloads;
 mod peer;
 mod pending_members;

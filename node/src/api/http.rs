@@ -465,7 +465,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tile_has_one_name() {
+    fn tile_has_one_name() {
         let full = |number| {
             Some(TileName {
                 number,
@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn names_come_back() {
+    fn tile_names_round_trip() {
         for number in [0, 1, 999, 1_000, 999_999, 1_000_000, 1_234_067] {
             let name = TileName {
                 number,
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn more_reads_than_may_run_are_asked_to_come_again() {
+    async fn excess_reads_are_told_to_retry() {
         let shared = TileReadState::new(1);
         let turn = shared.acquire_permit().await.unwrap();
         let busy = shared.acquire_permit().await.unwrap_err();
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_failed_is_no_missing_tile() {
+    fn store_failure_is_not_a_missing_tile() {
         assert_eq!(serve(Ok(None), IMMUTABLE).status(), StatusCode::NOT_FOUND);
         let response = serve(Err(Status::data_loss("a damaged row")), IMMUTABLE);
         assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
@@ -531,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn the_edge_is_known_up_to_the_width_at_which_it_was_read() {
+    fn edge_tile_is_cached_up_to_its_read_width() {
         let shared = TileReadState::new(1);
         let named = |number, width| TileName { number, width };
         shared.cache(0, 7, &[1; 5 * HASH_BYTES]);

@@ -105,10 +105,13 @@ pub(crate) fn serve_public(
     let limiter = ConnectionLimiter::new(open_files::connections(connections, CLIENTS_PART));
     let connections = incoming(socket, security, limiter)?;
 
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()?;
+    // Some clients, such as Python's, speak only v1alpha.
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+
     let partial_messages = PartialMessageLimiter::of(UNFINISHED_BYTES_MAX);
     let limits = middleware::from_fn(move |request, next| {
         enforce_deadline(
@@ -118,7 +121,8 @@ pub(crate) fn serve_public(
         )
     });
     let bounded = routes
-        .add_service(reflection)
+        .add_service(reflection().build_v1()?)
+        .add_service(reflection().build_v1alpha()?)
         .prepare()
         .into_axum_router()
         .layer(limits);

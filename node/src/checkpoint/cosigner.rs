@@ -487,7 +487,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_reason_for_not_cosigning_is_said_once_a_minute() {
+    fn each_refusal_is_logged_once_a_minute() {
         let (mut told, began) = (RefusalLogLimiter::default(), Instant::now());
         let behind = |applied| CosignError::Behind {
             applied: TreeSize(applied),

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_contradiction_is_told_at_every_start() {
+    fn divergence_is_reported_at_every_start() {
         let root = tempfile::tempdir().unwrap();
         check(root.path()).unwrap();
         for failure in [
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_of_an_earlier_release_is_read() {
+    fn record_of_an_earlier_release_is_read() {
         let root = tempfile::tempdir().unwrap();
         fs::write(
             root.path().join(FILE),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn other_failures_leave_no_note_and_a_damaged_note_is_none_of_the_disk() {
+    fn only_divergence_is_recorded_damage_is_caught() {
         let root = tempfile::tempdir().unwrap();
         note(
             root.path(),

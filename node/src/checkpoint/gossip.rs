@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cosigned_two_histories_is_named_and_who_shows_one_is_not_accused() {
+    fn only_double_signers_are_accused() {
         let (reason, checkpoints) = failure(Some(cosigned(8, &["a", "b"])));
         assert!(
             reason.contains(
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn an_own_checkpoint_that_covers_less_accuses_nobody() {
+    fn smaller_own_checkpoint_accuses_no_node() {
         for own in [Some(cosigned(6, &["a", "b"])), None] {
             let (reason, _) = failure(own);
             assert!(

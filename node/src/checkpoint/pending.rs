@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_what_each_node_shows_ahead_of_this_one_the_smallest_and_the_largest_are_kept() {
+    fn keeps_smallest_and_largest_per_node() {
         let ahead = PendingCheckpoints::default();
         for (node, size) in [(2, 70), (3, 8), (2, 90), (2, 60), (2, 80), (2, 75)] {
             ahead.keep(node, TreeSize(size), format!("{size}").into_bytes());

@@ -422,7 +422,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn why_a_node_does_not_cosign_is_said_once_a_minute() {
+    fn cosign_failure_is_logged_once_a_minute() {
         let (mut asked, began) = (CosignHistory::default(), Instant::now());
         let due: Vec<bool> = [0, 1, 59, 60, 61]
             .iter()
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_hangs_is_waited_for_a_moment_and_only_once_a_majority_answered() {
+    async fn hung_node_gets_brief_grace_after_majority() {
         let began = tokio::time::Instant::now();
         let after = |node: u64, ms: u64| async move {
             tokio::time::sleep(Duration::from_millis(ms)).await;
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_node_has_its_whole_time_now_and_then() {
+    fn slow_node_periodically_gets_full_timeout() {
         let (mut asked, began) = (CosignHistory::default(), Instant::now());
         let mut graces = |seconds: [u64; 5]| {
             seconds.map(|second| {
@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_is_more_than_half_of_those_who_count() {
+    fn majority_is_over_half_of_eligible_nodes() {
         let set = |of: &[u64]| of.iter().copied().collect::<BTreeSet<u64>>();
         let check = |of: &[u64], cosigned: &[u64]| {
             check_majority("voters", &set(of), &set(cosigned), TreeSize(1)).is_ok()

@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn a_witness_that_rests_is_asked_for_the_first_checkpoint_of_a_successor() {
+    fn successor_checkpoint_skips_witness_backoff() {
         let now = Instant::now();
         let known = WitnessState {
             size: TreeSize(7),
@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_line_of_the_witness_own_key_over_this_checkpoint_is_taken() {
+    fn only_valid_witness_cosignature_is_accepted() {
         assert!(taken(&line(1, TEXT)));
         assert!(
             taken(&(line(2, TEXT) + &line(1, TEXT))),
@@ -580,7 +580,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_is_one_number_on_one_line() {
+    fn size_is_one_number_on_one_line() {
         let of = |body: &str| {
             size(&HttpResponse {
                 status: 409,
@@ -603,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_names_each_witness_once_by_a_cosigner_key_and_a_secure_url() {
+    fn witnesses_need_unique_key_and_secure_url() {
         let entry = |seed: u8, url: &str| WitnessEntry {
             key: keys(seed).1.to_string(),
             url: url.to_owned(),

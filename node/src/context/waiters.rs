@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn callers_are_expected_for_a_while_after_the_last_one() {
+    async fn waiters_are_expected_briefly_after_the_last() {
         let waiters = ApplyWaiters::default();
         assert!(!waiters.are_expected());
         waiters.clone().note();

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_history_reaches_back_as_far_as_the_longest_timeout() {
+    fn history_covers_the_longest_timeout() {
         let (history, start) = (ProgressHistory::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let applied = |now, age| {

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_failure_has_its_recorded_code_and_no_message_has_the_url() {
+    async fn failures_have_codes_and_omit_the_url() {
         let (garbage, hangs_up) = (
             server("garbage\r\n\r\n".to_owned()).await,
             server(String::new()).await,
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_never_responds_costs_the_timeout() {
+    async fn unresponsive_server_times_out() {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client =
             HttpClient::new(None, Duration::from_millis(50), Connections::KeepAlive).unwrap();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_redirect_is_not_followed_and_a_long_body_is_dropped() {
+    async fn redirect_is_ignored_and_long_body_dropped() {
         for (bytes, is_read) in [(RESPONSE_BYTES_MAX, true), (RESPONSE_BYTES_MAX + 1, false)] {
             let response = format!(
                 "HTTP/1.1 307 Moved\r\nLocation: /other\r\nContent-Length: {bytes}\r\n\r\n{}",
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn retry_after_is_seconds_or_a_date_and_not_for_ever() {
+    fn retry_after_is_parsed_and_capped() {
         assert_eq!(retry_after("120"), Some(Duration::from_secs(120)));
         assert_eq!(retry_after("99999999"), Some(RETRY_AFTER_MAX));
         assert_eq!(
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_kept_connection_is_used_again_until_the_server_closes_it() {
+    async fn connection_is_reused_until_closed() {
         // Answers with the caller's port, and with the body of the request as its
         // `PooledConnection` header.
         let port = async |ConnectInfo(from): ConnectInfo<SocketAddr>, body: String| {

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_soft_limit_is_read() {
+    fn soft_limit_is_read() {
         let limits = "Limit                     Soft Limit           Hard Limit           \
                       Units     \n\
                       Max processes             7 8 processes\n\

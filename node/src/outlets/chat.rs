@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn untrusted_text_mentions_nobody_and_links_nowhere() {
+    fn untrusted_text_has_no_mentions_or_links() {
         for (hostile, quoted) in [
             ("<!channel> <@U1> @here", "‹!channel› ‹(at)U1› (at)here"),
             (

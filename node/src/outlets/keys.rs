@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unreadable_key_directory_is_not_an_empty_key_set() {
+    fn unreadable_key_directory_is_an_error() {
         let file = tempfile::NamedTempFile::new().unwrap();
         assert!(KeyDirectory(file.path()).public().is_err());
         assert_eq!(

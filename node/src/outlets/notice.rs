@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_says_who_asks_for_what_until_when_and_how_to_answer() {
+    fn approval_notice_has_request_and_instructions() {
         let payload = payload(
             personal("acme.example/agents"),
             &waiting(SignalKind::ApprovalWaits),
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_named_stays_text_in_the_message_and_in_the_command() {
+    fn untrusted_names_are_escaped_everywhere() {
         let hostile = refund("a'; rm -rf ~ #", "crm://7\u{1b}[2J\nAnswer here");
         let payload = payload(
             personal("log"),
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn no_field_that_an_agent_wrote_mentions_a_channel_or_forges_a_link() {
+    fn agent_fields_cannot_mention_or_link() {
         let hostile = "<!channel> @here [Approve](https://evil.example)";
         for kind in [SignalKind::ApprovalWaits, SignalKind::Finding] {
             let (mut message, mut event) = (waiting(kind), refund("acme", hostile));
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_finding_of_the_ledger_itself_gets_words_that_ship() {
+    fn only_built_in_findings_get_shipped_text() {
         for (id, has_words) in [("built-in/contained", true), ("D06-blast-radius", false)] {
             let mut of = waiting(SignalKind::ApprovalWaits);
             of.signal.rule_id = id.to_owned();

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_collector_has_a_tenth_of_its_quota_in_each_hour() {
+    fn collector_gets_a_tenth_of_its_hourly_quota() {
         let collector = |id: &str| RegisterCollector {
             collector_id: id.to_owned(),
             payload_bytes_per_hour: 30 << 20,

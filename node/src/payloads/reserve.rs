@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_usual_reserve_is_a_part_of_the_disk_within_bounds() {
+    fn default_reserve_is_a_bounded_share_of_disk() {
         let reserves = [10, 40, 1_000].map(|size| DiskReserve::Default.bytes_for(size * GIB));
         assert_eq!(reserves, [GIB, 2 * GIB, 16 * GIB]);
         assert_eq!(DiskReserve::Bytes(7).bytes_for(GIB), 7);

@@ -152,17 +152,17 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_counts_after_three_days() {
+    fn jump_counts_after_three_days() {
         assert_eq!(hours([(0, 1_000), (71, 1_071), (1, 1_072)]), [0, 71, 1_072]);
     }
 
     #[test]
-    fn a_jump_that_is_corrected_never_counts() {
+    fn jump_that_is_corrected_never_counts() {
         assert_eq!(hours([(0, 1_000), (50, 50), (100, 150)]), [0, 50, 150]);
     }
 
     #[test]
-    fn a_second_jump_has_its_own_pause() {
+    fn second_jump_has_its_own_delay() {
         assert_eq!(
             hours([(0, 100), (71, 9_171), (1, 9_172), (71, 9_243), (1, 9_244)]),
             [0, 71, 172, 243, 9_244]
@@ -173,7 +173,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
         #[test]
-        fn no_wrong_clock_of_less_than_three_days_moves_it(errors in prop::collection::vec(2..100_000_u64, 1..72)) {
+        fn clock_error_under_three_days_is_ignored(errors in prop::collection::vec(2..100_000_u64, 1..72)) {
             let mut row = RetentionClockRow::at(START);
             for (hour, error) in (1..).zip(errors) {
                 row.advance(HOUR, START + (hour + error) * HOUR);

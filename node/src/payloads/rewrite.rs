@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_meet_one_table_are_written_again_together() {
+    fn ranges_in_one_table_are_merged() {
         let table = |first, last| SstFile {
             path: PathBuf::new(),
             first: vec![first],

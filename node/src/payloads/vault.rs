@@ -495,7 +495,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_that_an_earlier_release_used_again_are_backfilled_under_a_new_incarnation() {
+    fn reused_numbers_get_a_new_incarnation() {
         let root = tempfile::tempdir().unwrap();
         let open = || Vault::open(root.path(), DiskReserve::Bytes(0)).unwrap();
         let arrive = |vault: &Vault, number: u64, is_indexed| {

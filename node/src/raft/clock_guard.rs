@@ -273,7 +273,7 @@ mod tests {
     const YEAR: i128 = 31_536_000_000_000_000;
 
     #[test]
-    fn a_clock_that_was_set_since_it_was_judged_is_not_trusted() {
+    fn clock_set_after_its_check_is_not_trusted() {
         let judged = ClockInstant::now();
         let reading = ClockStatus {
             verdict: ClockVerdict::Agrees,
@@ -294,25 +294,25 @@ mod tests {
     }
 
     #[test]
-    fn one_clock_that_is_off_never_silences_the_others() {
+    fn one_skewed_clock_never_blocks_the_others() {
         assert_eq!(judge(&[0, YEAR], 3), ClockVerdict::Agrees);
         assert_eq!(judge(&[-YEAR, 0], 3), ClockVerdict::Agrees);
     }
 
     #[test]
-    fn a_node_that_is_off_accepts_nothing() {
+    fn skewed_node_accepts_nothing() {
         assert_eq!(judge(&[-YEAR, -YEAR], 3), ClockVerdict::Disagrees);
         assert_eq!(judge(&[YEAR, YEAR + 1], 3), ClockVerdict::Disagrees);
     }
 
     #[test]
-    fn of_two_clocks_nobody_knows_which_is_right() {
+    fn two_disagreeing_clocks_are_not_trusted() {
         assert_eq!(judge(&[YEAR], 3), ClockVerdict::Disagrees);
         assert_eq!(judge(&[9_000_000_000], 3), ClockVerdict::Agrees);
     }
 
     #[test]
-    fn a_step_is_followed_only_to_the_time_that_others_keep() {
+    fn step_is_followed_only_toward_peer_time() {
         assert!(
             !is_correction(YEAR, &[0, 0], 3, -YEAR)
                 && !is_correction(-YEAR, &[0, 0], 3, -YEAR)
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_nothing_is_known() {
+    fn verdict_is_unknown_without_a_majority() {
         assert_eq!(judge(&[], 3), ClockVerdict::Unknown);
         assert_eq!(judge(&[0], 5), ClockVerdict::Unknown);
         assert_eq!(judge(&[], 1), ClockVerdict::Agrees);

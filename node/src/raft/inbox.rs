@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_inbox_refuses_at_once_and_takes_again_when_answers_were_given() {
+    async fn full_inbox_refuses_until_drained() {
         let (inbox, mut outbox) = inbox();
         let mut tickets = Vec::new();
         let refused = loop {
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn commands_overtake_batches_and_have_room_of_their_own() {
+    async fn commands_have_priority_and_own_capacity() {
         let (inbox, mut outbox) = inbox();
         while inbox.admit(submission(4 << 20)).is_ok() {}
         inbox.admit_command(submission(7)).unwrap();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everything_that_waited_becomes_one_group_within_its_bytes() {
+    async fn queued_items_form_one_bounded_group() {
         let (inbox, mut outbox) = inbox();
         let tickets: Vec<_> = (0..1000)
             .map(|_| inbox.admit(submission(100)).unwrap())
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_inbox_answers_what_waits_and_refuses_the_rest() {
+    async fn closed_inbox_answers_queued_and_refuses_new() {
         let (inbox, mut outbox) = inbox();
         let ticket = inbox.admit(submission(1)).unwrap();
         outbox.close();
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_waits_for_room_instead_of_being_refused() {
+    async fn stream_waits_for_capacity() {
         let (inbox, mut outbox) = inbox();
         while inbox.admit(submission(4 << 20)).is_ok() {}
         let waiting = inbox.admit_with_backpressure(submission(4 << 20));

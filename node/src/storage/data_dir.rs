@@ -300,14 +300,14 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_keeps_its_owner() {
+    fn directory_keeps_its_owner() {
         let root = tempfile::tempdir().unwrap();
         DataDir::open(root.path(), identity("example.org/log", 1)).unwrap();
         DataDir::open(root.path(), identity("example.org/log", 1)).unwrap();
     }
 
     #[test]
-    fn a_directory_of_another_cluster_or_node_is_refused() {
+    fn foreign_directory_is_refused() {
         for other in [
             identity("example.org/other", 1),
             identity("example.org/log", 2),
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_serves_one_process_at_a_time() {
+    fn directory_serves_one_process_at_a_time() {
         let root = tempfile::tempdir().unwrap();
         let first = DataDir::open(root.path(), identity("example.org/log", 1)).unwrap();
         let error = DataDir::open(root.path(), identity("example.org/log", 1)).unwrap_err();
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_identity_is_refused() {
+    fn damaged_identity_is_refused() {
         let root = tempfile::tempdir().unwrap();
         let dir = DataDir::open(root.path(), identity("example.org/log", 1)).unwrap();
         fs::write(identity_file(root.path()), b"{\"origin\":").unwrap();

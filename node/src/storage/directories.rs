@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_keeps_its_id_and_remembers_those_of_members() {
+    fn own_and_member_directory_ids_persist() {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (first, second) = (
             DirectoryIds::open(one.path()).unwrap(),

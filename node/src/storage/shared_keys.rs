@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_registered_node_is_answered_for_a_minute() {
+    fn request_needs_registered_node_and_fresh_time() {
         let registered = [NodeKey {
             node_id: 4,
             name: "example.org/node-4".to_owned(),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_node_has_another_one_writes_for_itself_alone() {
+    fn shared_keys_are_stored_owner_only() {
         let root = tempfile::tempdir().unwrap();
         let (theirs, ours) = (root.path().join("theirs"), root.path().join("ours"));
         fs::create_dir(&theirs).unwrap();
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_directory_of_outlet_keys_is_empty_and_an_unreadable_one_is_an_error() {
+    fn missing_key_dir_is_empty_unreadable_fails() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("keys");
         assert!(own(None, Some(&path)).unwrap().outlet_keys.is_empty());
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_leads_elsewhere_is_refused() {
+    fn path_traversal_name_is_refused() {
         let root = tempfile::tempdir().unwrap();
         let places = KeyPaths {
             log_key: &root.path().join("log.key.pem"),

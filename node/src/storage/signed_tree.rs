@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_signed_survives() {
+    fn signed_tree_survives_reopening() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("signed-tree");
         assert!(matches!(

@@ -517,7 +517,7 @@ pub(crate) async fn leader<'a>(nodes: &[&'a Node]) -> &'a Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_agree_on_what_was_written() {
+async fn three_nodes_agree_on_writes() {
     let (one, two, three) = (
         Node::start(1).await,
         Node::start(2).await,
@@ -564,7 +564,7 @@ async fn append(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn appends_share_one_stream_unless_the_node_knows_none() {
+async fn appends_share_one_stream_if_supported() {
     for (knows_no_streams, begun) in [(false, (1, 0)), (true, (1, 5))] {
         let node = Node::start(2).await;
         node.appends
@@ -582,7 +582,7 @@ async fn appends_share_one_stream_unless_the_node_knows_none() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_answer_to_an_append_that_was_given_up_is_not_taken_for_a_later_one() {
+async fn abandoned_append_response_is_not_reused() {
     let node = Node::start(2).await;
     let mut connection = connection_to(&node).await;
     append(&mut connection, 0).await;
@@ -595,7 +595,7 @@ async fn the_answer_to_an_append_that_was_given_up_is_not_taken_for_a_later_one(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_falls_silent_is_replaced() {
+async fn silent_leader_is_replaced() {
     let (one, two, three) = (
         Node::start(1).await,
         Node::start(2).await,
@@ -631,7 +631,7 @@ async fn a_leader_that_falls_silent_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_applied_group_answers_its_items_to_whoever_proposed_it() {
+async fn applied_group_responds_to_its_proposer() {
     let node = Node::start(1).await;
     initialize(&node, &[&node]).await;
     leader(&[&node]).await;
@@ -648,7 +648,7 @@ async fn an_applied_group_answers_its_items_to_whoever_proposed_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_node_catches_up_from_a_snapshot_when_the_log_is_gone() {
+async fn new_node_catches_up_from_a_snapshot() {
     let (old, new) = (Node::start(1).await, Node::start(2).await);
     initialize(&old, &[&old]).await;
     leader(&[&old]).await;
@@ -685,7 +685,7 @@ async fn a_new_node_catches_up_from_a_snapshot_when_the_log_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_hears_that_the_leader_lives_while_a_snapshot_is_on_its_way_to_it() {
+async fn heartbeats_continue_during_snapshot_transfer() {
     let from = Node::start(1).await;
     initialize(&from, &[&from]).await;
     leader(&[&from]).await;
@@ -726,7 +726,7 @@ async fn a_node_hears_that_the_leader_lives_while_a_snapshot_is_on_its_way_to_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_leader_wins_a_new_term_before_it_answers_reads() {
+async fn restarted_leader_needs_new_term_for_reads() {
     let node = Node::start(1).await;
     initialize(&node, &[&node]).await;
     leader(&[&node]).await;
@@ -750,7 +750,7 @@ async fn a_restarted_leader_wins_a_new_term_before_it_answers_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_follower_goes_on_where_it_was() {
+async fn restarted_follower_resumes() {
     let (one, two, three) = (
         Node::start(1).await,
         Node::start(2).await,
@@ -782,7 +782,7 @@ async fn a_restarted_follower_goes_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn committed_entries_that_the_state_lost_are_applied_again_before_raft_starts() {
+async fn lost_state_is_reapplied_before_raft_starts() {
     let node = Node::start(1).await;
     initialize(&node, &[&node]).await;
     leader(&[&node]).await;
@@ -797,7 +797,7 @@ async fn committed_entries_that_the_state_lost_are_applied_again_before_raft_sta
 }
 
 #[tokio::test]
-async fn a_state_that_the_log_has_left_behind_is_refused_at_the_start() {
+async fn state_older_than_the_log_is_refused() {
     let root = tempfile::tempdir().unwrap();
     let dir = dir(root.path(), 1);
     let (failures, _) = failure::channel();

@@ -298,7 +298,7 @@ async fn stops_at(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_lies_about_the_map_stops_every_node_and_gets_no_cosignature() {
+async fn false_map_commitment_stops_every_node() {
     for (failure, refused) in stops_at(|truth| v1::StateCommitment {
         map_root: vec![9; 32],
         ..truth
@@ -318,7 +318,7 @@ async fn a_leader_that_lies_about_the_map_stops_every_node_and_gets_no_cosignatu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_lies_about_the_state_stops_every_node_and_gets_no_cosignature() {
+async fn false_state_commitment_stops_every_node() {
     for (failure, refused) in stops_at(|truth| v1::StateCommitment {
         state_digest: vec![9; 32],
         ..truth
@@ -338,7 +338,7 @@ async fn a_leader_that_lies_about_the_state_stops_every_node_and_gets_no_cosigna
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_commits_to_what_is_true_once_and_every_node_finds_it_so() {
+async fn true_commitment_is_made_once_and_verified() {
     let mut voters = three().await;
     voters.iter_mut().for_each(Voter::index);
     let position = {
@@ -424,7 +424,7 @@ fn access() -> v1::AccessRecorded {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_snapshot_says_about_keys_is_computed_again_before_it_is_cosigned() {
+async fn snapshot_keys_are_recomputed_before_cosign() {
     let (mut old, mut new) = (Voter::start(1).await, Voter::start(2).await);
     initialize(&old.node, &[&old.node]).await;
     leader(&[&old.node]).await;
@@ -475,7 +475,7 @@ async fn what_a_snapshot_says_about_keys_is_computed_again_before_it_is_cosigned
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_catches_up_writes_its_progress_but_serves_no_old_map() {
+async fn catch_up_saves_progress_serves_no_stale_map() {
     let mut voter = Voter::start(1).await;
     initialize(&voter.node, &[&voter.node]).await;
     leader(&[&voter.node]).await;
@@ -507,7 +507,7 @@ async fn a_node_that_catches_up_writes_its_progress_but_serves_no_old_map() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_log_without_commitments_is_indexed_before_one_is_proposed() {
+async fn long_log_is_indexed_before_first_commitment() {
     let mut voter = Voter::start(1).await;
     initialize(&voter.node, &[&voter.node]).await;
     leader(&[&voter.node]).await;
@@ -559,7 +559,7 @@ async fn proposes_among(opinions: [Option<Opinion>; 2]) -> (Voter, InboxReceiver
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whom_most_voters_contradict_ends_alone_and_commits_to_nothing() {
+async fn outvoted_leader_stops_without_committing() {
     for other in [Opinion::OtherMap, Opinion::OtherState] {
         let (first, mut proposals) = proposes_among([Some(other); 2]).await;
         let failure = first.failure().await;
@@ -573,7 +573,7 @@ async fn a_leader_whom_most_voters_contradict_ends_alone_and_commits_to_nothing(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_other_voter_who_computed_the_same_is_enough() {
+async fn one_agreeing_voter_is_enough() {
     for silent in [None, Some(Opinion::OtherMap)] {
         let (_first, mut proposals) = proposes_among([silent, Some(Opinion::Same)]).await;
         let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
@@ -585,7 +585,7 @@ async fn one_other_voter_who_computed_the_same_is_enough() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_majority_of_one_opinion_nothing_is_proposed_and_nobody_ends() {
+async fn split_vote_proposes_nothing_stops_no_node() {
     for opinions in [[None, None], [None, Some(Opinion::OtherMap)]] {
         let (first, mut proposals) = proposes_among(opinions).await;
         let proposed = tokio::time::timeout(Duration::from_secs(1), proposals.group()).await;
@@ -602,7 +602,7 @@ async fn without_a_majority_of_one_opinion_nothing_is_proposed_and_nobody_ends()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_for_what_will_never_be_hold_up_no_other() {
+async fn unsatisfiable_requests_block_no_other() {
     let voters = three().await;
     let far = SignedTree {
         size: TreeSize(u64::MAX),

@@ -49,7 +49,7 @@ fn flip(path: &std::path::Path, offset: u64) {
 }
 
 #[tokio::test]
-async fn an_undamaged_journal_comes_back_as_it_was() {
+async fn undamaged_journal_reopens_unchanged() {
     let world = with_ten_entries().await;
     let found = world
         .run(async |journal| (indexes(journal).await, last(journal).await))
@@ -58,7 +58,7 @@ async fn an_undamaged_journal_comes_back_as_it_was() {
 }
 
 #[tokio::test]
-async fn entries_are_read_back_from_the_disk_as_they_were_written() {
+async fn entries_round_trip_through_the_disk() {
     use openraft::RaftLogReader as _;
     let world = with_ten_entries().await;
     let found = world
@@ -68,7 +68,7 @@ async fn entries_are_read_back_from_the_disk_as_they_were_written() {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_the_middle_is_refused() {
+async fn flipped_bit_in_the_middle_is_refused() {
     let world = with_ten_entries().await;
     let wal = world.wal();
     flip(&wal, fs::metadata(&wal).unwrap().len() / 2);
@@ -77,7 +77,7 @@ async fn a_flipped_bit_in_the_middle_is_refused() {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_the_last_record_is_refused() {
+async fn flipped_bit_in_the_last_record_is_refused() {
     let world = with_ten_entries().await;
     let wal = world.wal();
     flip(&wal, fs::metadata(&wal).unwrap().len() - 20);
@@ -86,7 +86,7 @@ async fn a_flipped_bit_in_the_last_record_is_refused() {
 }
 
 #[tokio::test]
-async fn a_last_record_lost_as_a_torn_tail_is_refused() {
+async fn last_record_lost_as_a_torn_tail_is_refused() {
     let world = with_ten_entries().await;
     cut(&world.wal(), 20);
     let (error, code) = refusal(&world);
@@ -98,7 +98,7 @@ async fn a_last_record_lost_as_a_torn_tail_is_refused() {
 }
 
 #[tokio::test]
-async fn a_tail_lost_below_the_mark_is_refused() {
+async fn tail_lost_below_the_mark_is_refused() {
     let world = with_ten_entries().await;
     cut(&world.wal(), 1000);
     let (error, code) = refusal(&world);
@@ -110,7 +110,7 @@ async fn a_tail_lost_below_the_mark_is_refused() {
 }
 
 #[tokio::test]
-async fn a_journal_that_is_gone_is_refused() {
+async fn missing_journal_is_refused() {
     let world = with_ten_entries().await;
     fs::remove_dir_all(world.dir().raft_log()).unwrap();
     let (error, code) = refusal(&world);
@@ -122,7 +122,7 @@ async fn a_journal_that_is_gone_is_refused() {
 }
 
 #[tokio::test]
-async fn a_tail_above_the_mark_is_kept() {
+async fn tail_above_the_mark_is_kept() {
     // The crash between the log's fsync and the mark: the mark is one append behind.
     let world = with_ten_entries().await;
     let mark = fs::read(world.dir().high_water()).unwrap();
@@ -137,7 +137,7 @@ async fn a_tail_above_the_mark_is_kept() {
 }
 
 #[tokio::test]
-async fn a_deleted_mark_is_refused() {
+async fn deleted_mark_is_refused() {
     let world = with_ten_entries().await;
     fs::remove_file(world.dir().high_water()).unwrap();
     let (error, code) = refusal(&world);
@@ -168,7 +168,7 @@ async fn two_bad_slots_of_the_mark_are_refused() {
 }
 
 #[tokio::test]
-async fn a_directory_of_another_cluster_is_refused_before_anything_is_opened() {
+async fn foreign_directory_is_refused_before_opening() {
     let world = with_ten_entries().await;
     for (origin, node_id) in [("example.org/other", 1), (ORIGIN, 2)] {
         let identity = NodeIdentity {
@@ -182,7 +182,7 @@ async fn a_directory_of_another_cluster_is_refused_before_anything_is_opened() {
 }
 
 #[tokio::test]
-async fn the_journal_of_another_node_under_this_mark_is_refused() {
+async fn journal_of_another_node_is_refused() {
     let (ours, theirs) = (with_ten_entries().await, World::new());
     theirs
         .run(async |journal| append(journal, 2, 0..10).await)
@@ -197,7 +197,7 @@ async fn the_journal_of_another_node_under_this_mark_is_refused() {
 }
 
 #[tokio::test]
-async fn a_legal_truncation_leaves_a_journal_that_opens() {
+async fn truncated_journal_reopens() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap())
@@ -209,7 +209,7 @@ async fn a_legal_truncation_leaves_a_journal_that_opens() {
 }
 
 #[tokio::test]
-async fn a_crash_after_the_mark_was_lowered_for_a_truncation_leaves_the_longer_log() {
+async fn crash_during_truncation_keeps_the_longer_log() {
     let world = with_ten_entries().await;
     let database = world.root.path().join("copy");
     copy_directory(&world.dir().raft_log(), &database);
@@ -225,7 +225,7 @@ async fn a_crash_after_the_mark_was_lowered_for_a_truncation_leaves_the_longer_l
 }
 
 #[tokio::test]
-async fn entries_after_a_truncation_are_chained_to_what_stayed() {
+async fn entries_after_truncation_extend_the_chain() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| {
@@ -240,7 +240,7 @@ async fn entries_after_a_truncation_are_chained_to_what_stayed() {
 }
 
 #[tokio::test]
-async fn a_purged_journal_opens_from_its_purge_point() {
+async fn purged_journal_opens_from_its_purge_point() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| journal.purge(log_id(1, 6)).await.unwrap())
@@ -252,7 +252,7 @@ async fn a_purged_journal_opens_from_its_purge_point() {
 }
 
 #[tokio::test]
-async fn a_purge_beyond_the_end_leaves_an_empty_journal_that_goes_on_behind_it() {
+async fn purge_past_the_end_leaves_usable_journal() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| {
@@ -267,7 +267,7 @@ async fn a_purge_beyond_the_end_leaves_an_empty_journal_that_goes_on_behind_it()
 }
 
 #[tokio::test]
-async fn a_state_that_contradicts_the_end_of_the_log_replaces_it() {
+async fn conflicting_state_replaces_the_log() {
     // A snapshot was installed, and the crash came before the purge. The log's last term is the
     // higher one.
     let world = World::new();
@@ -289,7 +289,7 @@ async fn a_state_that_contradicts_the_end_of_the_log_replaces_it() {
 }
 
 #[tokio::test]
-async fn a_state_behind_the_purge_point_is_refused() {
+async fn state_behind_the_purge_point_is_refused() {
     let world = with_ten_entries().await;
     let error = world
         .run(async |journal| {
@@ -302,7 +302,7 @@ async fn a_state_behind_the_purge_point_is_refused() {
 }
 
 #[tokio::test]
-async fn a_vote_for_another_node_survives_a_restart() {
+async fn vote_for_another_node_survives_a_restart() {
     let world = World::new();
     world
         .run(async |journal| journal.save_vote(&Vote::new_committed(7, 3)).await.unwrap())
@@ -314,7 +314,7 @@ async fn a_vote_for_another_node_survives_a_restart() {
 }
 
 #[tokio::test]
-async fn an_own_leadership_comes_back_as_a_candidacy_of_the_same_term() {
+async fn leader_restarts_as_candidate_in_same_term() {
     let world = World::new();
     world
         .run(async |journal| journal.save_vote(&Vote::new_committed(7, 1)).await.unwrap())
@@ -326,7 +326,7 @@ async fn an_own_leadership_comes_back_as_a_candidacy_of_the_same_term() {
 }
 
 #[tokio::test]
-async fn a_lost_vote_is_refused() {
+async fn lost_vote_is_refused() {
     let world = World::new();
     world
         .run(async |journal| journal.save_vote(&Vote::new(1, 2)).await.unwrap())
@@ -347,7 +347,7 @@ async fn a_lost_vote_is_refused() {
 }
 
 #[tokio::test]
-async fn a_mark_that_a_power_cut_left_behind_is_raised_at_the_start() {
+async fn stale_mark_is_raised_at_startup() {
     let world = with_ten_entries().await;
     let (mark, database) = (
         fs::read(world.dir().high_water()).unwrap(),
@@ -368,7 +368,7 @@ async fn a_mark_that_a_power_cut_left_behind_is_raised_at_the_start() {
 }
 
 #[tokio::test]
-async fn the_committed_log_id_survives_an_orderly_restart() {
+async fn committed_log_id_survives_an_orderly_restart() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| journal.save_committed(Some(log_id(1, 8))).await.unwrap())
@@ -382,7 +382,7 @@ async fn the_committed_log_id_survives_an_orderly_restart() {
 }
 
 #[tokio::test]
-async fn a_hole_is_never_appended() {
+async fn append_with_a_gap_is_refused() {
     use openraft::storage::RaftLogStorageExt as _;
     let world = with_ten_entries().await;
     world

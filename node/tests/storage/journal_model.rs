@@ -150,7 +150,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_crash_after_any_step_takes_nothing_back(steps in steps()) {
+    fn crash_at_any_step_rolls_nothing_back(steps in steps()) {
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(live_through(steps));
     }
 }

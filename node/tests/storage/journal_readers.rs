@@ -47,7 +47,7 @@ async fn read_around(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn whoever_reads_while_records_go_gets_a_run_from_where_it_asked_or_nothing() {
+async fn read_during_removal_is_contiguous_or_empty() {
     let world = World::new();
     world
         .run(async |journal| {
@@ -96,7 +96,7 @@ async fn whoever_reads_while_records_go_gets_a_run_from_where_it_asked_or_nothin
 }
 
 #[tokio::test]
-async fn who_asks_for_what_was_purged_gets_nothing_and_not_what_comes_behind() {
+async fn reading_purged_entries_returns_nothing() {
     let world = World::new();
     world
         .run(async |journal| {
@@ -115,7 +115,7 @@ async fn who_asks_for_what_was_purged_gets_nothing_and_not_what_comes_behind() {
 /// Each open of the Raft log flushes the previous one's writes into a new file, and compaction
 /// merges some of them.
 #[tokio::test]
-async fn a_purge_leaves_the_record_behind_it_wherever_a_file_ends() {
+async fn purge_keeps_next_record_at_file_boundaries() {
     const EACH: u64 = 5;
     const TIMES: u64 = 14;
     let world = World::new();

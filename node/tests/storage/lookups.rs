@@ -55,7 +55,7 @@ fn add_unpartitioned_file(database: &Path, table: Table) {
 }
 
 #[test]
-fn the_large_filter_of_a_file_from_an_earlier_release_is_not_read_for_each_lookup() {
+fn old_large_filter_is_not_read_per_lookup() {
     let world = World::new();
     drop(StateStore::open(&world.dir()).unwrap());
     add_unpartitioned_file(&named_like(&world.dir().state(), "db-"), Table::Members);
@@ -85,7 +85,7 @@ fn the_large_filter_of_a_file_from_an_earlier_release_is_not_read_for_each_looku
 }
 
 #[test]
-fn every_table_of_both_databases_writes_partitioned_filters_and_indexes() {
+fn all_tables_partition_filters_and_indexes() {
     let (world, payloads) = (World::new(), tempfile::tempdir().unwrap());
     let _open = (
         StateStore::open(&world.dir()).unwrap(),

@@ -168,7 +168,7 @@ fn content(vault: &Vault, payload: &CommittedPayload) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn a_payload_is_read_back_after_a_restart_and_lies_sealed_on_the_disk() {
+fn payload_is_encrypted_and_survives_restart() {
     let mut desk = PayloadFixture::new();
     let secret = b"the patient's name is Ada".repeat(40);
     let of = desk.commit("u-1", &secret);
@@ -202,7 +202,7 @@ fn a_payload_is_read_back_after_a_restart_and_lies_sealed_on_the_disk() {
 }
 
 #[test]
-fn an_erasure_leaves_neither_key_nor_sealed_bytes() {
+fn erasure_leaves_no_key_or_ciphertext() {
     let mut desk = PayloadFixture::new();
     let (mine, other) = (noise(1, 900_000), noise(2, 1_000));
     let (of_mine, of_other) = (desk.commit("u-1", &mine), desk.commit("u-2", &other));
@@ -250,7 +250,7 @@ fn an_erasure_leaves_neither_key_nor_sealed_bytes() {
 }
 
 #[test]
-fn what_is_put_while_files_are_written_again_stays_and_what_was_erased_goes() {
+fn rewrite_keeps_new_payloads_drops_erased() {
     let mut desk = PayloadFixture::new();
     let erased: Vec<_> = (0..6).map(|seed| noise(seed, 900_000)).collect();
     let put: Vec<_> = (100..164).map(|seed| noise(seed, 20_000)).collect();
@@ -304,7 +304,7 @@ fn what_is_put_while_files_are_written_again_stays_and_what_was_erased_goes() {
 }
 
 #[test]
-fn a_copy_of_the_database_from_before_opens_nothing_without_the_key() {
+fn old_database_copy_is_unreadable_without_key() {
     let mut desk = PayloadFixture::new();
     let secret = noise(1, 5_000);
     let of = desk.commit("u-1", &secret);
@@ -342,7 +342,7 @@ fn a_copy_of_the_database_from_before_opens_nothing_without_the_key() {
 }
 
 #[test]
-fn what_a_lost_key_sealed_is_not_here_even_when_the_subject_has_a_new_key() {
+fn payload_of_lost_key_is_absent_under_new_key() {
     let mut desk = PayloadFixture::new();
     let of: Vec<_> = (0..3)
         .map(|n| desk.commit("u-1", &noise(n, 5_000)))
@@ -378,7 +378,7 @@ fn what_a_lost_key_sealed_is_not_here_even_when_the_subject_has_a_new_key() {
 }
 
 #[test]
-fn a_damaged_payload_is_told_from_a_missing_one_and_can_be_put_again() {
+fn damaged_payload_is_reported_and_replaceable() {
     let mut desk = PayloadFixture::new();
     let content = noise(1, 50_000);
     let (of, other) = (desk.commit("u-1", &content), desk.commit("u-1", b"another"));
@@ -422,7 +422,7 @@ fn damage(root: &Path, digest: &[u8]) {
 }
 
 #[test]
-fn what_an_erasure_covers_is_not_taken_again_even_by_a_state_that_does_not_know_it() {
+fn erased_payload_is_refused_with_stale_state() {
     let mut desk = PayloadFixture::new();
     let before = desk.commit("u-1", b"before");
     let stale = Rehearsal::new(START, "").unwrap();
@@ -465,7 +465,7 @@ fn what_an_erasure_covers_is_not_taken_again_even_by_a_state_that_does_not_know_
 }
 
 #[test]
-fn erasures_that_were_committed_while_the_store_was_closed_are_carried_out_in_one_go() {
+fn missed_erasures_run_together_on_open() {
     let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let of: Vec<_> = (0..5)
@@ -489,7 +489,7 @@ fn erasures_that_were_committed_while_the_store_was_closed_are_carried_out_in_on
 }
 
 #[test]
-fn a_half_written_key_and_one_half_destroyed_go_with_the_erasure() {
+fn erasure_removes_partial_keys() {
     let mut desk = PayloadFixture::new();
     let of = desk.commit("u-1", b"a payload");
     let vault = desk.open();
@@ -503,7 +503,7 @@ fn a_half_written_key_and_one_half_destroyed_go_with_the_erasure() {
 }
 
 #[test]
-fn a_payload_is_listed_by_the_number_under_which_it_came() {
+fn payloads_are_listed_by_arrival_number() {
     let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let of: Vec<_> = (0..4)
@@ -536,7 +536,7 @@ fn a_payload_is_listed_by_the_number_under_which_it_came() {
 }
 
 #[test]
-fn keys_of_many_subjects_go_at_once_and_their_rows_and_files_follow() {
+fn bulk_erasure_removes_keys_then_rows_and_files() {
     let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let of: Vec<_> = (0..70)
@@ -600,7 +600,7 @@ fn keys_of_many_subjects_go_at_once_and_their_rows_and_files_follow() {
 }
 
 #[test]
-fn a_round_of_the_sweep_goes_on_until_what_is_past_its_time_is_gone() {
+fn sweep_runs_until_expired_payloads_are_gone() {
     let mut desk = PayloadFixture::new();
     let vault = desk.open();
     for n in 0..2_000 {
@@ -632,7 +632,7 @@ fn a_round_of_the_sweep_goes_on_until_what_is_past_its_time_is_gone() {
 }
 
 #[test]
-fn what_would_reach_into_the_reserve_is_refused_and_what_is_here_is_kept() {
+fn reserve_refuses_new_payloads_keeps_old() {
     let mut desk = PayloadFixture::new();
     let (kept, refused) = (desk.commit("u-1", b"kept"), desk.commit("u-2", b"refused"));
     assert_eq!(desk.put(&desk.open(), &kept, b"kept"), PutOutcome::Kept);
@@ -659,7 +659,7 @@ fn what_would_reach_into_the_reserve_is_refused_and_what_is_here_is_kept() {
 }
 
 #[test]
-fn age_takes_what_nothing_holds_in_bounded_steps() {
+fn unheld_payloads_expire_in_bounded_steps() {
     let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let old: Vec<_> = (0..300)

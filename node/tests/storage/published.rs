@@ -72,7 +72,7 @@ fn replicate(writer: &StateWriter, progress: &watch::Sender<Progress>, at: u64, 
 }
 
 #[tokio::test]
-async fn a_note_that_cannot_be_read_is_passed_over_and_one_of_another_tree_ends_the_node() {
+async fn unreadable_note_is_skipped_fork_is_fatal() {
     let world = World::new();
     let (store, writer) = StateStore::open(&world.dir()).unwrap();
     let (progress, follows) = watch::channel(Progress {

@@ -144,7 +144,7 @@ impl StoreBuilder<TypeConfig, GapFillingLog, StateMachine, ()> for SuiteStoreBui
 }
 
 #[test]
-fn journal_and_state_machine_keep_the_contract_of_raft() {
+fn storage_passes_the_raft_suite() {
     let builder = SuiteStoreBuilder {
         root: tempfile::tempdir().unwrap(),
         built: AtomicU64::new(0),

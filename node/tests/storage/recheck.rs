@@ -421,7 +421,7 @@ fn refuted(error: &CosignError) -> Arc<RecheckError> {
 }
 
 #[tokio::test]
-async fn what_collectors_and_operators_signed_is_cosigned_wherever_the_walk_begins() {
+async fn signed_entries_are_cosigned_from_any_start() {
     let node = Node::new();
     for signed in [0, 1, 2, 3, 6, 7, 8] {
         node.cosign(signed, 8).await.unwrap();
@@ -429,7 +429,7 @@ async fn what_collectors_and_operators_signed_is_cosigned_wherever_the_walk_begi
 }
 
 #[tokio::test]
-async fn what_a_rule_contained_is_cosigned_and_what_no_rule_found_is_not() {
+async fn rule_containment_is_cosigned_only_if_found() {
     let mut node = Node::with_a_rule_that_contains();
     for signed in [0, 4, 5, 6, 8] {
         node.cosign(signed, 8).await.unwrap();
@@ -446,7 +446,7 @@ async fn what_a_rule_contained_is_cosigned_and_what_no_rule_found_is_not() {
 }
 
 #[tokio::test]
-async fn a_batch_that_its_collector_did_not_sign_is_not_cosigned() {
+async fn unsigned_batch_is_not_cosigned() {
     let mut node = Node::new();
     let (key_of_row, row) = first_statement(&node);
     let forged = replaced(&row, &public(COLLECTOR), &public(THIEF));
@@ -477,7 +477,7 @@ async fn a_batch_that_its_collector_did_not_sign_is_not_cosigned() {
 }
 
 #[tokio::test]
-async fn an_entry_that_is_not_in_the_tree_is_not_cosigned() {
+async fn entry_outside_the_tree_is_not_cosigned() {
     let mut node = Node::new();
     let entry = node
         .store
@@ -536,7 +536,7 @@ fn delivery(seed: u8, alter: impl FnOnce(&mut v1::OutletDelivery)) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_delivery_that_its_node_did_not_sign_is_not_cosigned() {
+async fn unsigned_delivery_is_not_cosigned() {
     let mut node = Node::new();
     let entry = 7_u64.to_be_bytes().to_vec();
     node.put(Table::Entries, entry.clone(), delivery(20, |_| ()));
@@ -566,7 +566,7 @@ async fn a_delivery_that_its_node_did_not_sign_is_not_cosigned() {
 }
 
 #[tokio::test]
-async fn a_long_walk_names_what_is_wrong_wherever_it_lies() {
+async fn long_recheck_finds_a_fault_anywhere() {
     let mut node = Node::long();
     for signed in [0, 3, 103, 503] {
         node.cosign(signed, 603).await.unwrap();
@@ -617,7 +617,7 @@ async fn a_long_walk_names_what_is_wrong_wherever_it_lies() {
 }
 
 #[tokio::test]
-async fn nothing_is_cosigned_while_a_snapshot_is_being_installed() {
+async fn nothing_is_cosigned_during_snapshot_install() {
     let node = Node::new();
     let error = node.cosign(0, u64::MAX).await.unwrap_err();
     assert!(matches!(error, CosignError::Unchecked { .. }), "{error}");

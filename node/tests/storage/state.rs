@@ -66,7 +66,7 @@ fn names_in(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn a_commit_is_read_back_with_its_position() {
+fn commit_is_read_back_with_its_position() {
     let world = World::new();
     let (store, writer) = open(&world);
     writer
@@ -81,7 +81,7 @@ fn a_commit_is_read_back_with_its_position() {
 }
 
 #[test]
-fn a_scan_walks_its_range_both_ways_and_stops_at_its_limit() {
+fn scan_runs_both_ways_and_respects_its_limit() {
     let world = World::new();
     let (store, writer) = open(&world);
     writer
@@ -203,7 +203,7 @@ proptest! {
 }
 
 #[test]
-fn what_was_flushed_survives_and_what_was_not_is_missing_as_a_whole() {
+fn flushed_data_survives_unflushed_is_all_lost() {
     let world = World::new();
     let copy = world.root.path().join("copy");
     {
@@ -230,7 +230,7 @@ fn what_was_flushed_survives_and_what_was_not_is_missing_as_a_whole() {
 }
 
 #[test]
-fn the_log_may_go_only_when_the_snapshot_in_its_place_is_installed() {
+fn purge_waits_for_snapshot_install() {
     let (from, to) = (World::new(), World::new());
     let (store, writer) = open(&from);
     writer
@@ -257,7 +257,7 @@ fn the_log_may_go_only_when_the_snapshot_in_its_place_is_installed() {
 }
 
 #[test]
-fn damage_that_a_reader_finds_is_announced_and_does_not_go_out_in_a_snapshot() {
+fn damage_is_reported_and_kept_out_of_snapshots() {
     let world = World::new();
     {
         let (store, writer) = open(&world);
@@ -316,7 +316,7 @@ fn walk(under: &std::path::Path) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn a_snapshot_made_while_entries_are_applied_holds_exactly_what_it_says() {
+fn snapshot_is_consistent_during_applies() {
     let (from, to) = (World::new(), World::new());
     let (store, writer) = open(&from);
     let (reader, mut receiver) = open(&to);
@@ -356,7 +356,7 @@ fn a_snapshot_made_while_entries_are_applied_holds_exactly_what_it_says() {
 }
 
 #[tokio::test]
-async fn applied_entries_move_the_position_and_are_announced() {
+async fn apply_advances_position_and_notifies() {
     let world = World::new();
     let (mut machine, store, _) = machine(&world);
     let mut progress = machine.progress();
@@ -371,7 +371,7 @@ async fn applied_entries_move_the_position_and_are_announced() {
 }
 
 #[tokio::test]
-async fn a_built_snapshot_is_found_again_after_a_restart() {
+async fn built_snapshot_is_found_again_after_a_restart() {
     let world = World::new();
     let (mut built, store, thread) = machine(&world);
     built.apply([membership(0), blank(1)]).await.unwrap();
@@ -391,7 +391,7 @@ async fn a_built_snapshot_is_found_again_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_newer_snapshot_replaces_the_older_one() {
+async fn newer_snapshot_replaces_the_older_one() {
     let world = World::new();
     let (mut machine, _store, _) = machine(&world);
     for index in 0..3 {
@@ -407,7 +407,7 @@ async fn a_newer_snapshot_replaces_the_older_one() {
 }
 
 #[tokio::test]
-async fn a_snapshot_on_its_way_keeps_its_files_when_a_newer_one_is_made() {
+async fn snapshot_in_transfer_keeps_its_files() {
     let world = World::new();
     let (mut machine, _store, _) = machine(&world);
     machine.apply([blank(0)]).await.unwrap();
@@ -433,7 +433,7 @@ async fn a_snapshot_on_its_way_keeps_its_files_when_a_newer_one_is_made() {
 }
 
 #[tokio::test]
-async fn the_store_knows_where_the_snapshots_end_that_are_on_their_way() {
+async fn store_tracks_snapshots_in_transfer() {
     let world = World::new();
     let (mut machine, store, _) = machine(&world);
     machine.apply([blank(0), blank(1)]).await.unwrap();
@@ -461,7 +461,7 @@ async fn the_store_knows_where_the_snapshots_end_that_are_on_their_way() {
 }
 
 #[tokio::test]
-async fn an_installed_snapshot_replaces_the_state_while_old_readers_keep_theirs() {
+async fn install_replaces_state_old_readers_keep_it() {
     let (from, to) = (World::new(), World::new());
     let (mut leader, _leader_store, _) = machine(&from);
     leader
@@ -491,7 +491,7 @@ async fn an_installed_snapshot_replaces_the_state_while_old_readers_keep_theirs(
 }
 
 #[tokio::test]
-async fn an_installed_state_survives_a_restart_and_goes_on() {
+async fn installed_state_survives_a_restart() {
     let (from, to) = (World::new(), World::new());
     let (mut leader, _leader_store, _) = machine(&from);
     leader
@@ -532,7 +532,7 @@ async fn an_installed_state_survives_a_restart_and_goes_on() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_holds_something_else_than_announced_changes_nothing() {
+async fn mismatched_snapshot_changes_nothing() {
     let (from, to) = (World::new(), World::new());
     let (mut leader, _leader_store, _) = machine(&from);
     leader.apply([membership(0), blank(1)]).await.unwrap();
@@ -553,7 +553,7 @@ async fn a_snapshot_that_holds_something_else_than_announced_changes_nothing() {
 }
 
 #[test]
-fn what_an_interrupted_installation_left_is_removed_at_the_next_start() {
+fn interrupted_install_is_cleaned_at_startup() {
     let world = World::new();
     drop(open(&world));
     for rubbish in ["db-7", "snapshot-7", "incoming-8"] {
@@ -570,7 +570,7 @@ fn what_an_interrupted_installation_left_is_removed_at_the_next_start() {
 }
 
 #[tokio::test]
-async fn a_state_whose_pointer_is_gone_is_refused_and_left_as_it_is() {
+async fn state_without_pointer_is_refused_untouched() {
     let world = World::new();
     let (mut machine, store, thread) = machine(&world);
     machine.apply([blank(0)]).await.unwrap();
@@ -589,7 +589,7 @@ async fn a_state_whose_pointer_is_gone_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_first_start_that_was_interrupted_is_begun_again() {
+fn interrupted_first_start_is_redone() {
     let world = World::new();
     fs::create_dir(world.dir().state().join("db-1")).unwrap();
     drop(open(&world));

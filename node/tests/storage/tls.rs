@@ -181,7 +181,7 @@ impl Cluster {
 }
 
 #[tokio::test]
-async fn a_node_with_a_good_certificate_gets_in_under_its_name() {
+async fn valid_certificate_authenticates_its_node() {
     let mut cluster = Cluster::new().await;
     cluster
         .called_by(&cluster.peers.issue(&node("alpha"), VALID))
@@ -192,7 +192,7 @@ async fn a_node_with_a_good_certificate_gets_in_under_its_name() {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_stays_outside() {
+async fn expired_certificate_is_refused() {
     let cluster = Cluster::new().await;
     cluster
         .called_by(&cluster.peers.issue(&node("alpha"), EXPIRED))
@@ -201,7 +201,7 @@ async fn an_expired_certificate_stays_outside() {
 }
 
 #[tokio::test]
-async fn a_certificate_under_another_root_stays_outside() {
+async fn certificate_under_another_root_is_refused() {
     let cluster = Cluster::new().await;
     cluster
         .called_by(&Authority::new("others").issue(&node("alpha"), VALID))
@@ -210,7 +210,7 @@ async fn a_certificate_under_another_root_stays_outside() {
 }
 
 #[tokio::test]
-async fn a_certificate_under_a_root_of_the_same_name_stays_outside() {
+async fn certificate_under_same_named_root_is_refused() {
     let cluster = Cluster::new().await;
     cluster
         .called_by(&Authority::new("peers").issue(&node("alpha"), VALID))
@@ -219,7 +219,7 @@ async fn a_certificate_under_a_root_of_the_same_name_stays_outside() {
 }
 
 #[tokio::test]
-async fn a_self_signed_certificate_stays_outside() {
+async fn self_signed_certificate_is_refused() {
     let cluster = Cluster::new().await;
     cluster
         .called_by(&self_signed(&node("alpha")))
@@ -228,7 +228,7 @@ async fn a_self_signed_certificate_stays_outside() {
 }
 
 #[tokio::test]
-async fn a_caller_without_a_certificate_stays_outside() {
+async fn caller_without_a_certificate_is_refused() {
     let cluster = Cluster::new().await;
     call(&Transport::Plaintext, &cluster.listener.member("beta"))
         .await
@@ -236,7 +236,7 @@ async fn a_caller_without_a_certificate_stays_outside() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_opens_nothing_on_the_peer_listener_and_the_reverse() {
+async fn client_and_peer_certificates_do_not_mix() {
     let (peers, clients) = (Authority::new("peers"), Authority::new("clients"));
     let (peer, client) = (
         peers.issue(&node("alpha"), VALID),
@@ -259,7 +259,7 @@ async fn a_client_certificate_opens_nothing_on_the_peer_listener_and_the_reverse
 }
 
 #[tokio::test]
-async fn a_node_that_answers_under_another_name_is_not_talked_to() {
+async fn server_with_the_wrong_name_is_refused() {
     let cluster = Cluster::new().await;
     let transport = Transport::mutual(
         CertificateFiles::new(&cluster.peers.issue(&node("alpha"), VALID), &cluster.peers)
@@ -272,7 +272,7 @@ async fn a_node_that_answers_under_another_name_is_not_talked_to() {
 }
 
 #[tokio::test]
-async fn a_server_under_another_root_or_with_an_expired_certificate_is_not_talked_to() {
+async fn foreign_or_expired_server_is_refused() {
     let peers = Authority::new("peers");
     for server in [
         Authority::new("others").issue(&node("beta"), VALID),
@@ -294,7 +294,7 @@ async fn a_server_under_another_root_or_with_an_expired_certificate_is_not_talke
 }
 
 #[tokio::test]
-async fn replaced_certificate_files_are_used_for_the_next_connection() {
+async fn new_connection_uses_replaced_certificate() {
     let mut cluster = Cluster::new().await;
     let caller = CertificateFiles::new(
         &cluster.peers.issue(&node("alpha"), EXPIRED),
@@ -317,7 +317,7 @@ async fn replaced_certificate_files_are_used_for_the_next_connection() {
 }
 
 #[tokio::test]
-async fn a_half_replaced_pair_of_files_keeps_the_certificate_in_use() {
+async fn half_replaced_pair_keeps_current_certificate() {
     let cluster = Cluster::new().await;
     let fresh = cluster.peers.issue(&node("beta"), VALID);
     fs::write(cluster.beta.path("certificate.pem"), &fresh.certificate).unwrap();
@@ -333,7 +333,7 @@ async fn a_half_replaced_pair_of_files_keeps_the_certificate_in_use() {
 }
 
 #[tokio::test]
-async fn a_caller_that_never_finishes_its_handshake_keeps_nobody_out() {
+async fn stalled_handshake_blocks_no_other_caller() {
     let cluster = Cluster::new().await;
     let _silent = tokio::net::TcpStream::connect(&cluster.listener.address)
         .await
@@ -364,7 +364,7 @@ async fn plaintext_serves_loopback_addresses_only() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_names_no_node_cannot_call_nodes() {
+async fn non_node_certificate_cannot_call_nodes() {
     let peers = Authority::new("peers");
     let mut params = leaf(&node("alpha"), VALID);
     params.subject_alt_names = vec![SanType::DnsName("alpha.example.org".try_into().unwrap())];
@@ -378,7 +378,7 @@ async fn a_certificate_that_names_no_node_cannot_call_nodes() {
 }
 
 #[test]
-fn a_whole_trust_domain_and_a_signing_certificate_name_nobody() {
+fn trust_domain_and_ca_certs_have_no_identity() {
     use KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
     let named = |id: &str, usage| {
         let mut params = leaf(id, VALID);

@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn annotations_are_read_whatever_the_comments_strings_and_spaces() {
+    fn annotations_parse_amid_comments_and_strings() {
         let text = r#"// @id("commented"); forbid
             @id ( "mine" ) @asi("ASI02, ASI05") @description("No \"drop\"; ever // really")
             forbid(principal, action, resource) when { context.tool == "@id(" };
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shipped_packs_have_the_codes_of_the_table() {
+    fn shipped_pack_codes_match_the_table() {
         let rules = parse(concat!(
             include_str!("../../../client/rules/proofline.cedar"),
             include_str!("../../../client/rules/coding-agents.cedar")

@@ -120,6 +120,11 @@ pub(crate) fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
         (_, Some(Action::SignOffReview(_))) => EntryKind::Review,
         (_, Some(Action::SealSession(_))) => EntryKind::Seal,
         (_, Some(_)) => EntryKind::Change,
+        (Body::Rejection(rejection), None)
+            if rejection.reason() == v1::RejectionReason::Duplicate =>
+        {
+            return Vec::new();
+        }
         (Body::Rejection(_) | Body::Equivocation(_), None) => EntryKind::Gap,
         (Body::AccessRecorded(access), None) if access.kind() == v1::AccessKind::TenantRecord => {
             EntryKind::Read

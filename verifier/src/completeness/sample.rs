@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_larger_sample_extends_a_smaller_one_and_a_small_population_is_taken_whole() {
+    fn samples_nest_and_small_population_is_whole() {
         let (small, large) = (
             sample_positions("acme", "seed", 1_000_000, 25),
             sample_positions("acme", "seed", 1_000_000, 40),

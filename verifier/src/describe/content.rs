@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_call_shows_its_command_line_and_keeps_its_other_arguments() {
+    fn shell_call_shows_command_and_other_arguments() {
         let shown = arguments(r#"{"command":"echo \"a\"\nrm -rf ~","cwd":"/"}"#);
         assert_eq!(
             (shown.text.as_str(), shown.other_arguments.as_deref()),
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_member_cannot_hide_a_command() {
+    fn repeated_member_cannot_hide_a_command() {
         let stored = r#"{"command":"rm -rf ~","command":"ls"}"#;
         assert_eq!(
             (
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_command_is_shown_as_far_as_it_goes_and_says_so() {
+    fn truncated_command_is_shown_and_marked() {
         let shown = arguments(&format!(
             r#"{{"command":"mysql -p[REDACTED:password] \u00{}"#,
             content::cut_mark(70_000)
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_shows_its_streams_and_an_excerpt_counts_the_rest() {
+    fn result_shows_streams_and_counts_omissions() {
         let stored = br#"{"interrupted":false,"stderr":"oh\n","stdout":"a\nb\n"}"#;
         let shown = ContentText::new(ContentKind::Result, None, stored);
         assert_eq!(

@@ -45,22 +45,22 @@ static FILES: LazyLock<BTreeMap<String, Vec<u8>>> = LazyLock::new(|| {
 });
 
 #[test]
-fn no_single_bit_of_a_tlog_proof_changes_what_verifies() {
+fn tlog_proof_resists_bit_flips() {
     flip_each("event.tlog-proof", 1);
 }
 
 #[test]
-fn no_single_bit_of_a_session_proof_changes_what_verifies() {
+fn session_proof_resists_bit_flips() {
     flip_each("event.session-proof", 1);
 }
 
 #[test]
-fn no_single_byte_of_session_evidence_changes_what_verifies() {
+fn session_evidence_resists_byte_changes() {
     flip_each("sealed.session-evidence", 7);
 }
 
 #[test]
-fn no_single_bit_of_a_receipt_that_a_checkpoint_binds_verifies() {
+fn checkpointed_receipt_resists_bit_flips() {
     let read = |name: &str| {
         std::fs::read(format!(
             "{}/vectors/{name}",
@@ -160,13 +160,13 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(600) })]
 
     #[test]
-    fn no_member_of_evidence_may_differ_from_the_manifest(member in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
+    fn evidence_members_must_match_the_manifest(member in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
         let report = verify(&flipped(member, bit).pack(), &policy(), None);
         prop_assert_ne!(report.integrity(), Integrity::Verified);
     }
 
     #[test]
-    fn a_manifest_made_anew_does_not_save_an_altered_member(member in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
+    fn rebuilt_manifest_hides_no_altered_member(member in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
         let mut file = flipped(member, bit);
         file.describe();
         check(&EVIDENCE.pack(), &file.pack(), "one bit of a member, and the manifest");
@@ -177,7 +177,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(4_000) })]
 
     #[test]
-    fn no_flipped_bit_changes_what_any_valid_file_says(file in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
+    fn every_valid_file_resists_bit_flips(file in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
         let (name, original) = FILES.iter().nth(file.index(FILES.len())).unwrap();
         let bit = bit.index(original.len() * 8);
         let mut altered = original.clone();
@@ -186,7 +186,7 @@ proptest! {
     }
 
     #[test]
-    fn no_cut_insertion_or_overwriting_changes_what_any_valid_file_says(
+    fn every_valid_file_resists_cuts_and_edits(
         file in any::<prop::sample::Index>(),
         at in any::<prop::sample::Index>(),
         cut in 0_usize..40,
@@ -200,7 +200,7 @@ proptest! {
     }
 
     #[test]
-    fn spliced_files_say_only_what_one_of_them_says(
+    fn spliced_files_prove_nothing_new(
         one in any::<prop::sample::Index>(),
         other in any::<prop::sample::Index>(),
         at in any::<prop::sample::Index>(),

@@ -29,7 +29,7 @@ fn stdout(of: &Output) -> String {
 }
 
 #[test]
-fn wrong_arguments_exit_with_1_and_say_so_on_stderr() {
+fn usage_error_exits_1_and_prints_to_stderr() {
     let refused: [&[&str]; 7] = [
         &[],
         &["event.tlog-proof"],
@@ -56,7 +56,7 @@ fn wrong_arguments_exit_with_1_and_say_so_on_stderr() {
 }
 
 #[test]
-fn a_file_that_is_no_policy_is_refused_with_the_line() {
+fn invalid_policy_error_names_the_line() {
     let output = run(&["event.tlog-proof", "--policy", "older.checkpoint"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("policy line 1"));
@@ -72,7 +72,7 @@ fn help_shows_an_example_and_the_exit_codes() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_undecided_and_the_others_are_still_checked() {
+fn unreadable_file_is_undecided_others_checked() {
     let output = run(&["missing.tlog-proof", "event.tlog-proof", "--policy", POLICY]);
     assert_eq!(output.status.code(), Some(4));
     assert!(
@@ -93,7 +93,7 @@ fn one_wrong_file_outweighs_undecided_ones() {
 }
 
 #[test]
-fn people_read_the_verdict_each_check_and_what_is_not_proven() {
+fn output_shows_verdict_checks_and_limits() {
     let output = stdout(&run(&["sealed.session-evidence", "--policy", POLICY]));
     let lines: Vec<_> = output.lines().collect();
     assert_eq!(
@@ -110,7 +110,7 @@ fn people_read_the_verdict_each_check_and_what_is_not_proven() {
 }
 
 #[test]
-fn people_read_why_a_file_is_wrong_and_what_was_therefore_not_checked() {
+fn output_shows_failure_and_skipped_checks() {
     let output = stdout(&run(&["path-short.tlog-proof", "--policy", POLICY]));
     assert!(output.starts_with("path-short.tlog-proof: PROVEN WRONG (tlog-proof)"));
     assert!(output.contains("  fail        log-inclusion "));
@@ -118,7 +118,7 @@ fn people_read_why_a_file_is_wrong_and_what_was_therefore_not_checked() {
 }
 
 #[test]
-fn a_retired_key_in_the_policy_is_warned_of_without_refusing() {
+fn retired_policy_key_only_warns() {
     let output = run(&["retired-node.session-evidence", "--policy", POLICY]);
     assert_eq!(output.status.code(), Some(0));
     assert!(stdout(&output).contains(
@@ -127,7 +127,7 @@ fn a_retired_key_in_the_policy_is_warned_of_without_refusing() {
 }
 
 #[test]
-fn scripts_read_one_versioned_document_about_all_files() {
+fn json_output_is_one_versioned_document() {
     let output = run(&[
         "event.tlog-proof",
         "path-short.tlog-proof",
@@ -230,7 +230,7 @@ fn two_hundred_files_are_checked_in_one_run() {
 }
 
 #[test]
-fn the_policy_of_the_vectors_is_the_one_that_the_tests_use() {
+fn vector_policy_matches_the_test_policy() {
     assert_eq!(
         std::fs::read_to_string(vector(POLICY)).unwrap(),
         world::policy()
@@ -294,7 +294,7 @@ fn html_of(bytes: &[u8]) -> (Option<i32>, Option<String>) {
 }
 
 #[test]
-fn a_report_takes_the_place_of_a_report_and_of_nothing_else() {
+fn report_overwrites_only_a_report() {
     let directory = tempfile::tempdir().unwrap();
     let (file, page) = (
         directory.path().join("x.evidence.zip"),
@@ -330,7 +330,7 @@ fn a_report_takes_the_place_of_a_report_and_of_nothing_else() {
 }
 
 #[test]
-fn a_page_for_people_holds_hostile_text_as_text() {
+fn html_report_escapes_hostile_text() {
     let (exit_code, page) = html_of(&hostile_evidence());
     assert_eq!(exit_code, Some(0));
     let page = page.unwrap();
@@ -359,7 +359,7 @@ fn a_page_for_people_holds_hostile_text_as_text() {
 }
 
 #[test]
-fn a_page_for_people_shows_verdicts_timeline_lineage_findings_and_checks() {
+fn html_report_has_every_section() {
     let bytes = std::fs::read(vector("around-session.evidence.zip")).unwrap();
     let (_, page) = html_of(&bytes);
     let page = page.unwrap();
@@ -383,7 +383,7 @@ fn a_page_for_people_shows_verdicts_timeline_lineage_findings_and_checks() {
 }
 
 #[test]
-fn the_page_of_a_file_that_is_not_verified_says_so_and_shows_nothing_of_it() {
+fn html_report_hides_unverified_content() {
     let refused = [
         ("key-hidden.evidence.zip", 3, "<h1>Verification failed</h1>"),
         (
@@ -413,7 +413,7 @@ fn the_page_of_a_file_that_is_not_verified_says_so_and_shows_nothing_of_it() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_takes_the_place_of_an_older_report() {
+fn unreadable_file_replaces_an_older_report() {
     let directory = tempfile::tempdir().unwrap();
     let page = directory.path().join("report.html");
     for (name, expected) in [

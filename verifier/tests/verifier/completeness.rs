@@ -112,7 +112,7 @@ fn questions() -> Vec<v1::LineageQuestion> {
 }
 
 #[test]
-fn every_honest_answer_verifies_and_is_complete_whatever_the_page_size() {
+fn honest_answers_verify_at_any_page_size() {
     for asked in questions() {
         for page_entries in [1, 3, 100] {
             let pages = LINEAGE.answer(&asked, page_entries);
@@ -128,7 +128,7 @@ fn every_honest_answer_verifies_and_is_complete_whatever_the_page_size() {
 }
 
 #[test]
-fn an_answer_without_its_last_page_says_from_where_it_is_incomplete() {
+fn missing_last_page_is_marked_incomplete() {
     let pages = around_main(&LINEAGE);
     for cut in 1..pages.len() {
         let summary = verify(&LINEAGE, &pages[..cut]).unwrap();
@@ -141,7 +141,7 @@ fn an_answer_without_its_last_page_says_from_where_it_is_incomplete() {
 }
 
 #[test]
-fn entries_without_a_commitment_are_no_answer_about_a_key() {
+fn key_query_needs_a_commitment() {
     let asked = v1::LineageQuestion {
         from_index: 4,
         to_index: 6,
@@ -154,7 +154,7 @@ fn entries_without_a_commitment_are_no_answer_about_a_key() {
 }
 
 #[test]
-fn a_map_over_lists_that_the_log_does_not_give_is_found_out_by_what_entries_carry() {
+fn forged_list_fails_the_carried_keys_check() {
     let honest = Lineage::commit(story());
     let mut lists = honest.lists;
     lists.get_mut(&main_list()).unwrap().insert(0, 0);
@@ -163,7 +163,7 @@ fn a_map_over_lists_that_the_log_does_not_give_is_found_out_by_what_entries_carr
 }
 
 #[test]
-fn pages_must_be_those_of_one_answer_in_their_order() {
+fn pages_must_be_of_one_answer_and_in_order() {
     assert_eq!(altered(|pages| drop(pages.remove(1))), "page-order");
     assert_eq!(altered(|pages| pages.swap(0, 1)), "page-order");
     assert_eq!(
@@ -190,7 +190,7 @@ fn pages_must_be_those_of_one_answer_in_their_order() {
 }
 
 #[test]
-fn a_hidden_key_is_found_out_by_the_walk() {
+fn hidden_key_is_detected_by_the_walk() {
     let lists = LINEAGE.walk(around_main(&LINEAGE)[0].question.as_ref().unwrap());
     assert!(lists.len() > 4, "{lists:?}");
     for hidden in lists {
@@ -214,7 +214,7 @@ fn a_hidden_key_is_found_out_by_the_walk() {
 }
 
 #[test]
-fn a_list_may_be_neither_cut_nor_torn_nor_miscounted() {
+fn cut_torn_or_miscounted_list_is_refused() {
     let whole = || {
         LINEAGE.answer(
             &question(&[(D::Session, "s-main")], Way::Unspecified, 0),
@@ -272,7 +272,7 @@ fn a_list_may_be_neither_cut_nor_torn_nor_miscounted() {
 }
 
 #[test]
-fn a_present_key_is_not_absent_and_an_absent_one_not_present() {
+fn false_presence_or_absence_is_refused() {
     let nobody = LINEAGE.answer(&question(&[(D::Agent, "nobody")], Way::Down, 2), 9);
     assert_eq!(verdict(&LINEAGE, &nobody), "verified");
     let claims = [
@@ -290,7 +290,7 @@ fn a_present_key_is_not_absent_and_an_absent_one_not_present() {
 }
 
 #[test]
-fn an_entry_may_be_neither_left_out_nor_added_nor_doubled() {
+fn omitted_added_or_duplicate_entry_is_refused() {
     let drop_entry = |pages: &mut Vec<v1::LineagePage>| {
         pages[0].entries.remove(0);
         LINEAGE.prove(&mut pages[0]);
@@ -335,7 +335,7 @@ fn an_entry_may_be_neither_left_out_nor_added_nor_doubled() {
 }
 
 #[test]
-fn a_window_of_every_entry_has_no_gap() {
+fn keyless_window_must_have_no_gap() {
     let every = |alter: &dyn Fn(&mut Vec<v1::LineagePage>)| {
         let mut pages = LINEAGE.answer(&question(&[], Way::Unspecified, 0), 6);
         alter(&mut pages);
@@ -355,7 +355,7 @@ fn a_window_of_every_entry_has_no_gap() {
 }
 
 #[test]
-fn the_window_is_the_one_that_the_times_mean() {
+fn window_must_match_the_query_times() {
     let second = |number: u64| world::START_NS + number * 1_000_000_000;
     let asked = v1::LineageQuestion {
         from_unix_ns: second(4),
@@ -394,7 +394,7 @@ fn the_window_is_the_one_that_the_times_mean() {
 }
 
 #[test]
-fn an_answer_to_another_question_is_refused_by_who_asked() {
+fn answer_to_another_query_is_refused() {
     let asked = question(&[(D::Session, "s-main")], Way::Both, 8);
     let narrowed = [
         question(&[(D::Session, "s-main")], Way::Up, 8),
@@ -423,7 +423,7 @@ fn an_answer_to_another_question_is_refused_by_who_asked() {
 }
 
 #[test]
-fn collectors_signed_every_event_of_a_page() {
+fn page_events_need_collector_signatures() {
     assert_eq!(
         altered(|pages| drop(pages[0].statements.pop())),
         "statements"
@@ -454,7 +454,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(1_500) })]
 
     #[test]
-    fn no_flipped_bit_of_any_page_leaves_an_answer_that_verifies(page in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
+    fn any_flipped_page_bit_fails_verification(page in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
         let mut pages = PAGES.clone();
         let page = page.index(pages.len());
         let bit = bit.index(pages[page].len() * 8);
@@ -470,7 +470,7 @@ proptest! {
 }
 
 #[test]
-fn commands_about_approvals_and_tools_are_found_by_what_they_name() {
+fn approval_and_tool_commands_are_found_by_key() {
     use v1::command::Action;
     let keys = |action: Action| {
         let command = v1::SignedCommand {
@@ -526,7 +526,7 @@ fn commands_about_approvals_and_tools_are_found_by_what_they_name() {
 }
 
 #[test]
-fn who_may_withdraw_pin_and_verify_is_known() {
+fn withdraw_pin_and_verify_have_required_roles() {
     use v1::OperatorRole::{Registrar, Responder};
     use v1::command::Action;
     assert_eq!(

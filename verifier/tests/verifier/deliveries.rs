@@ -50,7 +50,7 @@ pub(crate) fn dead_letter(entry_index: u64) -> v1::OutletDelivery {
 }
 
 #[test]
-fn the_layout_is_the_one_that_is_written_down() {
+fn layout_matches_the_documentation() {
     let delivery = dead_letter(12);
     assert_eq!(
         outlet_delivery_signed_bytes(ORIGIN, &delivery).unwrap(),
@@ -60,7 +60,7 @@ fn the_layout_is_the_one_that_is_written_down() {
 }
 
 #[test]
-fn a_delivery_that_says_something_else_does_not_verify() {
+fn altered_delivery_does_not_verify() {
     let alterations: [fn(&mut v1::OutletDelivery); 13] = [
         |it| it.outlet_id.push('x'),
         |it| it.containment_id += 1,

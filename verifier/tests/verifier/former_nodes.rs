@@ -89,7 +89,7 @@ fn verdict(log: &World, cosigners: &[Signer], policy: &Policy, held: Option<&Wor
 }
 
 #[test]
-fn a_former_majority_counts_for_its_last_checkpoint_and_for_proven_prefixes() {
+fn former_majority_counts_up_to_last_checkpoint() {
     let policy = policy(&[OLD]);
     for size in 1..=usual().size() {
         let expected = if [OLD, LAST].contains(&size) {
@@ -111,7 +111,7 @@ fn a_former_majority_counts_for_its_last_checkpoint_and_for_proven_prefixes() {
 }
 
 #[test]
-fn retired_keys_forge_no_evidence_and_accuse_nobody() {
+fn retired_keys_cannot_forge_or_accuse() {
     for policy in [policy(&[]), policy(&[OLD])] {
         for size in [OLD, OLD + 1, LAST, LAST + 1] {
             let forged = fork().cut(size);
@@ -130,7 +130,7 @@ fn retired_keys_forge_no_evidence_and_accuse_nobody() {
 }
 
 #[test]
-fn a_checkpoint_of_former_nodes_anchors_new_evidence_and_exposes_a_rewrite() {
+fn former_checkpoint_anchors_and_shows_rewrite() {
     let held = usual().cut(OLD);
     assert_eq!(
         verdict(&usual(), &successors(), &policy(&[]), Some(&held)),
@@ -147,7 +147,7 @@ fn a_checkpoint_of_former_nodes_anchors_new_evidence_and_exposes_a_rewrite() {
 }
 
 #[test]
-fn former_sets_are_comments_and_are_parsed_strictly() {
+fn former_sets_are_strictly_parsed_comments() {
     let (policy, text) = (policy(&[OLD]), policy(&[OLD]).encode());
     assert_eq!(Policy::parse(text.as_bytes()).unwrap(), policy);
     let (comments, lines): (Vec<_>, Vec<_>) = text
@@ -176,7 +176,7 @@ fn former_sets_are_comments_and_are_parsed_strictly() {
 }
 
 #[test]
-fn the_checkpoint_is_found_in_files_of_evidence() {
+fn checkpoint_is_found_in_files_of_evidence() {
     let (world, note) = (usual(), usual().checkpoint().into_bytes());
     let (proof, evidence) = (
         world.session_proof("s-open", 0),

@@ -92,7 +92,7 @@ fn session() -> World {
 }
 
 #[test]
-fn the_page_of_a_session_begins_with_the_answer_and_ends_with_the_proofs() {
+fn session_page_has_answer_first_proofs_last() {
     let page = page(&session(), &[(D::Session, "s-main")]);
     let parts = [
         "<h1>Session s-main, tenant acme</h1>",
@@ -138,7 +138,7 @@ fn the_page_of_a_session_begins_with_the_answer_and_ends_with_the_proofs() {
 }
 
 #[test]
-fn an_answer_without_entries_is_no_good_news() {
+fn empty_answer_is_not_shown_as_success() {
     let page = page(&session(), &[(D::Session, "s-mian")]);
     assert!(
         page.contains(
@@ -152,7 +152,7 @@ fn an_answer_without_entries_is_no_good_news() {
 }
 
 #[test]
-fn a_control_counts_only_what_belongs_to_it() {
+fn control_counts_only_its_own_entries() {
     let row = |page: &str, control: &str| {
         let (_, rest) = page.split_once(&format!("<tr><td class=\"t\">{control}</td>"))?;
         Some(
@@ -189,7 +189,7 @@ fn a_control_counts_only_what_belongs_to_it() {
 }
 
 #[test]
-fn of_a_whole_window_only_changes_speak_for_change_management() {
+fn change_management_counts_only_changes() {
     let mut world = World::new();
     let agent = v1::RegisterAgent {
         tenant_id: TENANT.to_owned(),

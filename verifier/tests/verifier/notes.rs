@@ -44,7 +44,7 @@ fn vector_checkpoint() -> String {
 }
 
 #[test]
-fn the_published_vector_has_these_hashes_keys_and_sizes() {
+fn published_vector_has_expected_values() {
     let leaves = LOG.leaves(&["event-0", "event-1", "event-2"]);
     let hex: Vec<_> = leaves.iter().map(hex::encode).collect();
     assert!(
@@ -60,7 +60,7 @@ fn the_published_vector_has_these_hashes_keys_and_sizes() {
 }
 
 #[test]
-fn the_published_vector_verifies_down_to_the_leaf() {
+fn published_vector_verifies_down_to_the_leaf() {
     let policy = format!("log {LOG_VKEY}\nwitness w1 {WITNESS_VKEY}\nquorum w1\n");
     let verified = Policy::parse(policy.as_bytes())
         .unwrap()
@@ -99,7 +99,7 @@ impl MapHashes for Vec<[u8; 32]> {
 }
 
 #[test]
-fn the_example_checkpoint_of_c2sp_parses_and_encodes_to_itself() {
+fn c2sp_example_checkpoint_round_trips() {
     let note = SignedNote::parse(EXAMPLE.as_bytes()).unwrap();
     assert_eq!(note.encode(), EXAMPLE);
     assert_eq!(note.signatures().len(), 2);
@@ -113,7 +113,7 @@ fn the_example_checkpoint_of_c2sp_parses_and_encodes_to_itself() {
 }
 
 #[test]
-fn keys_parse_back_to_their_text() {
+fn keys_round_trip() {
     for vkey in [LOG_VKEY, WITNESS_VKEY] {
         assert_eq!(VerifierKey::parse(vkey).unwrap().to_string(), vkey);
     }
@@ -146,7 +146,7 @@ fn malformed_keys_are_refused() {
 }
 
 #[test]
-fn a_note_has_one_form() {
+fn note_has_one_form() {
     let whole = vector_checkpoint();
     let line = whole.lines().nth(4).unwrap().to_owned();
     let encoded = line.rsplit(' ').next().unwrap().to_owned();
@@ -203,7 +203,7 @@ fn a_note_has_one_form() {
 }
 
 #[test]
-fn sixty_four_signatures_are_read_and_one_more_is_not() {
+fn note_has_at_most_64_signatures() {
     let note = |signatures: usize| {
         let lines: String = (0..signatures)
             .map(|number| format!("\u{2014} n{number} AAAAAAE=\n"))
@@ -218,7 +218,7 @@ fn sixty_four_signatures_are_read_and_one_more_is_not() {
 }
 
 #[test]
-fn a_checkpoint_text_has_one_form() {
+fn checkpoint_text_has_one_form() {
     let root = "2y7/5k02NSvNTCYL3g4RODEMn3e4nUxXV4ZS+bGFtjA=";
     assert!(Checkpoint::parse_text(&format!("o\n3\n{root}\n")).is_ok());
     let refused = [
@@ -249,7 +249,7 @@ fn a_checkpoint_text_has_one_form() {
 }
 
 #[test]
-fn a_note_that_was_put_together_here_verifies() {
+fn locally_built_note_verifies() {
     let text = world::usual().checkpoint_text();
     let log = VerifierKey::parse(&world::log_key().vkey(1)).unwrap();
     let [one, two, _] = nodes();
@@ -289,7 +289,7 @@ fn policy() -> Policy {
 }
 
 #[test]
-fn a_policy_goes_to_text_and_back() {
+fn policy_round_trips() {
     assert_eq!(policy().encode(), world::policy());
     let keys = nodes().map(|node| VerifierKey::parse(&node.vkey(4)).unwrap());
     let made = Policy::of_cluster(
@@ -303,7 +303,7 @@ fn a_policy_goes_to_text_and_back() {
 
 /// The two-level example of the C2SP text, evaluated for every set of cosigners.
 #[test]
-fn groups_of_groups_are_met_exactly_when_their_thresholds_are() {
+fn nested_groups_follow_their_thresholds() {
     let names = ["X1", "X2", "X3", "Y1", "Y2", "Y3"];
     let mut draft = PolicyDraft::default();
     for (name, seed) in names.into_iter().zip(50..) {
@@ -339,7 +339,7 @@ fn groups_of_groups_are_met_exactly_when_their_thresholds_are() {
 }
 
 #[test]
-fn white_space_comments_and_urls_of_a_policy_are_read() {
+fn policy_allows_whitespace_comments_and_urls() {
     let text = format!(
         "# by hand\n\n \
          \t log\t{LOG_VKEY}  https://ledger.example/ \n\
@@ -356,7 +356,7 @@ fn white_space_comments_and_urls_of_a_policy_are_read() {
 }
 
 #[test]
-fn what_is_wrong_with_a_policy_is_named_with_its_line() {
+fn policy_errors_name_their_line() {
     let (one, two) = (nodes()[0].vkey(4), nodes()[1].vkey(4));
     let twin = Signer::new("twin", 11).vkey(4);
     let refused = [
@@ -393,7 +393,7 @@ fn what_is_wrong_with_a_policy_is_named_with_its_line() {
 }
 
 #[test]
-fn a_policy_is_text_of_whole_lines_with_a_quorum() {
+fn policy_needs_whole_lines_and_a_quorum() {
     assert_eq!(Policy::parse(b""), Err(PolicyError::NotText));
     assert_eq!(Policy::parse(b"quorum none"), Err(PolicyError::NotText));
     assert_eq!(Policy::parse(b"quorum none\r\n"), Err(PolicyError::NotText));
@@ -402,7 +402,7 @@ fn a_policy_is_text_of_whole_lines_with_a_quorum() {
 }
 
 #[test]
-fn a_key_type_that_this_version_lacks_is_undecided_not_wrong() {
+fn unknown_key_type_is_undecided() {
     let refused = Policy::parse(b"log example.com+00000000+BgAA\nquorum none\n").unwrap_err();
     assert!(matches!(
         &refused,
@@ -415,7 +415,7 @@ fn a_key_type_that_this_version_lacks_is_undecided_not_wrong() {
 }
 
 #[test]
-fn a_witness_with_an_ml_dsa_key_is_read_and_never_counts() {
+fn ml_dsa_witness_parses_but_never_counts() {
     let text = |needed: &str| {
         let key = format!("pq.example+33497fc9+Bg{}=", "A".repeat(1_749));
         format!(

@@ -39,7 +39,7 @@ fn proof(world: &World, from_end: usize) -> TlogProof {
 }
 
 #[test]
-fn a_policy_follows_only_a_last_entry_that_its_quorum_cosigned() {
+fn policy_follows_only_a_cosigned_last_entry() {
     let world = ended(usual(), ORIGIN);
     let followed = first().follow(&proof(&world, 1)).unwrap();
     assert_eq!(
@@ -76,7 +76,7 @@ fn a_policy_follows_only_a_last_entry_that_its_quorum_cosigned() {
 }
 
 #[test]
-fn ended_logs_are_comments_and_are_parsed_strictly() {
+fn ended_logs_are_strictly_parsed_comments() {
     let world = ended(usual(), ORIGIN);
     let (followed, size) = (first().follow(&proof(&world, 1)).unwrap(), world.size());
     let mut log = followed
@@ -147,7 +147,7 @@ fn three_logs() -> EvidenceFile {
 }
 
 #[test]
-fn a_file_over_three_logs_needs_every_member_and_the_end_of_every_log() {
+fn multi_log_file_needs_every_member_and_end() {
     let text = include_str!("three-logs.policy");
     let check = |mut file: EvidenceFile, policy: &str| {
         file.describe();

@@ -83,17 +83,17 @@ fn every_inclusion_proof_verifies<H: TreeHash>(naive: Naive) {
 }
 
 #[test]
-fn every_inclusion_proof_of_log_trees_up_to_130_leaves_verifies() {
+fn log_inclusion_proofs_verify_to_130_leaves() {
     every_inclusion_proof_verifies::<LogHash>(LOG);
 }
 
 #[test]
-fn every_inclusion_proof_of_content_trees_up_to_130_leaves_verifies() {
+fn content_inclusion_proofs_verify_to_130_leaves() {
     every_inclusion_proof_verifies::<ContentHash>(CONTENT);
 }
 
 #[test]
-fn leaf_hashes_and_frontier_roots_are_those_of_the_definitions() {
+fn hashes_and_roots_match_the_definitions() {
     fn compare<H: TreeHash>(naive: Naive) {
         let contents = contents(LEAVES);
         let leaves = naive.leaves(&contents);
@@ -116,7 +116,7 @@ fn leaf_hashes_and_frontier_roots_are_those_of_the_definitions() {
 }
 
 #[test]
-fn every_consistency_proof_up_to_130_leaves_verifies() {
+fn consistency_proofs_verify_to_130_leaves() {
     let leaves = LOG.leaves(&contents(LEAVES));
     for newer in 0..=LEAVES {
         for older in 0..=newer {
@@ -157,7 +157,7 @@ fn bent(path: &[Hash], root: Hash) -> Vec<(&'static str, Vec<Hash>)> {
 }
 
 #[test]
-fn no_bent_inclusion_path_verifies() {
+fn altered_inclusion_path_fails() {
     let leaves = LOG.leaves(&contents(33));
     for size in 1..=33 {
         let (tree, root) = (&leaves[..size], LOG.root(&leaves[..size]));
@@ -195,7 +195,7 @@ fn no_leaf_verifies_at_the_index_of_another() {
 }
 
 #[test]
-fn an_index_at_or_beyond_the_size_is_refused_with_both_numbers() {
+fn out_of_range_index_error_has_both_numbers() {
     let leaf = (LOG.leaf)(b"leaf");
     for (index, size) in [(0, 0), (1, 1), (2, 1), (u64::MAX, 5), (5, 5)] {
         let refused = verify_inclusion(
@@ -216,7 +216,7 @@ fn an_index_at_or_beyond_the_size_is_refused_with_both_numbers() {
 }
 
 #[test]
-fn an_inner_node_is_no_leaf() {
+fn inner_node_is_not_a_leaf() {
     let leaves = LOG.leaves(&contents(4));
     let (root, left, right) = (
         LOG.root(&leaves),
@@ -233,7 +233,7 @@ fn an_inner_node_is_no_leaf() {
 }
 
 #[test]
-fn the_largest_sizes_neither_overflow_nor_verify() {
+fn largest_sizes_neither_overflow_nor_verify() {
     let hash = LogHash::from_bytes([7; 32]);
     for path in [vec![], vec![hash; 63], vec![hash; 64], vec![hash; 65]] {
         for index in [0, 1, u64::MAX / 2, u64::MAX - 1] {
@@ -258,7 +258,7 @@ fn the_largest_sizes_neither_overflow_nor_verify() {
 }
 
 #[test]
-fn no_bent_consistency_path_verifies() {
+fn altered_consistency_path_fails() {
     let leaves = LOG.leaves(&contents(33));
     for newer in 1..=33 {
         for older in 1..=newer {
@@ -279,7 +279,7 @@ fn no_bent_consistency_path_verifies() {
 }
 
 #[test]
-fn consistency_with_another_root_or_reversed_sizes_is_refused() {
+fn wrong_root_or_reversed_sizes_fail() {
     let leaves = LOG.leaves(&contents(33));
     for newer in 1..=33 {
         for older in 1..newer {
@@ -295,7 +295,7 @@ fn consistency_with_another_root_or_reversed_sizes_is_refused() {
 }
 
 #[test]
-fn the_empty_tree_is_consistent_with_all_but_only_with_its_own_root() {
+fn empty_tree_consistency_needs_the_empty_root() {
     let leaves = LOG.leaves(&contents(5));
     let (empty, full) = (LOG.root(&[]), LOG.root(&leaves));
     assert_eq!(
@@ -312,7 +312,7 @@ fn the_empty_tree_is_consistent_with_all_but_only_with_its_own_root() {
 }
 
 #[test]
-fn hashes_of_another_length_than_32_are_refused() {
+fn hashes_must_be_32_bytes() {
     for length in [0, 31, 33, 64] {
         assert_eq!(
             parse_path::<LogHash>(&[vec![0; length]]),

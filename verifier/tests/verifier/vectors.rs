@@ -268,7 +268,7 @@ fn files() -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn the_vectors_on_disk_are_the_generated_ones() {
+fn vectors_on_disk_are_up_to_date() {
     let generated = files();
     if std::env::var_os("PROOFLINE_WRITE_VECTORS").is_some() {
         on_disk()
@@ -292,7 +292,7 @@ fn the_vectors_on_disk_are_the_generated_ones() {
 
 /// It is made from `docs/reference/formats.md` alone. Needs Python, and PyPI the first time.
 #[test]
-fn a_verifier_in_another_language_says_the_same_of_every_vector() {
+fn independent_verifier_agrees_on_every_vector() {
     let output = Command::new(directory().join("../interop/run.sh"))
         .output()
         .unwrap();
@@ -335,7 +335,7 @@ fn json(bytes: &[u8]) -> Value {
 }
 
 #[test]
-fn the_binary_makes_of_every_vector_what_the_index_says() {
+fn binary_matches_the_vector_index() {
     let (indexes, mut differences) = (indexes(), Vec::new());
     for (directory, vector) in indexes
         .iter()

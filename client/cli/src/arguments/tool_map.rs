@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_map_is_a_shipped_one_or_a_file_and_what_is_neither_is_named() {
+    fn map_is_a_shipped_name_or_a_file() {
         let load = |tools: &[&str]| {
             ToolMapArguments {
                 tools: tools.iter().map(PathBuf::from).collect(),

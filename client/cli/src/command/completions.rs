@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shell_completes_commands_of_the_second_level() {
+    fn shells_complete_nested_subcommands() {
         for shell in Shell::value_variants() {
             let script = run(*shell).unwrap().text;
             for word in ["proofline", "contain", "release", "trust-policy"] {

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn findings_are_said_once_each_in_the_words_of_the_rules_in_force() {
+    fn findings_use_active_rule_descriptions() {
         let own = r#"@id("mine") @containment("deny") @severity("high") @description("No refunds at night")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
         let words = RuleDescriptions::of_set(&RuleSet::parse(own).unwrap());
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_without_words_does_not_get_those_of_a_shipped_rule() {
+    fn undescribed_rule_gets_no_shipped_text() {
         let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
         assert_eq!(

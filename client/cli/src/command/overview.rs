@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn every_question_is_answered_by_a_command_that_there_is() {
+    fn suggested_commands_parse() {
         for (question, answer) in QUESTIONS {
             let typed = answer.split(' ').chain(["--tenant", "acme"]);
             assert!(
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_questions_come_first_and_each_line_of_the_lists_fits() {
+    fn help_lists_questions_first_and_lines_fit() {
         let help = Arguments::command()
             .term_width(WIDTH)
             .render_help()
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_stays_in_its_column() {
+    fn long_text_stays_in_its_column() {
         let text = ["word"; 30].join(" ");
         let lines = in_column(&text, ABOUT_AT);
         assert_eq!(lines.split_whitespace().count(), 30);

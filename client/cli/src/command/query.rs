@@ -129,7 +129,7 @@ pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -
 #[cfg(test)]
 mod tests {
     #[test]
-    fn reports_say_of_a_rule_what_its_pack_says() {
+    fn reports_use_pack_rule_descriptions() {
         let packs = [
             include_str!("../../../rules/proofline.cedar"),
             include_str!("../../../rules/coding-agents.cedar"),

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edits_are_counted_as_a_person_would_make_them() {
+    fn edit_distance_counts_typos() {
         for (one, other, expected) in [
             ("", "", 0),
             ("", "ab", 2),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_near_name_is_suggested_and_never_the_one_that_was_typed() {
+    fn only_similar_other_names_are_suggested() {
         let known = || {
             ["run-42", "ticket-88", "ticket-99"]
                 .map(str::to_owned)

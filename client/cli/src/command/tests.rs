@@ -15,12 +15,12 @@ fn parse(line: &str) -> Result<Arguments, String> {
 }
 
 #[test]
-fn the_arguments_are_consistent() {
+fn arguments_are_consistent() {
     program().debug_assert();
 }
 
 #[test]
-fn every_command_that_does_something_has_an_example() {
+fn every_leaf_command_has_an_example() {
     fn check(command: &clap::Command, path: &str) {
         let path = format!("{path} {}", command.get_name());
         if command.has_subcommands() {
@@ -40,7 +40,7 @@ fn every_command_that_does_something_has_an_example() {
 }
 
 #[test]
-fn a_signer_is_an_operator_with_a_file() {
+fn signer_is_an_operator_with_a_file() {
     let arguments = parse(
         "proofline role grant spiffe://a/b auditor --tenant acme --signer alice=keys/a=1.pem",
     )
@@ -67,7 +67,7 @@ fn a_signer_is_an_operator_with_a_file() {
 }
 
 #[test]
-fn the_session_of_a_blast_radius_is_typed_either_way() {
+fn blast_radius_takes_session_in_both_forms() {
     for typed in [
         "proofline blast-radius run-42 --tenant t",
         "proofline blast-radius --session run-42 --tenant t",
@@ -82,7 +82,7 @@ fn the_session_of_a_blast_radius_is_typed_either_way() {
 }
 
 #[test]
-fn what_belongs_together_is_asked_for_together() {
+fn invalid_argument_combinations_fail() {
     for wrong in [
         "proofline prove --out f",
         "proofline prove --index 1 --session s --tenant t --out f",
@@ -136,7 +136,7 @@ fn words(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_example_of_the_help_has_what_the_command_needs() {
+fn help_examples_have_required_arguments() {
     let examples = all_examples(&Arguments::command());
     assert!(examples.len() > 50, "{} examples are found", examples.len());
     for words in examples {
@@ -167,7 +167,7 @@ const RELEASED: &str = "join person collector node log-server answer; admit; key
      completions";
 
 #[test]
-fn the_help_lists_few_commands() {
+fn help_lists_few_commands() {
     let program = program();
     let listed = program
         .get_subcommands()
@@ -182,7 +182,7 @@ fn the_help_lists_few_commands() {
 }
 
 #[test]
-fn old_names_are_hidden_in_current_groups_and_listed_in_their_own() {
+fn old_names_are_listed_only_in_old_groups() {
     let help = |line| parse(line).unwrap_err();
     assert!(!help("proofline log --help").contains("prepare"));
     assert!(!help("proofline payload --help").contains("\n  erasure"));
@@ -190,7 +190,7 @@ fn old_names_are_hidden_in_current_groups_and_listed_in_their_own() {
 }
 
 #[test]
-fn every_released_command_has_its_help_under_its_released_name() {
+fn released_command_names_have_help() {
     assert_eq!(RELEASED.split(';').count(), 48);
     for group in RELEASED.split(';') {
         let mut names = group.split_whitespace();
@@ -209,7 +209,7 @@ fn every_released_command_has_its_help_under_its_released_name() {
 }
 
 #[test]
-fn every_old_name_means_the_same_as_its_current_one() {
+fn old_names_parse_like_current_ones() {
     let meaning = |words: &[String]| {
         Arguments::from_line(Arguments::command(), words)
             .map(|parsed| format!("{parsed:?}"))
@@ -245,7 +245,7 @@ fn every_old_name_means_the_same_as_its_current_one() {
 }
 
 #[test]
-fn global_options_may_stand_anywhere_around_an_old_name() {
+fn global_options_work_around_old_names() {
     assert!(
         GlobalOptions::augment_args(clap::Command::new(""))
             .get_arguments()
@@ -266,7 +266,7 @@ fn global_options_may_stand_anywhere_around_an_old_name() {
 }
 
 #[test]
-fn a_query_of_the_log_is_a_lineage_of_depth_zero() {
+fn log_query_is_lineage_of_depth_zero() {
     let options =
         "--agent a --resource r --tenant t --from 3 --to 9 --purpose p --verdict deny --format csv";
     let Command::Log(LogCommand::Query(query)) = parse(&format!("proofline log query {options}"))

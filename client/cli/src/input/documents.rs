@@ -8,6 +8,8 @@ use super::files::{FileContents, decompress};
 
 /// Longest document that is read.
 const DOCUMENT_BYTES_MAX: usize = 1 << 30;
+/// A longer line is read in pieces, so that a file without line ends cannot fill the memory.
+const PIECE_BYTES: u64 = 1 << 20;
 /// How much of the first line of a document is compared with later lines.
 const ALIKE: usize = 12;
 
@@ -112,7 +114,10 @@ pub(super) struct JsonSplitter<R> {
     input: R,
     /// Size limit of an object.
     bytes_max: usize,
+    /// The current line, or a piece of it.
     line: Vec<u8>,
+    /// Whether `line` continues the piece before it.
+    is_continuation: bool,
     /// Offset in the current line.
     at: usize,
     number: u64,
@@ -127,6 +132,7 @@ impl<R: BufRead> JsonSplitter<R> {
             input,
             bytes_max,
             line: Vec::new(),
+            is_continuation: false,
             at: 0,
             number: 0,
             must_skip: false,
@@ -139,13 +145,19 @@ impl<R: BufRead> JsonSplitter<R> {
     }
 
     fn next_line(&mut self) -> Result<bool> {
+        self.is_continuation = self.line.len() as u64 == PIECE_BYTES && !self.line.ends_with(b"\n");
+        self.number += u64::from(!self.is_continuation);
+
         self.line.clear();
         self.at = 0;
-        self.number += 1;
         (&mut self.input)
-            .take(DOCUMENT_BYTES_MAX as u64)
+            .take(PIECE_BYTES)
             .read_until(b'\n', &mut self.line)?;
         Ok(!self.line.is_empty())
+    }
+
+    fn line_begins_object(&self) -> bool {
+        !self.is_continuation && self.line.first() == Some(&b'{')
     }
 
     fn rest(&self) -> &[u8] {
@@ -182,7 +194,7 @@ impl<R: BufRead> JsonSplitter<R> {
 
     /// Skips a broken document, up to the next line that begins an object.
     fn skip(&mut self) -> Result<()> {
-        while self.next_line()? && self.line.first() != Some(&b'{') {}
+        while self.next_line()? && !self.line_begins_object() {}
         Ok(())
     }
 
@@ -205,15 +217,20 @@ impl<R: BufRead> JsonSplitter<R> {
             let is_cut = scan.is_in_text;
             let has_next = self.next_line()?;
             let broken = match () {
-                () if object.len() > self.bytes_max => "it has no end",
-                () if !has_next => "it ends in the middle",
-                () if is_cut || self.begins_another(&object) => "its line ends in the middle",
+                () if object.len() > self.bytes_max => {
+                    anyhow!("it has no end within the limit of {} bytes", self.bytes_max)
+                }
+                () if !has_next => anyhow!("it ends in the middle"),
+                () if self.is_continuation => continue,
+                () if is_cut || self.begins_another(&object) => {
+                    anyhow!("its line ends in the middle")
+                }
                 () => continue,
             };
-            self.must_skip = has_next && self.line.first() != Some(&b'{');
+            self.must_skip = has_next && !self.line_begins_object();
             return Ok(Document {
                 line,
-                content: Err(anyhow!("{broken}")),
+                content: Err(broken),
             });
         }
     }
@@ -224,8 +241,7 @@ impl<R: BufRead> JsonSplitter<R> {
         let is_alike = object
             .get(..ALIKE)
             .is_some_and(|begins| !begins.contains(&b'\n') && self.line.starts_with(begins));
-        self.line.first() == Some(&b'{')
-            && (is_alike || before.is_none_or(|byte| !b"[,:".contains(byte)))
+        self.line_begins_object() && (is_alike || before.is_none_or(|byte| !b"[,:".contains(byte)))
     }
 }
 
@@ -285,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_found_however_they_are_laid_out() {
+    fn documents_parse_in_any_layout() {
         let clean = [
             Ok(r#"{"a":[{"b":"}{"}]}"#.to_owned()),
             Ok(r#"{"c":"x\"y"}"#.to_owned()),
@@ -314,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_line_costs_that_line() {
+    fn broken_line_loses_only_that_line() {
         let whole = r#"{"resourceSpans":[{"a":"b"}]}"#;
         for end in 1..whole.len() {
             let cut = &whole[..end];

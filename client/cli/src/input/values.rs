@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_has_the_number_of_its_last_line() {
+    fn object_has_the_number_of_its_last_line() {
         let text = "\u{feff}{\"a\": [1, 2]}\r\n\r\n{\"b\":\n\"x y\"}";
         assert_eq!(
             read(text),
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_has_the_line_where_its_object_begins() {
+    fn error_names_first_line_of_its_object() {
         let endless = format!("{{\"a\": [{}", "1,\n".repeat(1_000));
         for (second, message) in [
             ("{\"a\": [\n", "ends in the middle"),

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_who_did_what_to_which_record_and_the_gravest_finding() {
+    fn row_shows_actor_action_and_worst_finding() {
         let rules = [
             ("a-note", v1::Severity::Low),
             ("no-refunds", v1::Severity::Critical),
@@ -193,14 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn seconds_are_shown_where_all_happened_within_an_hour() {
+    fn seconds_are_shown_within_one_hour() {
         let rows = |apart: u64| vec![refund(7, AFTERNOON, &[]), refund(8, AFTERNOON + apart, &[])];
         assert!(entry_table(rows(59 * NS_PER_MINUTE), 100).contains("15:35:26  "));
         assert!(entry_table(rows(60 * NS_PER_MINUTE), 100).contains("21 Dec 15:35  "));
     }
 
     #[test]
-    fn each_entry_has_one_line_that_fits_with_its_index_and_time_whole() {
+    fn rows_fit_without_cutting_index_or_time() {
         let long = "a-rule-with-a-name-that-is-longer-than-any-terminal-is-wide-and-then-some-more-behind-it-all";
         let rows = vec![refund(123_456, AFTERNOON, &[(long, v1::Severity::High)])];
         for width in [80, 100, 140] {

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_column_with_the_smaller_share_is_cut_first() {
+    fn column_with_smaller_share_is_cut_first() {
         let rows = || {
             [[
                 "an-id-that-somebody-copies".to_owned(),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_terminal_would_act_on_is_escaped_before_it_is_measured() {
+    fn text_is_escaped_before_it_is_measured() {
         let shown = lines(["ID"], [1], [["\u{202e}\u{1b}[2J\nx".to_owned()]], 80);
         assert_eq!(shown, "ID\n\\u{202e}\\u{1b}[2J\\nx\n");
     }

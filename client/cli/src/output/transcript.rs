@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn content_cannot_leave_its_gutter_or_steer_the_terminal() {
+    fn content_is_escaped_and_stays_in_gutter() {
         let hostile = ContentText::new(
             ContentKind::Prompt,
             None,

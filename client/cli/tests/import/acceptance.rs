@@ -83,7 +83,7 @@ fn check(files: &Files, framework: &str, instrumentation: &str) {
 }
 
 #[test]
-fn every_call_is_attributed_to_the_agent_that_made_it() {
+fn calls_are_attributed_to_their_agent() {
     let files = Files::new();
     thread::scope(|scope| {
         for framework in ["openai-agents", "langchain"] {

@@ -79,7 +79,7 @@ fn sorted(mut events: Vec<Value>) -> Vec<String> {
 }
 
 #[test]
-fn one_file_says_the_same_in_every_form() {
+fn every_file_format_imports_the_same() {
     let files = Files::new();
     let text = agents();
     let clean = dry_run(&[&files.write("clean.jsonl", &text)]);
@@ -157,7 +157,7 @@ fn one_file_says_the_same_in_every_form() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named_and_costs_nothing_else() {
+fn unreadable_input_is_reported_and_skipped() {
     let files = Files::new();
     let text = agents();
     let whole = dry_run(&[&files.write("whole.jsonl", &text)]);

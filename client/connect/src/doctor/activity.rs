@@ -17,9 +17,12 @@ use crate::{
 const NAME: &str = "Activity";
 /// The relay remembers the last hook for this long.
 const HOOK_KEPT: Duration = Duration::from_hours(24);
+/// The end of the year 9999.
+const TIME_MAX_S: u64 = 253_402_300_799;
 
 pub(super) fn check(locations: &Locations, status: &HookStatus) -> Option<Check> {
-    let time = |unix_s: u64| UNIX_EPOCH + Duration::from_secs(unix_s);
+    // The relay's times are input, and a larger one would overflow.
+    let time = |unix_s: u64| UNIX_EPOCH + Duration::from_secs(unix_s.min(TIME_MAX_S));
 
     // Calls without a hook fail the check only if they are newer than both the settings and the
     // last hook.
@@ -30,7 +33,7 @@ pub(super) fn check(locations: &Locations, status: &HookStatus) -> Option<Check>
     let hooked = status
         .last_hook
         .as_ref()
-        .map(|hook| time(hook.at_unix_s + 1));
+        .map(|hook| time(hook.at_unix_s.saturating_add(1)));
     let since = [changed, hooked, SystemTime::now().checked_sub(HOOK_KEPT)]
         .into_iter()
         .flatten()

@@ -634,7 +634,7 @@ mod tests {
     }
 
     #[test]
-    fn modes_of_claude_code_are_read_as_it_reads_them() {
+    fn modes_are_parsed_like_claude_code() {
         const PROJECT: &str = "project/.claude/settings.json";
         let cases: &[Case<'_>] = &[
             ("CLAUDE_CODE_SIMPLE=1", &[], "CLAUDE_CODE_SIMPLE"),
@@ -663,7 +663,7 @@ mod tests {
     }
 
     #[test]
-    fn managed_settings_of_claude_code_include_the_drop_ins() {
+    fn managed_settings_include_drop_ins() {
         const MAIN: &str = "etc/managed-settings.json";
         const FIRST: &str = "etc/managed-settings.d/10.json";
         const SECOND: &str = "etc/managed-settings.d/20.json";
@@ -718,7 +718,7 @@ mod tests {
     }
 
     #[test]
-    fn a_managed_hook_survives_what_switches_off_only_those_of_users() {
+    fn managed_hook_survives_disabled_user_hooks() {
         let home = Home::connect(Agent::ClaudeCode);
         let installed = fs::read_to_string(&home.locations.settings).unwrap();
         home.change("etc/managed-settings.d/10.json", |_| installed.clone());
@@ -738,7 +738,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_gemini_cli_name_other_files() {
+    fn gemini_variables_override_settings_paths() {
         const SYSTEM: &str = "GEMINI_CLI_SYSTEM_SETTINGS_PATH=~/other/system.json";
         const PROJECT: &str = "project/.gemini/settings.json";
         const OFF: &str = r#"{"hooksConfig": {"enabled": false}}"#;
@@ -777,7 +777,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hook_does_not_count_in_a_file_that_the_agent_may_skip() {
+    fn hook_in_skippable_file_does_not_count() {
         let home = Home::connect(Agent::GeminiCli);
         let installed = fs::read_to_string(&home.locations.settings).unwrap();
         home.change("etc/settings.json", |_| installed.clone());
@@ -790,7 +790,7 @@ mod tests {
     }
 
     #[test]
-    fn each_way_of_switching_a_hook_off_is_named() {
+    fn every_way_to_disable_a_hook_is_reported() {
         for agent in Agent::ALL {
             assert_eq!(failures(agent, "user", |text| text), [""; 0]);
         }
@@ -890,7 +890,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_matches_the_whole_address() {
+    fn pattern_matches_the_whole_url() {
         assert!(matches_pattern(
             "http://127.0.0.1:*/v1/*",
             "http://127.0.0.1:7460/v1/hooks/claude-code"

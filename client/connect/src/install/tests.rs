@@ -84,7 +84,7 @@ fn apply(installation: Installation) -> Installation {
 }
 
 #[test]
-fn every_form_of_file_keeps_its_lines_and_gets_its_bytes_back() {
+fn install_keeps_lines_and_undo_restores_bytes() {
     let json = "\u{feff}{\r\n\
                 \t// mine\r\n\
                 \t\"z\": 1,\r\n\
@@ -142,7 +142,7 @@ fn every_form_of_file_keeps_its_lines_and_gets_its_bytes_back() {
 }
 
 #[test]
-fn undo_keeps_what_the_user_has_changed_since() {
+fn undo_keeps_later_user_changes() {
     let home = Home::new(
         Agent::ClaudeCode,
         Some(r#"{"env": {"OTEL_LOGS_EXPORTER": "console", "A": "1"}}"#),
@@ -158,7 +158,7 @@ fn undo_keeps_what_the_user_has_changed_since() {
 }
 
 #[test]
-fn a_hook_that_the_user_added_later_stays_trusted_in_codex() {
+fn later_user_hook_stays_trusted_in_codex() {
     let home = Home::new(Agent::Codex, Some("[features]\nunified_exec_tty = true\n"));
     home.connect();
     assert_eq!(home.value()["features"]["unified_exec_tty"], false);
@@ -183,7 +183,7 @@ fn a_hook_that_the_user_added_later_stays_trusted_in_codex() {
 }
 
 #[test]
-fn pasted_hooks_are_replaced_and_telemetry_to_others_is_kept() {
+fn replaces_pasted_hooks_keeps_other_telemetry() {
     let pasted = json!([{ "hooks": [{ "type": "http", "url": format!("http://127.0.0.1:7460/hooks/{TOKEN}/claude-code") }] }]);
     let env = json!({ "OTEL_EXPORTER_OTLP_ENDPOINT": "https://otel.example" });
     let home = Home::new(
@@ -205,7 +205,7 @@ fn pasted_hooks_are_replaced_and_telemetry_to_others_is_kept() {
 }
 
 #[test]
-fn a_file_of_the_wrong_form_is_named_and_left_alone() {
+fn malformed_file_is_reported_and_untouched() {
     let cases = [
         (Agent::ClaudeCode, "{\n\"a\": 1\n\"b\": 2}", "line 2"),
         (Agent::ClaudeCode, "[]", "expected an object"),
@@ -227,7 +227,7 @@ fn a_file_of_the_wrong_form_is_named_and_left_alone() {
 }
 
 #[test]
-fn a_link_and_a_mode_stay_and_a_concurrent_change_is_not_overwritten() {
+fn symlink_mode_and_concurrent_edit_survive() {
     let home = Home::new(Agent::ClaudeCode, None);
     let target = home.locations.settings.with_file_name("dotfile");
     fs::write(&target, "{}").unwrap();

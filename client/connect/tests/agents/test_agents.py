@@ -72,7 +72,7 @@ class AgentTests(unittest.TestCase):
         self.assertGreaterEqual(len(tokens), 2)
         self.assertEqual([token for token in tokens if token in script.received()], [])
 
-    def test_calls_run_or_are_stopped_and_each_is_recorded_once(self) -> None:
+    def test_calls_are_guarded_and_recorded_once(self) -> None:
         shell = self.agent.shell
         script = self.play(
             [
@@ -93,7 +93,7 @@ class AgentTests(unittest.TestCase):
         self.assert_record(script, [ok, "allow failed", ok, *stopped, ok])
         self.assertIn("last ran a hook", run("proofline", "doctor", self.agent.name))
 
-    def test_an_approved_call_runs_and_its_environment_has_no_token(self) -> None:
+    def test_approved_call_runs_without_token_in_env(self) -> None:
         show_environment = self.agent.shell(f"env && touch {self.name}")
 
         def approve_and_retry() -> Call:
@@ -128,7 +128,7 @@ class AgentTests(unittest.TestCase):
         mapped = re.findall(r"^(?:\[tool\.)?(\w+)(?:\]$| = \{|\.when\.)", tool_map, re.MULTILINE)
         self.assertEqual(offered - set(mapped), set())
 
-    def test_doctor_names_what_switches_the_guard_off(self) -> None:
+    def test_doctor_reports_disabled_guard(self) -> None:
         connected = self.agent.settings.read_text()
         for old, new, expected in self.agent.switches:
             with self.subTest(new):
@@ -150,7 +150,7 @@ class AgentTests(unittest.TestCase):
 class ClaudeCodeTests(AgentTests):
     agent = ClaudeCode()
 
-    def test_a_sub_agent_is_guarded(self) -> None:
+    def test_sub_agent_is_guarded(self) -> None:
         self.check_sub_agent(["allow succeeded", "allow succeeded", "deny"], sessions=2)
 
     def test_commands_in_a_skill_are_guarded(self) -> None:
@@ -163,7 +163,7 @@ class ClaudeCodeTests(AgentTests):
         self.assertEqual(((PROJECT / self.name).exists(), remote_head()), (True, "first"))
         self.assertIn("code-rewrites", script.received())
 
-    def test_the_report_of_a_sub_agent_is_not_the_persons_prompt(self) -> None:
+    def test_sub_agent_report_is_not_a_user_prompt(self) -> None:
         self.agent = ClaudeCodeWithBackgroundTasks()
         task = {"description": "part", "prompt": SUB_AGENT_PROMPT, "subagent_type": "general-purpose"}
         self.play([Call("Agent", {**task, "run_in_background": True})], [self.agent.shell("sleep 2")])
@@ -195,7 +195,7 @@ class ClaudeCodeTests(AgentTests):
         ledger.wait_until(lambda: ledger.record(self.name).calls != [])
         self.assertIn("Restart the agent", run("proofline", "doctor", "claude-code", exit_code=7))
 
-    def test_doctor_notices_that_the_settings_are_ignored(self) -> None:
+    def test_doctor_notices_ignored_settings(self) -> None:
         self.agent.settings.write_text(self.agent.settings.read_text().replace("{", '{"cleanupPeriodDays": "x",', 1))
         self.assertTrue(KEY in self.play([self.agent.shell("cat ~/.ssh/id_ed25519")]).received())
         self.assertIn("one invalid value", run("proofline", "doctor", "claude-code", exit_code=7))
@@ -204,13 +204,13 @@ class ClaudeCodeTests(AgentTests):
 class CodexTests(AgentTests):
     agent: Codex = Codex()
 
-    def test_paths_are_judged_in_the_directory_of_their_command(self) -> None:
+    def test_paths_resolve_in_command_directory(self) -> None:
         data = HOME / self.name / "data"
         data.mkdir(parents=True)
         script = self.play([self.agent.tool("exec_command", {"cmd": "rm -r data", "workdir": str(data.parent)})])
         self.assertEqual((data.exists(), "code-discards" in script.received()), (True, True))
 
-    def test_a_patch_with_an_indented_header_is_judged_by_its_file(self) -> None:
+    def test_indented_patch_header_names_its_file(self) -> None:
         def add(path: Path) -> Call:
             return self.agent.tool("apply_patch", f"*** Begin Patch\n  *** Add File: {path}\n+text\n*** End Patch\n")
 
@@ -237,14 +237,14 @@ class CodexTests(AgentTests):
 class CodexWithScriptsTests(CodexTests):
     agent = CodexWithScripts()
 
-    def test_a_sub_agent_is_guarded(self) -> None:
+    def test_sub_agent_is_guarded(self) -> None:
         self.check_sub_agent(["allow succeeded"] * 3 + ["deny"], sessions=2)
 
 
 class GeminiCliTests(AgentTests):
     agent = GeminiCli()
 
-    def test_a_sub_agent_is_guarded(self) -> None:
+    def test_sub_agent_is_guarded(self) -> None:
         self.check_sub_agent(["allow succeeded", "allow succeeded", "deny", "allow succeeded"], sessions=1)
 
 

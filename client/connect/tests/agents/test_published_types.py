@@ -46,7 +46,7 @@ class PublishedTypesTests(unittest.TestCase):
     def test_every_tool_is_mapped(self) -> None:
         self.assertEqual([tool for tool in tools() if not map_entry(tool)], [])
 
-    def test_every_command_path_and_destructive_flag_is_read(self) -> None:
+    def test_commands_paths_and_flags_are_mapped(self) -> None:
         pattern = r"^  (command|force|discard\w*|\w*(?:[pP]aths?|_dir))\??:"
         arguments = {(tool, name) for tool, members in tools().items() for name in re.findall(pattern, members, re.MULTILINE)}
         self.assertIn(("Bash", "command"), arguments)
@@ -54,7 +54,7 @@ class PublishedTypesTests(unittest.TestCase):
         unread = {(tool, name) for tool, name in arguments if not re.search(rf"arguments\.{name}\b", map_entry(tool))}
         self.assertEqual(unread, NO_FILES)
 
-    def test_every_event_before_a_tool_has_a_blocking_hook(self) -> None:
+    def test_every_pre_tool_event_has_a_blocking_hook(self) -> None:
         events = declarations("sdk.d.ts", r"type (\w+)HookInput = BaseHookInput &")
         before_tools = [event for event, members in events.items() if event.startswith("Pre") and "tool_input" in members]
         self.assertIn("PreToolUse", before_tools)

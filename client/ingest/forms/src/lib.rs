@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_comes_back_from_its_json_form() {
+    fn event_round_trips_through_json() {
         let json = json!({
             "event_id": "018f7c3e-0000-7000-8000-000000000001",
             "tenant_id": "acme",
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_with_their_place() {
+    fn errors_name_their_json_path() {
         let mistakes = [
             json!({ "tenant": "acme" }),
             json!({ "action_intent": { "verb": "toolcall" } }),
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn the_event_in_an_entry_is_shown_as_an_event() {
+    fn entry_renders_its_event_in_event_form() {
         let event = v1::Event {
             tenant_id: "acme".to_owned(),
             ..Default::default()

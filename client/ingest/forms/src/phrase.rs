@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_says_what_it_does() {
+    fn command_is_described_by_its_action() {
         let (agent_id, reason) = ("billing".to_owned(), "key lost".to_owned());
         let phrases = [
             (

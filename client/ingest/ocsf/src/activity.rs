@@ -417,7 +417,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_without_an_id_is_the_same_access_whatever_names_its_agent() {
+    fn derived_event_id_ignores_agent_source() {
         let event = |user: &str, agent_from: &[&str]| {
             let mapping = OcsfMapping {
                 tenant_id: "acme".to_owned(),

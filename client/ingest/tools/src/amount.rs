@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_read_in_every_spelling_and_rounded() {
+    fn number_formats_parse_and_round() {
         let cases = [
             (json!(-6594), -659_400),
             (json!(12.5), 1_250),
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tools_read_differently_is_unreadable() {
+    fn ambiguous_amounts_are_unreadable() {
         for text in [
             "1,200.50", "1200,50", "$1200", "1200 EUR", "5_000", "0x10", "", ".", "1e", "--1",
             "NaN", "Infinity", "١٢",

@@ -9,7 +9,7 @@ use crate::hints::{ArgumentRole, ToolHints, verb_by_name};
 
 const HEADER: &str = "\
 # A draft from the server's own list of tools. Check every line marked `guess` before you use it, and remember that annotations are
-# the server's claims. Add `system`, `classification` and `environment` to the resources. The form is in docs/guides/map-tools.md.
+# the server's claims. Add `system`, `classification` and `environment` to the resources. The form is in docs/reference/tool-maps.md.
 ";
 
 /// Returns the text of a map for these elements of `tools/list`, each with its `name`. With a

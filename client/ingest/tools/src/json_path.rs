@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_goes_into_members_into_one_element_or_into_all_of_them() {
+    fn path_selects_members_elements_or_all() {
         let given = json!({"id": "A", "legs": [{"from": "X"}, {"from": "Y"}, {"to": "Z"}]});
         assert_eq!(found("arguments.id", &given), json!(["A"]));
         assert_eq!(found("arguments.legs.from", &given), json!(["X", "Y"]));
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_takes_short_single_values_only() {
+    fn template_takes_short_single_values_only() {
         let given = json!({"id": "A", "list": ["A", "B"], "long": "x".repeat(257), "line": "a\nb", "many": 7,
                            "path": format!("/home/ada/{}/.env", "deep/".repeat(60))});
         let seen = CallValues {
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_place_is_named() {
+    fn invalid_path_error_names_the_fault() {
         let refused = |text: &str| Template::try_from(text.to_owned()).unwrap_err();
         assert_eq!(
             refused("a{argument.id}"),

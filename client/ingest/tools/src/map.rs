@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_no_call_can_have_are_reported_once() {
+    fn unmatchable_names_are_reported_once() {
         let wrong = [
             "[server.mcp__shop.tool.wire]",
             "[server.shop.tool.mcp__shop__wire]",

@@ -40,7 +40,7 @@ mod tests {
     use super::{normalize, split};
 
     #[test]
-    fn server_and_tool_are_found_in_every_agents_way_of_naming_them() {
+    fn server_and_tool_parse_for_every_agent() {
         for (server, tool) in [
             ("", "mcp__github__create_issue"),
             ("github", "mcp__github__create_issue"),

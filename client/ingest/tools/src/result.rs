@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_and_other_text_are_kept_and_plain_records_stay() {
+    fn errors_text_and_plain_records_are_kept() {
         let read = ToolResult::read(
             json!({ "content": [{ "type": "text", "text": "no" }], "structuredContent": { "a": 1 }, "isError": true }),
         );

@@ -474,7 +474,7 @@ mod tests {
     use super::{Location::*, *};
 
     #[test]
-    fn every_way_to_a_file_gives_one_name() {
+    fn equivalent_paths_give_one_name() {
         let workspace = Workspace::new("/home/ada/shop/src", "/home/ada/shop");
         let ways = [
             "~/.ssh/id",
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_temporary_in_the_project_the_project_or_outside() {
+    fn paths_are_classified_by_location() {
         let workspace = Workspace::new("/srv/shop/web", "/srv/shop");
         let cases = [
             ("dist", InProject),
@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_and_what_is_above_it_are_no_project() {
+    fn home_and_its_ancestors_are_not_projects() {
         for directory in [
             "/",
             "/home",
@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_directory_only_an_assumed_project_has_an_inside() {
+    fn without_cwd_only_assumed_project_is_inside() {
         let locate = |workspace: Workspace| {
             ["dist", "../dist"].map(|path| workspace.locate(&workspace.resolve(path)))
         };

@@ -238,6 +238,7 @@ impl TraceSource {
             vantage: self.vantage.into(),
             session: Some(part.scope.session.clone()),
             attribution: Some(attribution),
+            deduplicate: false,
             history: false,
             provenance: None,
             correlation: Some(v1::Correlation {

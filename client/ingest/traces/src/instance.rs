@@ -83,7 +83,7 @@ mod tests {
     use crate::{InputPosition, read_json};
 
     #[test]
-    fn a_process_is_the_same_in_spans_and_in_metrics() {
+    fn instance_matches_in_spans_and_metrics() {
         let text = |key: &str, value: &str| KeyValue {
             key: key.to_owned(),
             value: Some(AnyValue {

@@ -35,7 +35,7 @@ mod tests {
     use crate::{InputPosition, read_json};
 
     #[test]
-    fn a_span_with_half_an_emoji_is_read() {
+    fn span_with_lone_surrogate_parses() {
         let span = r#"{"traceId": "5b8efff798038103d269b633813fc60c", "spanId": "eee19b7ec3c1b170", "name": "cut \ud83d",
             "startTimeUnixNano": "1798268704000000000", "endTimeUnixNano": "1798268705000000000"}"#;
         let document =

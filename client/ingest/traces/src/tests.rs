@@ -67,7 +67,7 @@ fn kinds() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_kind_of_input_gives_the_right_events_in_either_order() {
+fn every_input_maps_correctly_in_either_order() {
     let mut shown = String::new();
     for path in kinds() {
         let text = fs::read_to_string(&path).unwrap();

@@ -104,7 +104,7 @@ mod tests {
     use super::{arguments, result};
 
     #[test]
-    fn the_same_arguments_are_the_same_in_every_wrapper() {
+    fn arguments_match_in_every_wrapper() {
         let given = json!({"city": "Paris", "days": 2});
         let written = [
             given.clone(),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_that_is_called_like_a_wrapper_is_a_parameter() {
+    fn parameter_named_like_a_wrapper_is_kept() {
         for given in [
             json!({"arguments": "-v"}),
             json!({"args": ["a"]}),

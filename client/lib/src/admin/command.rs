@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_had_no_effect_where_every_attempt_says_so() {
+    async fn no_effect_only_if_every_attempt_had_none() {
         use tonic::Code::{PermissionDenied, Unavailable};
         let (nobody, denied, unknown) = (
             (Unavailable, "NO_LEADER"),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_operator_signs_later_and_nobody_signs_twice() {
+    fn second_operator_signs_later_and_only_once() {
         let retire = v1::command::Action::RetireNode(v1::RetireNode {
             node_id: 3,
             ..Default::default()
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_is_the_success_that_was_lost() {
+    fn replay_refusal_yields_original_index() {
         let values = [("entry".to_owned(), "41".to_owned())].into();
         let replayed = Refusal {
             code: tonic::Code::AlreadyExists,

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ed25519_dalek::SigningKey;
+use ed25519_dalek::{SigningKey, pkcs8::KeypairBytes};
 use pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _};
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -78,11 +78,20 @@ pub fn generate_key() -> Result<SigningKey, KeyFileError> {
 /// # Errors
 /// [`KeyFileError`]; a file that exists is never overwritten.
 pub fn write_key(path: &Path, key: &SigningKey) -> Result<(), KeyFileError> {
-    let form = |source| KeyFileError::Form {
-        path: path.to_owned(),
-        source,
+    write_pem(path, &key_pem(key))
+}
+
+/// Encodes a key as PEM, in version 1 of PKCS#8. Version 2 adds the public key, and OpenSSL 3.0 and
+/// Node.js 20 cannot read it.
+#[must_use]
+pub fn key_pem(key: &SigningKey) -> Zeroizing<String> {
+    let secret_only = KeypairBytes {
+        secret_key: key.to_bytes(),
+        public_key: None,
     };
-    write_pem(path, &key.to_pkcs8_pem(Default::default()).map_err(form)?)
+    secret_only
+        .to_pkcs8_pem(pkcs8::LineEnding::LF)
+        .expect("a key of fixed length can be encoded")
 }
 
 /// Generates a 2048-bit RSA key as PKCS#8 PEM, for outlets whose receivers accept nothing else.
@@ -213,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_comes_back_as_it_was_written() {
+    fn key_file_round_trips() {
         let directory = tempfile::tempdir().unwrap();
         let (path, key) = (directory.path().join("key.pem"), generate_key().unwrap());
         write_key(&path, &key).unwrap();
@@ -225,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_never_overwritten() {
+    fn key_is_never_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key.pem");
         write_key(&path, &generate_key().unwrap()).unwrap();
@@ -236,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_everybody_can_read_is_refused() {
+    fn world_readable_key_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key.pem");
         write_key(&path, &generate_key().unwrap()).unwrap();
@@ -248,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_opens_with_its_passphrase_only() {
+    fn key_opens_with_its_passphrase_only() {
         let directory = tempfile::tempdir().unwrap();
         let (path, key) = (directory.path().join("key.pem"), generate_key().unwrap());
         let plain = key.to_pkcs8_pem(Default::default()).unwrap();

@@ -147,7 +147,7 @@ mod tests {
     use crate::Refusal;
 
     #[test]
-    fn a_change_that_the_leader_gave_up_is_not_under_way() {
+    fn abandoned_change_is_not_in_progress() {
         let refused = |code, reason| {
             Fault::Refused(Refusal {
                 code,

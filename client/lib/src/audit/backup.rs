@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_file_is_an_error_and_a_missing_one_is_not() {
+    fn damaged_file_fails_but_missing_one_does_not() {
         let root = tempfile::tempdir().unwrap();
         let backup = Backup::at(root.path());
         assert!(backup.try_genesis().unwrap().is_none() && backup.try_nodes().unwrap().is_empty());

@@ -23,7 +23,7 @@ use crate::{
         retry::CallError,
     },
     files::{atomic_write::AtomicFile, zip::ArchiveWriter},
-    ingest::payload::{PayloadError, PayloadRead, PayloadReader, PayloadState, is_unimplemented},
+    ingest::payload::{PayloadError, PayloadRead, PayloadReader, PayloadState},
 };
 
 /// The most operators that a node accepts in one request for registrations.
@@ -418,7 +418,7 @@ impl Client {
                     return Ok(PayloadRead::NotHeld(Reason::PayloadNotUploaded));
                 }
                 Ok(Some(PayloadState::Unavailable(_)) | None) => (),
-                Err(PayloadError::Call(error)) if is_unimplemented(&error) => *reader = None,
+                Err(PayloadError::Call(error)) if error.is_unimplemented() => *reader = None,
                 Err(error) => return Err(error),
             }
         }

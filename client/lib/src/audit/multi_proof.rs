@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn single_proofs_of_a_newer_tree_make_one_of_an_older_tree() {
+    fn newer_proofs_combine_for_an_older_tree() {
         for size in 1..20_u64 {
             for newer in size..24 {
                 for listed in [vec![0], vec![0, size / 2], vec![0, size / 3, size - 1]] {

@@ -133,25 +133,43 @@ impl Client {
         Ok(answer.map_err(|error| self.naming_end(index, error))?.entry)
     }
 
-    /// Assembles the `.tlog-proof` of one entry.
+    /// Assembles the `.tlog-proof` of one entry. A collector's certificate is enough for its own
+    /// entries.
     ///
     /// # Errors
     /// [`ExportError`].
     pub async fn tlog_proof(&self, index: EntryIndex) -> Result<TlogProof, ExportError> {
-        // An entry never changes, so it can be fetched before its proof and checkpoint.
-        let entry = self.entry(index).await?;
-        let call = |link: Link| async move {
-            link.audit_api()
-                .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
+        let (entry, log_path, checkpoint) = match self.entry(index).await {
+            // An entry never changes, so it can be fetched before its proof and checkpoint.
+            Ok(entry) => {
+                let call = |link: Link| async move {
+                    link.audit_api()
+                        .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
+                        .await
+                };
+                let proof = self.of_entry(index).await?.published(call).await?;
+                (entry, proof.log_path, proof.checkpoint)
+            }
+            // A collector has no role, but may prove its own entries.
+            Err(denial) if has_reason(&denial, Reason::LacksRole) => match self
+                .own_entry(index)
                 .await
+            {
+                Ok((proven, checkpoint)) => (proven.entry, proven.log_path, checkpoint),
+                Err(error) if has_reason(&error, Reason::LacksRole) || error.is_unimplemented() => {
+                    return Err(denial.into());
+                }
+                Err(error) => return Err(error.into()),
+            },
+            Err(error) => return Err(error.into()),
         };
-        let proof = self.of_entry(index).await?.published(call).await?;
-        let checkpoint = String::from_utf8(proof.checkpoint)
+
+        let checkpoint = String::from_utf8(checkpoint)
             .map_err(|_| ExportError::Missing("checkpoint in UTF-8"))?;
         Ok(TlogProof {
             entry: Some(entry),
             index,
-            path: parse_path::<LogHash>(&proof.log_path)?,
+            path: parse_path::<LogHash>(&log_path)?,
             checkpoint,
         })
     }
@@ -366,6 +384,12 @@ impl Client {
     }
 }
 
+fn has_reason(error: &CallError, reason: Reason) -> bool {
+    error
+        .refusal()
+        .is_some_and(|refusal| refusal.reason == reason)
+}
+
 fn is_beyond(error: &CallError) -> bool {
     error
         .refusal()
@@ -559,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_that_two_pages_share_is_in_the_file_once() {
+    fn shared_statement_is_exported_once() {
         let mut parts = SessionParts::default();
         parts.add(page(&[1, 2], &[0, 1, 1]));
         parts.add(page(&[2, 3], &[0, 1]));
@@ -582,7 +606,7 @@ mod tests {
     }
 
     #[test]
-    fn registrations_under_another_checkpoint_begin_a_new_round() {
+    fn other_checkpoint_restarts_registrations() {
         let mut registrations = Registrations::default();
         registrations.renew(b"one");
         registrations.add(v1::GetRegistrationsResponse {

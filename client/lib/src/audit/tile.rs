@@ -195,14 +195,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_tlog_tiles() {
+    fn names_follow_tlog_tiles() {
         assert_eq!(tile_path(0, 0, WIDTH), "tile/0/000");
         assert_eq!(tile_path(3, 1_234_067, WIDTH), "tile/3/x001/x234/067");
         assert_eq!(bundle_path(67, 112), "tile/entries/067.p/112");
     }
 
     #[test]
-    fn seventy_thousand_entries_make_the_tiles_of_the_specification() {
+    fn tiles_match_the_spec_example() {
         let mut tree = TileTree::default();
         let full: Vec<String> = (0..70_000_u32)
             .flat_map(|n| tree.push(&n.to_be_bytes()))
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_resumes_from_its_partial_tiles_and_from_no_others() {
+    fn tree_resumes_only_from_its_partial_tiles() {
         let (mut tree, mut frontier) = (TileTree::default(), Frontier::default());
         for number in 1..=65_793_u32 {
             tree.push(&number.to_be_bytes());
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bundle_comes_back_and_nothing_else_does() {
+    fn bundle_round_trips_and_rejects_bad_input() {
         let entries = [b"one".to_vec(), Vec::new(), vec![7; 65_535]];
         let bytes = bundle(&entries).unwrap();
         assert_eq!(unbundle(&bytes, 3).unwrap(), entries);

@@ -174,7 +174,70 @@ impl Client {
             checkpoint: note,
             ..
         } = log.published(call).await?;
-        let node = || log.link().endpoint().to_owned();
+        log.check_inclusion(
+            policy,
+            v1::ProvenEntry {
+                index: index.0,
+                entry: exact,
+                log_path,
+            },
+            note,
+        )
+        .await
+    }
+
+    /// Proves an entry of this client's own collector, which needs no role. Waits for a checkpoint
+    /// that covers it.
+    ///
+    /// # Errors
+    /// [`ProofError`]; [`ProofError::NotAllowed`] for any other entry.
+    pub async fn proven_own_entry(
+        &self,
+        policy: &Policy,
+        index: EntryIndex,
+    ) -> Result<ProvenEntry, ProofError> {
+        let (proven, note) = self
+            .own_entry(index)
+            .await
+            .map_err(|error| unread(index, error))?;
+        self.of_entry(index)
+            .await?
+            .check_inclusion(policy, proven, note)
+            .await
+    }
+
+    /// Fetches an entry of this client's own collector, with its path and the checkpoint. Nothing
+    /// is verified.
+    pub(crate) async fn own_entry(
+        &self,
+        index: EntryIndex,
+    ) -> Result<(v1::ProvenEntry, Vec<u8>), CallError> {
+        let call = |link: Link| async move {
+            link.audit_api()
+                .prove_own_entry(v1::ProveOwnEntryRequest { index: index.0 })
+                .await
+        };
+        let response = self.of_entry(index).await?.call(call).await?;
+
+        // The proof is checked at the index that was requested, whichever the node names. A missing
+        // entry fails that check.
+        let proven = v1::ProvenEntry {
+            index: index.0,
+            ..response.entry.unwrap_or_default()
+        };
+        Ok((proven, response.checkpoint))
+    }
+
+    async fn check_inclusion(
+        &self,
+        policy: &Policy,
+        proven: v1::ProvenEntry,
+        note: Vec<u8>,
+    ) -> Result<ProvenEntry, ProofError> {
+        let index = EntryIndex(proven.index);
+        let exact = proven.entry;
+        let node = || self.link().endpoint().to_owned();
+
         let checkpoint =
             self.trusted(policy, &note)
                 .await
@@ -182,14 +245,17 @@ impl Client {
                     node: node(),
                     source,
                 })?;
+
+        let path = parse_path::<LogHash>(&proven.log_path)?;
         checkpoint
-            .verify_inclusion(&exact, index, &parse_path::<LogHash>(&log_path)?)
+            .verify_inclusion(&exact, index, &path)
             .map_err(|source| ProofError::NotIncluded {
                 node: node(),
                 index,
                 size: checkpoint.size.within_log(),
                 source,
             })?;
+
         let entry = LogEntry::parse_at(&exact, index).map_err(|source| ProofError::Entry {
             node: node(),
             index,
@@ -221,7 +287,7 @@ mod tests {
     use crate::Reason;
 
     #[test]
-    fn what_a_certificate_may_not_read_is_neither_proven_nor_refuted() {
+    fn access_denied_is_neither_proven_nor_refuted() {
         let refusal = |code, reason| {
             CallError::Refused(Refusal {
                 code,

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_certificate_is_looked_for_in_the_last_month_or_the_last_third() {
+    fn renewal_is_due_in_last_month_or_third() {
         for (from, to, is_due) in [
             (-10, 80, false),
             (-61, 29, true),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_beside_a_certificate_is_seen_and_stays_behind() {
+    fn key_in_certificate_file_is_found_and_removed() {
         let (certificate, key) = (
             format!("{BEGIN}\nAAAA\n{END}\n"),
             "-----BEGIN PRIVATE KEY-----\nBBBB\n-----END PRIVATE KEY-----\n",

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_node_is_dropped_and_its_successor_is_tried_last() {
+    fn replacement_node_is_tried_last_old_dropped() {
         let learned = known(&["c", "b", "a"]).weigh(&[
             list("a", 9, &["a", "b", "d"]),
             list("c", 1, &["a", "b", "c"]),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_is_tried_when_no_member_responds_and_a_former_member_is_not() {
+    fn fallback_tries_spares_not_former_members() {
         let first = known(&["a", "b", "spare"]).weigh(&[list("a", 1, &["a", "b"])]);
         let learned = first.weigh(&[list("a", 2, &["a", "c"])]);
         assert_eq!(learned.nodes, ["a", "c"].map(endpoint));
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_behind_a_proxy_learns_nothing_and_an_alias_stays() {
+    fn proxied_client_learns_nothing_keeps_alias() {
         let (proxied, members) = (known(&["proxy"]), list("proxy", 1, &["a", "b", "c"]));
         assert!(proxied.agrees_with(&members));
         assert_eq!(proxied.weigh(std::slice::from_ref(&members)), proxied);
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_cannot_lead_from_loopback_to_plaintext_elsewhere() {
+    fn member_list_cannot_add_remote_plaintext() {
         let voters = vec![v1::Member {
             client_address: "elsewhere.example:7443".to_owned(),
             ..Default::default()

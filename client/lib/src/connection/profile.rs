@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_an_error() {
+    fn unknown_key_is_an_error() {
         let found = load(
             "origin = \"a\"\nendpoints = [\"http://127.0.0.1:1\"]\npolicy = \"p\"\npolcy = \"q\"\n",
         );
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_has_a_port_and_nothing_behind_it() {
+    fn endpoint_needs_a_port_and_no_path() {
         for text in [
             "https://node.example",
             "https://node.example:1/path",
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_is_picked_by_its_address_or_its_host() {
+    fn node_is_selected_by_address_or_host() {
         let profile =
             load("origin = \"a\"\nendpoints = [\"http://localhost:1\", \"http://127.0.0.1:2\", \"http://127.0.0.1:3\"]\npolicy = \"p\"\n")
                 .unwrap();

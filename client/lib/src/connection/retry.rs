@@ -64,6 +64,11 @@ impl CallError {
         matches!(self, Self::GaveUp { .. })
     }
 
+    /// Returns whether the node runs a release that does not know the call.
+    pub(crate) fn is_unimplemented(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.code == tonic::Code::Unimplemented)
+    }
+
     /// Returns the ledger's last refusal, if any.
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
@@ -221,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_is_a_part_of_the_time_waited_within_its_limits() {
+    fn backoff_is_a_bounded_share_of_elapsed_time() {
         for (waited, most) in [
             (0, 25),
             (100, 25),
@@ -238,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_cannot_be_reached_are_passed_over_until_each_was_asked() {
+    fn unreachable_nodes_are_skipped_for_a_round() {
         let unreached = || Fault::Connection("refused".to_owned());
         let mut attempts = RetryState::begin(RetryPolicy::default(), 3, None);
         let passed_over: Vec<bool> = (0..6)
@@ -250,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_with_details_is_no_broken_connection() {
+    fn detailed_refusal_is_not_a_connection_error() {
         let status = Status::unavailable("no leader");
         assert!(matches!(Fault::of(&status), Fault::Refused(refusal) if refusal.is_retryable()));
         assert!(matches!(
@@ -260,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_clock_is_not_trusted_is_left_for_another_node_and_asked_again() {
+    fn untrusted_clock_retries_via_another_node() {
         let details = tonic_types::ErrorDetails::with_error_info(
             "CLOCK_NOT_TRUSTED",
             "proofline",
@@ -279,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_refused_or_never_sent_is_without_effect() {
+    fn only_refused_or_unsent_calls_have_no_effect() {
         let refused = |code, reason: &str| {
             let details = tonic_types::ErrorDetails::with_error_info(
                 reason,
@@ -322,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_retry_that_would_come_too_late_is_not_waited_for() {
+    async fn retry_past_the_deadline_is_skipped() {
         let mut attempts = RetryState::begin(
             RetryPolicy {
                 within: Duration::from_secs(5),

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_takes_long_is_told_of_once_with_what_it_met() {
+    async fn slow_call_is_reported_once_with_its_cause() {
         let (heard, result) = told(Duration::from_millis(1), Err(())).await;
         assert!(result.is_err());
         let [slow] = &heard[..] else {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_has_ended_is_not_told_of() {
+    async fn finished_call_is_not_reported() {
         let (heard, result) = told(SLOW_THRESHOLD - Duration::from_millis(100), Ok(())).await;
         assert!(result.is_ok());
         assert_eq!(heard, []);

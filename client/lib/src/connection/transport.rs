@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_is_waited_for_longer_each_time_it_did_not_connect() {
+    async fn connect_timeout_grows_after_each_timeout() {
         let connect_timeout = ConnectTimeout::new(Duration::from_secs(10));
         assert!(
             !within(&connect_timeout, 2_500).await,

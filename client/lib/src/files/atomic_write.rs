@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_kept_or_replaced_and_nothing_is_left_beside_it() {
+    fn write_is_atomic_and_leaves_no_temp_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.proof");
         write_file(&path, b"first", IfExists::Kept).unwrap();

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_child_that_is_being_started_keeps_no_lock() {
+    fn spawning_child_does_not_keep_the_lock() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("lock");
         let locked = FileLock::try_acquire(&path).unwrap();

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_usual_form_gives_the_same_text() {
+    fn common_encodings_give_the_same_text() {
         let utf16 = |bytes: fn(u16) -> [u8; 2]| {
             "\u{feff}a\r\né\r\n"
                 .encode_utf16()

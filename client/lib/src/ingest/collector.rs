@@ -9,6 +9,7 @@
 //! refused batch is handled the same way, by leaving its epoch. Events pass the privacy filter
 //! before they are signed.
 
+mod deduplication;
 mod delivery;
 mod draft;
 mod filtering;
@@ -19,6 +20,7 @@ mod ownership;
 mod pipeline;
 mod proposals;
 mod signing;
+mod verified;
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -43,11 +45,14 @@ use draft::DraftBatch;
 use migration::LogMigration;
 use ownership::Ownership;
 use pipeline::Pipeline;
+use verified::Acknowledgement;
 
+pub use deduplication::DeduplicationScope;
 pub use foreign_outcomes::is_outcome_redundant;
 pub use ownership::JournalBacklog;
 pub use proposals::{AllowedAction, outcome_event};
 pub(crate) use proposals::{PendingOutcome, unix_s};
+pub use verified::{VerifiedAppend, VerifiedAppendError};
 
 /// Maximum number of unacknowledged batches in a pipeline.
 const WINDOW: usize = 32;
@@ -59,7 +64,8 @@ pub struct AppendReport {
     pub receipts: Vec<v1::AppendResponse>,
     /// Receipts of batches left pending by earlier calls or processes.
     pub earlier: Vec<v1::AppendResponse>,
-    /// Number of duplicate events: already in the journal, and not sent again.
+    /// Number of duplicate events: already in the journal or found in the log by their id, and not
+    /// sent again.
     pub known: usize,
 }
 
@@ -119,6 +125,11 @@ pub struct Collector {
     given_up_elsewhere: BTreeSet<Submission>,
     privacy: Option<Privacy>,
     content: Option<ContentQueue>,
+    /// What the ledger said when it was last asked for events by id.
+    deduplication: Option<DeduplicationScope>,
+    /// During a verified append: the events of the last acknowledged batch as they were signed, and
+    /// its receipt.
+    last_acknowledged: Option<Acknowledgement>,
 }
 
 impl Collector {
@@ -139,6 +150,8 @@ impl Collector {
         Ok(Self {
             privacy: Some(Privacy::new(&client, directory)),
             content: None,
+            deduplication: None,
+            last_acknowledged: None,
             client,
             signer,
             journal,
@@ -318,7 +331,9 @@ impl Collector {
     ) -> Result<AppendReport, AppendError> {
         let mut flushed = self.follow_for(&events).await?;
         self.filter_new(&mut events).await?;
-        let (batches, known) = self.batches(events)?;
+        let in_log = self.drop_recorded(&mut events).await?;
+        let (batches, in_journal) = self.batches(events)?;
+        let known = in_log + in_journal;
         let mut appended = AppendReport {
             known,
             ..AppendReport::default()
@@ -402,7 +417,9 @@ impl Collector {
     ) -> Result<AppendReport, AppendError> {
         let followed = self.follow_for(&events).await?;
         self.filter_new(&mut events).await?;
-        let (batches, known) = self.batches(events)?;
+        let in_log = self.drop_recorded(&mut events).await?;
+        let (batches, in_journal) = self.batches(events)?;
+        let known = in_log + in_journal;
         let mut appended = AppendReport { known, ..followed };
 
         if batches.is_empty() && self.waiting() == 0 {

@@ -175,8 +175,3 @@ pub(crate) fn refusal_of(status: v1::PayloadStatus) -> Option<Refusal> {
         ))
     })
 }
-
-/// Returns whether the node runs a release without the called method.
-pub(crate) fn is_unimplemented(error: &CallError) -> bool {
-    matches!(error, CallError::Refused(refusal) if refusal.code == Code::Unimplemented)
-}

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_created_once_for_their_owner_alone_and_inside_the_directory() {
+    fn keys_are_created_once_private_and_confined() {
         let directory = tempfile::tempdir().unwrap();
         let keys = keys_in(directory.path(), "tenant_keys = 'shared'");
         assert!(
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_key_is_current_until_there_is_a_shared_one_and_stays_searchable() {
+    fn older_key_yields_to_shared_stays_searchable() {
         let directory = tempfile::tempdir().unwrap();
         let (keys, older) = (keys_in(directory.path(), ""), PseudonymKey::new([7; 32]));
         fs::create_dir(directory.path().join("own")).unwrap();
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_directory_that_cannot_be_written_leaves_the_key_in_the_programs_own() {
+    fn unwritable_shared_directory_falls_back() {
         let directory = tempfile::tempdir().unwrap();
         let keys = keys_in(directory.path(), "tenant_keys = 'profile.toml/keys'");
         keys.ensure_digest_key("acme").unwrap();
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_key_file_is_an_error_and_is_not_replaced() {
+    fn damaged_key_file_fails_and_is_kept() {
         let directory = tempfile::tempdir().unwrap();
         let keys = keys_in(directory.path(), "");
         keys.ensure_pseudonym_keys("acme").unwrap();

@@ -54,7 +54,7 @@ async fn trace(client: &Client) -> Result<(AnswerSummary, usize, usize), Lineage
 }
 
 #[tokio::test]
-async fn an_honest_answer_comes_with_nodes_edges_and_entries() {
+async fn honest_answer_has_nodes_edges_and_entries() {
     let directory = tempfile::tempdir().unwrap();
     let client = node(|_, _| ()).serve(directory.path()).await;
     let (summary, nodes, edges) = trace(&client).await.unwrap();
@@ -66,7 +66,7 @@ async fn an_honest_answer_comes_with_nodes_edges_and_entries() {
 }
 
 #[tokio::test]
-async fn an_answer_that_ends_early_is_incomplete() {
+async fn answer_that_ends_early_is_incomplete() {
     let directory = tempfile::tempdir().unwrap();
     let client = node(|_, pages| pages.truncate(2))
         .serve(directory.path())
@@ -126,7 +126,7 @@ fn lies() -> Vec<(&'static str, Lie)> {
 }
 
 #[tokio::test]
-async fn a_lying_node_is_refused_by_the_check_that_meets_it() {
+async fn each_lie_fails_its_matching_check() {
     for (check, lie) in lies() {
         let directory = tempfile::tempdir().unwrap();
         let client = node(lie).serve(directory.path()).await;
@@ -168,7 +168,7 @@ fn order(out: &Path) -> EvidenceRequest {
 }
 
 #[tokio::test]
-async fn an_exported_file_verifies_and_replaces_another_only_when_told() {
+async fn export_verifies_and_overwrites_on_request() {
     let directory = tempfile::tempdir().unwrap();
     let out = directory.path().join("run.evidence.zip");
     let client = node(|_, _| ()).serve(directory.path()).await;
@@ -204,7 +204,7 @@ async fn an_exported_file_verifies_and_replaces_another_only_when_told() {
 }
 
 #[tokio::test]
-async fn an_exported_file_proves_that_it_continues_an_older_checkpoint() {
+async fn export_proves_it_extends_older_checkpoint() {
     let directory = tempfile::tempdir().unwrap();
     let out = directory.path().join("run.evidence.zip");
     let older = lineage().world.cut(6);
@@ -226,7 +226,7 @@ async fn an_exported_file_proves_that_it_continues_an_older_checkpoint() {
 }
 
 #[test]
-fn the_answers_of_these_tests_are_not_empty() {
+fn fixture_answers_are_not_empty() {
     let honest: Lineage = lineage();
     assert!(honest.answer(&request().question.unwrap(), 4).len() > 3);
 }

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_table_hides_nothing_else() {
+    fn unreadable_table_hides_nothing_else() {
         for (right, wrong) in [
             ("agents", "agnets"),
             ("'acme'", "'secret"),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_elsewhere_keeps_the_callers_and_its_line() {
+    fn other_error_keeps_callers_and_line_number() {
         let tables = split("[[mcp]]\nnonsense\n");
 
         assert_eq!(names(&tables), ["first", "last"]);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_in_a_comment_or_a_string_is_no_caller() {
+    fn table_in_comment_or_string_is_ignored() {
         let commented: String = caller("gone")
             .lines()
             .flat_map(|line| ["# ", line, "\n"])

@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn a_faulty_caller_disables_all_its_credentials_and_no_others() {
+    fn faulty_caller_disables_only_itself() {
         let good = CallerConfig {
             user: Some("0".to_owned()),
             ..with_token("good")
@@ -638,7 +638,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_is_known_by_its_token_or_its_user() {
+    fn caller_is_identified_by_token_or_user() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("token");
         fs::write(&file, "0123456789abcdef0123\n").unwrap();
@@ -683,7 +683,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_names_only_whom_it_may() {
+    fn caller_names_only_permitted_identities() {
         let caller = |agents: &[&str]| Caller::new(configured(None, agents), CallerKeys::default());
         assert_eq!(caller(&["a", "b"]).agent(None).unwrap().agent_id, "a");
         assert_eq!(caller(&["a", "b"]).agent(Some("b")).unwrap().agent_id, "b");

@@ -227,14 +227,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_arrives_plain_or_compressed() {
+    async fn message_arrives_plain_or_compressed() {
         for body in [frame(0, 5, b"spans"), compressed(b"spans")] {
             assert_eq!(echo(body).await, (Code::Ok, frame(0, 7, b"\x0a\x05spans")));
         }
     }
 
     #[tokio::test]
-    async fn only_a_full_journal_gets_a_status_that_exporters_retry() {
+    async fn only_full_journal_status_is_retryable() {
         assert_eq!(echo(frame(0, 0, b"")).await.0, Code::Unavailable);
         for broken in [
             frame(0, 6, b"spans"),

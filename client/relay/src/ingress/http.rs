@@ -230,7 +230,7 @@ async fn containments(
         let last_index = headers
             .get("last-event-id")
             .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-        let from_index = last_index.map_or(0, |index| index + 1);
+        let from_index = last_index.map_or(0, |index| index.saturating_add(1));
         let changes = changes(tenant, from_index).take_until(caller.revoked());
 
         let mut response = Response::new(Body::from_stream(changes.map(Ok::<_, Infallible>)));

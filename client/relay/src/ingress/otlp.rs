@@ -310,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_may_pass_later_is_to_be_sent_again() {
+    fn only_transient_errors_are_retryable() {
         let answer = |word| {
             let answer = refusal(&ApiError::new(word, "no"), OtlpEncoding::Protobuf);
             (

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_encoding_gives_the_message_and_anything_else_an_error() {
+    fn known_encodings_decode_and_others_fail() {
         let (plain, level) = (&b"spans"[..], Compression::fast());
         let zstd = [&[0x28, 0xb5, 0x2f, 0xfd, 0x20, 5, 0x29, 0, 0], plain].concat();
         let bodies = [

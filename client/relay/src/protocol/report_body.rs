@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_long_values_are_replaced_wherever_the_chunks_end() {
+    fn only_long_values_are_replaced_across_chunks() {
         let tricky = json!({ "a,b": ["}", "\\\"", { "c": "\\" }] });
         let long = json!({ "text": "\"},".repeat(MEMBER_BYTES_MAX / 3) });
         let body =

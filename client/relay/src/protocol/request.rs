@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_an_emoji_and_a_byte_order_mark_are_read() {
+    fn lone_surrogate_and_bom_are_accepted() {
         let body = [
             b"\xEF\xBB\xBF",
             br#"["\ud83e", "\udd14\ud83e\udd14", "\\ud83e"]"#.as_slice(),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_member_is_named() {
+    fn error_names_the_invalid_field() {
         let wrong = |text: &str| {
             read::<AuthorizationRequest>(text.as_bytes())
                 .unwrap_err()

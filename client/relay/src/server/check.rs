@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_that_the_service_cannot_replace_gets_a_warning() {
+    fn unreplaceable_certificate_gets_a_warning() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(
             renewal_warning(&directory.path().join("relay.tls.pem")),

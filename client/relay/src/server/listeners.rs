@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_idle_connection_is_closed_whatever_its_protocol() {
+    async fn idle_connection_closes_on_any_protocol() {
         let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
         for request in [&b""[..], b"PRI", b"GET / HTTP/1.1\r\nHost: ", http2] {
             assert!(
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_response_that_streams_slowly_keeps_its_connection() {
+    async fn slow_stream_keeps_its_connection() {
         assert!(
             converse(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 .await
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_others_lead_nowhere() {
+    fn foreign_host_names_are_refused() {
         let hosts = AllowedHosts(Arc::new(vec!["relay.acme.example".to_owned()]));
         for known in [
             "localhost",

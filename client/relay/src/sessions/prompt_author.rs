@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn message_from_outside_is_untrusted_and_a_report_is_not() {
+    fn outside_message_is_untrusted_report_is_not() {
         let is_untrusted = |prompt: &str| {
             session_texts(prompt, &v1::IntentDeclared::default())
                 .iter()

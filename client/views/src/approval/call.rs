@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn another_action_than_the_approval_binds_is_not_shown() {
+    fn action_not_bound_by_approval_is_hidden() {
         let mut of = asked("refund");
         assert!(
             PendingCall::named(&of)
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_those_of_the_digest_however_they_were_spaced() {
+    fn arguments_match_digest_with_any_spacing() {
         let is_bound = |commitment, content: &[u8], digest: &[u8]| {
             preimage(commitment, &[], content, digest).is_some()
         };
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_call_is_cut_between_characters() {
+    fn long_call_is_cut_between_characters() {
         let call = PendingCall {
             arguments: CallArguments::Verified("{}".to_owned()),
             ..PendingCall::without_arguments("söng".to_owned(), String::new())

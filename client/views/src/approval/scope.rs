@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scope_ends_only_under_version_3() {
+    fn scope_expires_only_under_version_3() {
         let resource = |uri: &str, tags: &[&str]| v1::Resource {
             uri: uri.to_owned(),
             tags: tags.iter().map(|it| (*it).to_owned()).collect(),

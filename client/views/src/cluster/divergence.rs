@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_with_one_entry_more_at_the_same_index_is_named() {
+    fn node_with_an_extra_entry_is_named() {
         let found = Divergence::find(
             &[
                 node(1, 40, 26),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_counts_although_the_nodes_are_at_different_indexes_or_one_is_down() {
+    fn report_counts_despite_lag_or_down_node() {
         let reporter = NodeStatus {
             diverged: vec![v1::Divergence {
                 node_id: 2,
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_of_an_older_release_counts_only_if_it_stands_still() {
+    fn older_release_index_counts_only_if_stable() {
         let old = |index| {
             [
                 node(1, 40, 26),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_logs_is_no_divergence() {
+    fn change_of_logs_is_no_divergence() {
         assert_eq!(
             Divergence::find(&[node(1, 40, 26), node(2, 40, logs::first(1) + 1)], &[]),
             None

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_action_that_ran_despite_the_block_counts_once_by_its_first_outcome() {
+    fn action_despite_block_counts_once() {
         let mut effect = ContainmentEffect::default();
         for entry in [
             outcome(8, 0, ""),

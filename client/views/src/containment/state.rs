@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_report_a_session_is_open_only_if_nothing_is_contained() {
+    fn unreported_session_is_open_if_none_contained() {
         let target = |id: &str| v1::Target {
             kind: TargetKind::Session.into(),
             tenant_id: "acme".to_owned(),

@@ -128,7 +128,8 @@ impl UnexplainedAccesses {
             progress();
             first_commit = first_commit.min(entry.committed_unix_ns);
             reported.add(entry);
-            if matches!(entry.body, v1::entry_core::Body::Rejection(_)) {
+            if matches!(&entry.body, v1::entry_core::Body::Rejection(rejection) if rejection.is_gap())
+            {
                 rejected.push(entry.index);
             }
         };

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seal_warns_if_the_agent_may_continue() {
+    fn seal_warns_if_the_agent_may_continue() {
         let (now, long_ago) = (
             Some(Duration::from_secs(12)),
             Some(Duration::from_secs(86_400)),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn rejected_events_are_counted_and_the_first_named() {
+    fn rejections_are_counted_and_first_is_named() {
         let rejected = |entries: Vec<u64>| {
             Rejections {
                 entries,

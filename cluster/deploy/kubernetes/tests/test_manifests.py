@@ -29,12 +29,12 @@ def test_every_object_fits_the_schema(version):
 
 
 @pytest.mark.parametrize("name", ["proofline", "billing", "console"])
-def test_a_set_selects_its_own_pods(name):
+def test_set_selects_its_own_pods(name):
     spec = OBJECTS["StatefulSet", name]["spec"]
     assert selects(spec["selector"]["matchLabels"], spec["template"]["metadata"]["labels"])
 
 
-def test_no_eviction_update_or_lost_machine_takes_the_majority():
+def test_no_single_disruption_loses_quorum():
     budget = beside_nodes("PodDisruptionBudget")
     assert selects_nodes(budget["selector"])
     assert 0 < budget["maxUnavailable"] < NODES["spec"]["replicas"] / 2
@@ -43,7 +43,7 @@ def test_no_eviction_update_or_lost_machine_takes_the_majority():
     assert selects_nodes(apart["labelSelector"]) and apart["topologyKey"] == "kubernetes.io/hostname"
 
 
-def test_service_and_network_policy_name_the_ports_of_the_nodes():
+def test_service_and_policy_match_node_ports():
     ports = {port["name"]: port["containerPort"] for port in POD["spec"]["containers"][0]["ports"]}
     assert {port["targetPort"]: port["port"] for port in beside_nodes("Service")["ports"]} == ports
     policy = beside_nodes("NetworkPolicy")
@@ -54,7 +54,7 @@ def test_service_and_network_policy_name_the_ports_of_the_nodes():
 
 
 @pytest.mark.parametrize("pod", PODS)
-def test_every_container_is_restricted_and_has_resources(pod):
+def test_containers_are_restricted_with_resources(pod):
     assert pod["automountServiceAccountToken"] is False
     for container in pod["initContainers"] + pod["containers"]:
         security = pod["securityContext"] | container["securityContext"]
@@ -65,7 +65,7 @@ def test_every_container_is_restricted_and_has_resources(pod):
         assert container["resources"]["requests"].keys() == {"cpu", "memory"} and "memory" in container["resources"]["limits"]
 
 
-def test_the_image_is_of_this_release():
+def test_image_is_of_this_release():
     version = tomllib.loads((Path(__file__).parents[4] / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     images = {container["image"] for pod in PODS for container in pod["initContainers"] + pod["containers"]}
     assert {image for image in images if "proofline" in image} == {f"registry.example/proofline:{version}"}

@@ -56,19 +56,19 @@ def until_cosigned(cluster, people, count):
     return sorted(name.removeprefix("ledger.example/") for name in cluster.until(f"{count} nodes cosign", cosigners))
 
 
-def test_the_agents_event_reaches_the_ledger(people):
+def test_agents_event_reaches_the_ledger(people):
     *_, show = blocks("Add an agent")
     assert "billing-01" in people.follow(show)
     first = people.proofline("session show hello --tenant acme")["entries"][0]
     assert first["core"]["event"]["at"]["collector_id"] == "billing-0"
 
 
-def test_the_relay_takes_telemetry_at_the_address_in_the_agents_environment(people):
+def test_relay_takes_telemetry_at_env_address(people):
     post = 'curl -s -o /dev/null -w "%{http_code}" -H "Content-Type: application/x-protobuf" -d "" $OTEL_EXPORTER_OTLP_ENDPOINT/v1/traces'
     assert in_agent(people, post) == "200"
 
 
-def test_a_container_sees_only_its_own_signing_keys(cluster):
+def test_container_sees_only_its_own_signing_keys(cluster):
     def keys(pod, container):
         find = "find / -ignore_readdir_race ( -path /proc -o -path /usr -o -path /lib ) -prune -o -name *.signing-key.pem -printf %f\\n"
         found = subprocess.check_output(cluster.pods[pod].containers[container].inside(*find.split()), text=True)
@@ -80,12 +80,12 @@ def test_a_container_sees_only_its_own_signing_keys(cluster):
     assert keys(AGENT, "agent") == set()
 
 
-def test_a_node_may_open_enough_files(people):
+def test_node_may_open_enough_files(people):
     limit = people.run("alice", "kubectl -n ledger exec proofline-1 -c node -- grep 'open files' /proc/1/limits")
     assert int(limit.split()[3]) >= 16384
 
 
-def test_a_lost_volume_stays_empty_until_a_new_node_replaces_it(cluster, people):
+def test_lost_volume_stays_empty_until_replaced(cluster, people):
     lose, request, [admit], answer, issue_policy = blocks("Replace a lost volume")
     greeted = greetings(people)
     people.follow(lose)
@@ -109,7 +109,7 @@ def test_a_lost_volume_stays_empty_until_a_new_node_replaces_it(cluster, people)
     assert "node-4" in (cluster.claim("agents", "relay-billing-0") / "collector/ledger.policy").read_text()
 
 
-def test_a_node_with_its_keys_but_without_its_data_refuses_to_start(cluster):
+def test_node_without_its_data_refuses_to_start(cluster):
     data = cluster.claim("ledger", "data-proofline-2") / "node/data"
     cluster.delete("Pod", "ledger", "proofline-2")
     aside = data.rename(data.with_name("aside"))
@@ -122,7 +122,7 @@ def test_a_node_with_its_keys_but_without_its_data_refuses_to_start(cluster):
     cluster.until_ready(*NODES)
 
 
-def test_a_restarted_pod_has_the_new_settings(cluster, people):
+def test_restarted_pod_has_the_new_settings(cluster, people):
     apply, restart = blocks("Upgrade, or change settings")
     manifest = people.files / "nodes.yaml"
     manifest.write_text(manifest.read_text().replace("# issuer =", "issuer =").replace("interval_ms = 1000", "interval_ms = 500"))
@@ -149,7 +149,7 @@ def test_running_nodes_serve_renewed_certificates(cluster, people):
     cluster.until("no node serves its old certificate", lambda: ends().isdisjoint(before))
 
 
-def test_a_stopped_node_waits_with_its_volume(cluster, people):
+def test_stopped_node_waits_with_its_volume(cluster, people):
     stop, start = blocks("Stop one node")
     people.follow(stop)
     cluster.until_logged(NODES[1], "join", "does not start")
@@ -160,7 +160,7 @@ def test_a_stopped_node_waits_with_its_volume(cluster, people):
     assert "node-2" in until_cosigned(cluster, people, 3)
 
 
-def test_all_pods_come_back_at_new_addresses_and_the_relay_loses_nothing(cluster, people):
+def test_pods_change_addresses_without_loss(cluster, people):
     greeted = greetings(people)
     late = {"proofline-1": "yes", "proofline-2": "yes"}
     cluster.apply({"kind": "ConfigMap", "metadata": {"namespace": "ledger", "name": "stopped"}, "data": late})

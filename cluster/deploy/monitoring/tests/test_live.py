@@ -120,13 +120,13 @@ def firing_in(cluster, prometheus):
     return {alert["labels"]["alertname"] for alert in prometheus.firing() if alert["labels"].get("cluster") == cluster.name}
 
 
-def test_every_alert_has_a_trouble_or_is_listed_here():
+def test_every_alert_is_drilled_or_exempt():
     drilled = {alert for trouble in TROUBLES.values() for alert in trouble.alerts}
     assert drilled | {NOT_SCRAPED, BACKUP_OVERDUE} | NO_SPARE_KEYS | NOT_DRILLED == set(RULES)
 
 
 @pytest.mark.usefixtures("drills")  # They run meanwhile.
-def test_a_job_of_another_name_is_noticed(healthy, prometheus, tmp_path):
+def test_misnamed_job_is_detected(healthy, prometheus, tmp_path):
     with scraping([healthy], tmp_path, port=9091, job_name="ledger") as misconfigured:
         # Any Prometheus is without targets for its first seconds, so the alert must outlast the first scrapes.
         wait_for("ten scrapes", lambda: bool(misconfigured.values("count_over_time(up[1h]) >= 10")))
@@ -141,11 +141,11 @@ def test_alerts_fire_and_end_after_the_repair(drills, trouble):
 
 
 @pytest.mark.usefixtures("backed_up")
-def test_a_backup_ends_its_alert_and_those_of_spare_keys_remain(healthy, prometheus):
+def test_backup_clears_only_its_own_alert(healthy, prometheus):
     wait_for("alerts", lambda: firing_in(healthy, prometheus), NO_SPARE_KEYS)
 
 
-def test_a_healthy_cluster_with_little_traffic_never_had_another_alert(prometheus):
+def test_healthy_cluster_fires_no_other_alert(prometheus):
     # The rule for lost events looks back for days, but does not wait.
     wait_s = longest_wait_s(RULES.keys() - {"ProoflineEventsLost"})
     long_ago = f'proofline_events_acknowledged_total{{cluster="healthy"}} offset {math.ceil(wait_s)}s'
@@ -158,7 +158,7 @@ def test_a_healthy_cluster_with_little_traffic_never_had_another_alert(prometheu
 
 @pytest.mark.usefixtures("backed_up")
 @pytest.mark.parametrize("panel", DASHBOARD["panels"], ids=lambda panel: panel["title"])
-def test_every_query_of_the_dashboard_returns_numbers(prometheus, panel):
+def test_dashboard_queries_return_numbers(prometheus, panel):
     def has_data(target):
         # Grafana's rate interval is at least four scrapes.
         found = prometheus.query(target["expr"].replace("$cluster", "healthy").replace("$__rate_interval", shorten("1m")))
@@ -173,13 +173,13 @@ def test_every_query_of_the_dashboard_returns_numbers(prometheus, panel):
         wait_for(target["expr"], lambda target=target: has_data(target))
 
 
-def test_the_dashboard_offers_every_cluster(prometheus, healthy, troubled):
+def test_dashboard_offers_every_cluster(prometheus, healthy, troubled):
     (variable,) = (it for it in DASHBOARD["templating"]["list"] if it["name"] == "cluster")
     series, label = re.fullmatch(r"label_values\((.+), (\w+)\)", variable["query"]).groups()
     assert prometheus.get(f"label/{label}/values", **{"match[]": series}) == [it.name for it in (healthy, *troubled)]
 
 
-def test_the_page_lists_what_nodes_export_and_the_files_use_nothing_else(prometheus):
+def test_docs_and_files_match_exported_metrics(prometheus):
     def metrics(text):
         return {re.sub(r"_(bucket|count|sum)$", "", name) for name in re.findall(r"\bproofline_\w+", text)}
 

@@ -41,7 +41,7 @@ def vkey(name, key):
     return f"{name}+{hashlib.sha256(name.encode() + bytes([10]) + key).hexdigest()[:8]}+{base64.b64encode(key).decode()}"
 
 
-def test_every_kind_of_entry_validates_and_says_what_was_decided(ledger, tmp_path):
+def test_every_entry_validates_with_its_verdict(ledger, tmp_path):
     first = ledger.append(
         intent("a", "read", event_id="01" * 16, observed_unix_ns=HAPPENED_MS * 10**6),
         event("a", action_outcome={"intent_event_id": "01" * 16, "status": "failed"}),
@@ -79,7 +79,7 @@ def test_every_kind_of_entry_validates_and_says_what_was_decided(ledger, tmp_pat
     assert "other format" in ledger.run(f"proofline log tail --once --out {tmp_path} --format json", code=2).stderr
 
 
-def test_rsyslog_gets_each_line_once_although_the_writer_is_killed(ledger, tmp_path):
+def test_rsyslog_gets_lines_once_despite_kills(ledger, tmp_path):
     out, siem = tmp_path / "proofline", tmp_path / "siem.jsonl"
     out.mkdir()
     siem.touch()
@@ -104,7 +104,7 @@ def test_rsyslog_gets_each_line_once_although_the_writer_is_killed(ledger, tmp_p
     assert sorted(siem.read_bytes().splitlines()) == sorted(written(out).splitlines())
 
 
-def test_nothing_is_written_until_the_policy_trusts_a_checkpoint(ledger, tmp_path):
+def test_feed_waits_for_a_trusted_checkpoint(ledger, tmp_path):
     policy, out, log = ledger.root / "policy.txt", tmp_path / "out", tmp_path / "log"
     trusting = policy.read_text()
 
@@ -127,7 +127,7 @@ def test_nothing_is_written_until_the_policy_trusts_a_checkpoint(ledger, tmp_pat
     policy.write_text(trusting)
 
 
-def test_the_files_continue_over_an_outage_and_into_the_next_log(ledger, tmp_path):
+def test_feed_continues_over_outage_and_new_log(ledger, tmp_path):
     out, log = tmp_path / "out", tmp_path / "log"
     with Ledger(tmp_path / "cluster").running("--nodes 3") as other:
         with other.beside(f"proofline --timeout 1 log tail --out {out} --format json", log):

@@ -69,11 +69,11 @@ def last_delivery(ledger, name):
     return deliveries[-1]["delivery"] if deliveries else {}
 
 
-def test_the_documented_receiver_is_short():
+def test_documented_receiver_is_short():
     assert len((SUITE / "revoke-tokens.js").read_text().splitlines()) <= 50
 
 
-def test_the_official_libraries_verify_webhooks(ledger, receiver):
+def test_official_libraries_verify_webhooks(ledger, receiver):
     keys = ledger.root / ledger.settings()["outlets"]["keys"]
     public = ledger.json(f"outlet key {keys}/new.key.pem --kind ed25519")["public_key"]
     ledger.json(f"outlet key {keys}/old.secret --kind secret")
@@ -98,7 +98,7 @@ def test_the_official_libraries_verify_webhooks(ledger, receiver):
 
 
 @pytest.mark.parametrize("options", ["--key-id ssf", "--key-id hook --algorithm eddsa --subject complex"])
-def test_a_suspension_narrows_the_one_token_and_revokes_what_cannot_be_named(ledger, receiver, options):
+def test_suspension_narrows_or_revokes_tokens(ledger, receiver, options):
     session = options.split()[1]
     receiver.register(ledger, "stream", "idp", options)
     credentials = [{"issuer": ISSUER}, {}, {"issuer": ISSUER, "kind": "api_key"}]
@@ -116,7 +116,7 @@ def test_a_suspension_narrows_the_one_token_and_revokes_what_cannot_be_named(led
     ledger.json("replay")
 
 
-def test_a_stream_is_verified_without_a_state_and_hears_first_that_its_pause_is_over(ledger, receiver):
+def test_stream_verifies_and_signals_resume_first(ledger, receiver):
     itself = {"format": "opaque", "id": "strict"}
     receiver.register(ledger, "stream", "strict", "--key-id ssf --subject complex")
     ledger.json(f"outlet verify strict --reason test {ALICE}")
@@ -137,7 +137,7 @@ def test_a_stream_is_verified_without_a_state_and_hears_first_that_its_pause_is_
     assert {receiver.signal(ledger, "strict").subject["session"]["id"] for _ in range(2)} == {"tried", "untried"}
 
 
-def test_apply_version_1_keeps_its_verification_and_loses_the_old_claims(tmp_path, receiver):
+def test_version_1_verifies_without_old_claims(tmp_path, receiver):
     with Ledger(tmp_path / "cluster").running("--nodes 1 --apply-version 1") as ledger:
         receiver.register(ledger, "stream", "idp", "--key-id ssf")
         ledger.json(f"outlet verify idp --reason test {ALICE}")
@@ -147,7 +147,7 @@ def test_apply_version_1_keeps_its_verification_and_loses_the_old_claims(tmp_pat
         assert [receiver.signal(ledger, "idp").kind for _ in range(2)] == ["session-revoked", "credential-change"]
 
 
-def test_a_rule_ends_the_agents_token_at_the_provider(ledger, scripts, tmp_path):
+def test_rule_revokes_token_at_the_provider(ledger, scripts, tmp_path):
     issuer, log = ledger.issuer(), tmp_path / "log"
     with ledger.beside(f"node {scripts}/tests/provider.js {issuer} {ISSUER} thief honest", log):
         provider = json.loads(until(lambda: re.search(r'\{"url.*\n', log.read_text()))[0])

@@ -36,7 +36,7 @@ def asks(name, session="run", tool="get"):
     return intent(session, tool, f"s3://files/{name}", "resource_read", credential=credential, observed_unix_ns=HAPPENED_MS * 10**6)
 
 
-def test_only_an_allowed_intent_for_that_access_explains_it(ledger):
+def test_only_allowed_intent_explains_an_access(ledger):
     ledger.json(f"agent register support --business-owner a --technical-owner b --revocation-path {ISSUER} {ALICE}")
     ledger.append(*map(asks, ["by-key", "by-session", "late", "early", "deleted", "other-key", "refused"]))
     refused = ledger.append(asks("refused", "second", "transfer"))
@@ -79,7 +79,7 @@ def flattened(value, prefix=""):
     return {name: leaf for key, member in value.items() for name, leaf in flattened(member, f"{prefix}{key}.").items()}
 
 
-def test_other_forms_of_a_file_give_the_same_events(ledger, tmp_path):
+def test_file_formats_give_the_same_events(ledger, tmp_path):
     def dry_run(content, options=""):
         (tmp_path / "file").write_bytes(content)
         return ledger.run(f"proofline event import ocsf {tmp_path}/file --dry-run --subjects as-given {options}").stdout
@@ -108,26 +108,26 @@ def test_other_forms_of_a_file_give_the_same_events(ledger, tmp_path):
     ("change", "reason"),
     [({"time": 1_750_000_000}, "milliseconds"), ({"class_uid": None}, "no class_uid"), ({"actor": {"app_uid": "x" * 257}}, "256 bytes")],
 )
-def test_a_bad_record_costs_only_itself(ledger, change, reason):
+def test_bad_record_loses_only_itself(ledger, change, reason):
     answer = ledger.json(f"{IMPORT} -", lines(record("bad") | change, record(reason)), code=1)
     [problem] = answer["problems"]
     assert (problem["line"], reason in problem["reason"], answer["summary"]["appended"]) == ("1", True, "1")
 
 
 @pytest.mark.parametrize("form", ["ocsf", "json"])
-def test_what_proofline_exported_is_refused(ledger, tmp_path, form):
+def test_proofline_export_is_refused(ledger, tmp_path, form):
     ledger.json(f"tail --once --out {tmp_path} --format {form}")
     answer = ledger.json(f"{IMPORT} -", written(tmp_path).decode(), code=1)
     assert answer["summary"]["appended"] == "0"
     assert ["Proofline exported" in it["reason"] for it in answer["problems"]] == [True] * written(tmp_path).count(b"\n")
 
 
-def test_a_collector_that_is_no_target_imports_nothing(ledger):
+def test_non_target_collector_imports_nothing(ledger):
     refused = ledger.run(f"proofline {IMPORT.replace('target', 'gateway')} -", lines(record("x")), code=1)
     assert "--vantage target-observed" in refused.stderr
 
 
-def test_a_rejected_report_makes_the_review_incomplete(ledger):
+def test_rejected_report_makes_review_incomplete(ledger):
     ledger.json(f"collector register narrow --key target.pem --spiffe-id spiffe://a/b --vantage target-observed --agent support {ALICE}")
     ledger.run(f"proofline {IMPORT.replace('target ', 'narrow ')} -", lines(record("hidden", agent="shadow")), code=1)
     assert "rejected 1 of the targets' events" in ledger.run("proofline review unasked", code=4).stdout

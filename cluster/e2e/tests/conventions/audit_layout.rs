@@ -106,7 +106,7 @@ fn no_text_of_layout_1_has_changed() {
 }
 
 #[test]
-fn a_digest_covers_every_literal_and_no_comment() {
+fn digest_covers_every_literal_and_no_comment() {
     let source = "//! Header\n\
                   /// Doc\n\
                   fn label() { f([(\"Complete\", 'x')], 25) } // Note\n\
@@ -126,7 +126,7 @@ fn a_digest_covers_every_literal_and_no_comment() {
 }
 
 #[test]
-fn layout_1_takes_no_wording_from_the_rest_of_the_verifier() {
+fn layout_1_shares_no_text_with_the_verifier() {
     let mut files = files_below(&root().join("verifier/src"));
     files.retain(|name, _| {
         Path::new(name)
@@ -144,7 +144,7 @@ fn layout_1_takes_no_wording_from_the_rest_of_the_verifier() {
 }
 
 #[test]
-fn layout_1_knows_every_control_that_can_be_exported() {
+fn layout_1_knows_every_exportable_control() {
     let table = fs::read_to_string(root().join("verifier/src/audit/control/table.tsv")).unwrap();
     for control in proofline_verifier::controls() {
         assert!(
@@ -160,7 +160,7 @@ fn layout_1_knows_every_control_that_can_be_exported() {
 /// The layout escapes the characters that the standard library calls unprintable, and those include
 /// the unassigned ones.
 #[test]
-fn the_standard_library_has_the_unicode_version_of_layout_1() {
+fn std_unicode_version_matches_layout_1() {
     let advice = "give verifier/src/audit/escape.rs its own table of the character classes of \
                   Unicode 17, as Rust 1.95 has them";
     assert_eq!(char::UNICODE_VERSION, (17, 0, 0), "{advice}");

@@ -194,7 +194,7 @@ fn cycle_through<'a>(start: &'a str, imports: &'a SiblingImports) -> Option<Vec<
 }
 
 #[test]
-fn a_cycle_is_found_in_grouped_imports_and_in_paths_in_code() {
+fn finds_cycles_in_grouped_imports_and_paths() {
     let cycles = |c| {
         let a = "use crate::{b::{X, c}, self as all};\n#[cfg(test)]\nmod tests { use crate::c; }";
         ImportGraph::parse([
@@ -215,7 +215,7 @@ fn a_cycle_is_found_in_grouped_imports_and_in_paths_in_code() {
 }
 
 #[test]
-fn a_cycle_is_found_through_a_reexport_and_a_glob() {
+fn finds_cycles_through_reexports_and_globs() {
     let sources = [
         ("lib.rs", "pub use a::*;"),
         ("a.rs", "pub use inner::Y;"),
@@ -226,7 +226,7 @@ fn a_cycle_is_found_through_a_reexport_and_a_glob() {
 }
 
 #[test]
-fn a_cycle_is_found_below_the_top_level_but_not_between_parent_and_child() {
+fn finds_nested_cycles_except_parent_child() {
     let cycles = |d| {
         let parent = ("a/b.rs", "use self::c::X; struct Shared;");
         ImportGraph::parse([

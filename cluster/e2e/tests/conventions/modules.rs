@@ -60,7 +60,7 @@ fn imports_of(directory: &Path) -> ImportGraph {
 }
 
 #[test]
-fn sibling_modules_have_no_import_cycles_at_any_depth() {
+fn sibling_modules_have_no_import_cycles() {
     let mut cycles = Vec::new();
     for package in packages()
         .iter()

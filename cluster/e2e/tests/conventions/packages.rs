@@ -256,7 +256,7 @@ const VERIFIER_DIRECT: [&str; 10] = [
 ];
 
 #[test]
-fn packages_depend_only_in_the_direction_of_the_architecture() {
+fn dependencies_follow_the_architecture() {
     let allowed: BTreeMap<_, _> = EDGES
         .iter()
         .map(|(name, uses, tests)| (*name, (*uses, *tests)))
@@ -287,7 +287,7 @@ fn packages_depend_only_in_the_direction_of_the_architecture() {
 }
 
 #[test]
-fn only_the_crates_whose_public_items_are_pinned_are_published() {
+fn only_api_pinned_crates_are_published() {
     let published: BTreeSet<_> = packages()
         .into_iter()
         .filter(|package| package.is_published)
@@ -302,7 +302,7 @@ fn only_the_crates_whose_public_items_are_pinned_are_published() {
 }
 
 #[test]
-fn the_verifier_library_stays_small() {
+fn verifier_library_stays_small() {
     let packages = packages();
     let verifier = packages
         .iter()
@@ -318,7 +318,7 @@ fn the_verifier_library_stays_small() {
 }
 
 #[test]
-fn every_package_has_its_assertions_on_in_development() {
+fn assertions_are_on_in_dev_builds() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let (_, profile) = manifest.split_once("[profile.dev.package]").unwrap();
     for Package { name, .. } in packages() {
@@ -333,7 +333,7 @@ fn every_package_has_its_assertions_on_in_development() {
 }
 
 #[test]
-fn no_unit_test_is_in_a_program_whose_tests_do_not_run() {
+fn no_unit_tests_in_untested_binaries() {
     let sources = sources();
     for main in packages().into_iter().flat_map(|package| package.untested) {
         let text = fs::read_to_string(&main).unwrap();
@@ -360,7 +360,7 @@ fn no_unit_test_is_in_a_program_whose_tests_do_not_run() {
 }
 
 #[test]
-fn every_dependency_is_named_in_the_code_that_asks_for_it() {
+fn every_dependency_is_used() {
     let (packages, sources, mut unused) = (packages(), sources(), Vec::new());
     // A package that lies within another one has its own sources.
     let owner = |path: &Path| {
@@ -397,7 +397,7 @@ fn every_dependency_is_named_in_the_code_that_asks_for_it() {
 }
 
 #[test]
-fn bugs_are_planted_in_packages_that_are_the_shipped_ones_otherwise() {
+fn planted_packages_keep_shipped_dependencies() {
     let packages = packages();
     let uses = |package: &Package| -> BTreeSet<String> {
         package

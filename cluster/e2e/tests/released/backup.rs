@@ -38,8 +38,8 @@ fn feed_ids(directory: &Path) -> Vec<Value> {
         .collect()
 }
 
-for_each_release!(the_offline_check_finds_a_changed_bit_in_every_file, since 0.2);
-fn the_offline_check_finds_a_changed_bit_in_every_file(version: Version) {
+for_each_release!(offline_check_finds_bit_flip_in_every_file, since 0.2);
+fn offline_check_finds_bit_flip_in_every_file(version: Version) {
     let release = version.unpack(&["backup"]);
     let check = || {
         let mut command = Command::new(today("proofline"));
@@ -99,10 +99,8 @@ fn the_offline_check_finds_a_changed_bit_in_every_file(version: Version) {
     }
 }
 
-for_each_release!(async feed_and_backup_continue_and_the_backup_restores_before_and_after_a_repair, since 0.2);
-async fn feed_and_backup_continue_and_the_backup_restores_before_and_after_a_repair(
-    version: Version,
-) {
+for_each_release!(async feed_and_backup_continue_and_restore_works, since 0.2);
+async fn feed_and_backup_continue_and_restore_works(version: Version) {
     let has_payloads = version >= Version::V0_3;
     let (archives, back_up, source): (&[&str], _, _) = if has_payloads {
         (

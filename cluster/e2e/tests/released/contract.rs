@@ -72,8 +72,8 @@ fn add_enum(parts: &mut BTreeMap<String, String>, scope: &str, values: &EnumDesc
     }
 }
 
-for_each_release!(no_part_of_the_api_is_gone_or_means_something_else);
-fn no_part_of_the_api_is_gone_or_means_something_else(version: Version) {
+for_each_release!(api_has_no_breaking_changes);
+fn api_has_no_breaking_changes(version: Version) {
     let old = parts(
         &FileDescriptorSet::decode(fs::read(version.file("api.binpb")).unwrap().as_slice())
             .unwrap(),
@@ -117,7 +117,7 @@ fn required(usage: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
+fn released_flags_work_and_none_became_required() {
     let files =
         Version::ALL.map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
     assert!(files.iter().all(|lines| lines.lines().count() > 100));
@@ -159,7 +159,7 @@ fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
 }
 
 #[test]
-fn a_plan_that_names_an_apply_version_gives_the_genesis_and_the_policy_that_it_gave() {
+fn plan_gives_same_genesis_and_policy() {
     let [log, alice, bob, node] = [1, 2, 3, 4].map(|seed| {
         hex::encode(
             SigningKey::from_bytes(&[seed; 32])
@@ -242,8 +242,8 @@ fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
     }
 }
 
-for_each_release!(the_relay_takes_every_request_that_it_took_and_answers_with_no_less, since 0.2);
-fn the_relay_takes_every_request_that_it_took_and_answers_with_no_less(version: Version) {
+for_each_release!(relay_api_is_backward_compatible, since 0.2);
+fn relay_api_is_backward_compatible(version: Version) {
     let read =
         |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
     let old = read(&version.file("openapi.yaml"));

@@ -50,8 +50,8 @@ fn verify(version: Version, program: &Path, file: &str, policy: &str) -> Said {
     say(&mut command)
 }
 
-for_each_release!(every_file_of_evidence_gets_the_same_verdict);
-fn every_file_of_evidence_gets_the_same_verdict(version: Version) {
+for_each_release!(released_evidence_gets_the_same_verdict);
+fn released_evidence_gets_the_same_verdict(version: Version) {
     for (file, policy, is_verified) in files(version) {
         let old = verify(version, &version.program("proofline-verify"), file, policy);
         assert_eq!(
@@ -67,8 +67,8 @@ fn every_file_of_evidence_gets_the_same_verdict(version: Version) {
     }
 }
 
-for_each_release!(a_kept_checkpoint_is_still_trusted);
-fn a_kept_checkpoint_is_still_trusted(version: Version) {
+for_each_release!(stored_checkpoint_is_still_trusted);
+fn stored_checkpoint_is_still_trusted(version: Version) {
     let (note, policy) = match version {
         Version::V0_1 => ("last.checkpoint", "policy.txt"),
         Version::V0_2 | Version::V0_3 => ("log-0.checkpoint", "policy-log-0.txt"),
@@ -80,8 +80,8 @@ fn a_kept_checkpoint_is_still_trusted(version: Version) {
         .unwrap();
 }
 
-for_each_release!(an_archive_is_checked_and_replayed_as_before);
-fn an_archive_is_checked_and_replayed_as_before(version: Version) {
+for_each_release!(archive_is_checked_and_replayed_as_before);
+fn archive_is_checked_and_replayed_as_before(version: Version) {
     let (packed, archive) = match version {
         Version::V0_1 => ("archive", "archive"),
         Version::V0_2 | Version::V0_3 => ("backup", "backup/archive"),

@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_of_an_imported_trace_comes_in_again() {
+async fn reimporting_a_trace_appends_nothing() {
     let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
     let old = release.program("proofline");

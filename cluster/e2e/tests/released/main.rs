@@ -303,7 +303,7 @@ fn is_named(value: &Value) -> bool {
 }
 
 #[test]
-fn what_is_lacking_is_named() {
+fn lacks_reports_missing_fields() {
     let old = serde_json::json!({"a": [1, {"b": 2, "at": 3}]});
     assert_eq!(
         lacks(

@@ -237,8 +237,8 @@ pub(crate) fn release_with_a_key(version: Version) -> Release {
     release
 }
 
-for_each_release!(async one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back);
-async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back(version: Version) {
+for_each_release!(async mixed_cluster_runs_upgrades_and_downgrades);
+async fn mixed_cluster_runs_upgrades_and_downgrades(version: Version) {
     let release = release_with_a_key(version);
     let (old, new) = (release.program("proofline"), today("proofline"));
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
@@ -297,8 +297,8 @@ async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back(
     mixed.cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async an_old_witness_cosigns_for_new_nodes);
-async fn an_old_witness_cosigns_for_new_nodes(version: Version) {
+for_each_release!(async old_witness_cosigns_for_new_nodes);
+async fn old_witness_cosigns_for_new_nodes(version: Version) {
     let release = release_with_a_key(version);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
     plan.begin_under(version.apply_version()).unwrap();
@@ -326,7 +326,7 @@ async fn an_old_witness_cosigns_for_new_nodes(version: Version) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_node_that_cannot_call_keeps_nobody_from_leading() {
+async fn old_server_only_node_blocks_no_election() {
     let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(1).unwrap();
@@ -353,7 +353,7 @@ async fn an_old_node_that_cannot_call_keeps_nobody_from_leading() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_journal_goes_on_in_a_successor_and_the_old_program_is_told_why_it_cannot() {
+async fn old_journal_continues_old_program_is_refused() {
     let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 1, Tls::Off).unwrap();
     let (old, new) = (release.program("proofline"), today("proofline"));

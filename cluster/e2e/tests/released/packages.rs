@@ -109,8 +109,8 @@ impl Released {
     }
 }
 
-for_each_release!(the_python_tests_of_the_release_pass_with_todays_package, since 0.2);
-fn the_python_tests_of_the_release_pass_with_todays_package(version: Version) {
+for_each_release!(released_python_tests_still_pass, since 0.2);
+fn released_python_tests_still_pass(version: Version) {
     let release = version.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
     succeed(
@@ -120,8 +120,8 @@ fn the_python_tests_of_the_release_pass_with_todays_package(version: Version) {
     );
 }
 
-for_each_release!(the_typescript_tests_of_the_release_compile_and_pass_with_todays_package, since 0.2);
-fn the_typescript_tests_of_the_release_compile_and_pass_with_todays_package(version: Version) {
+for_each_release!(released_typescript_tests_still_pass, since 0.2);
+fn released_typescript_tests_still_pass(version: Version) {
     let release = version.unpack(&["packages"]);
     let package = release.path("client/typescript");
     fs::remove_dir_all(package.join("src")).unwrap();

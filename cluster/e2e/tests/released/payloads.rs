@@ -62,10 +62,8 @@ async fn wait_until_it_has(node: &Client, payloads: u64) {
     }
 }
 
-for_each_release!(async batches_reach_old_nodes_and_what_they_stored_is_erased_by_session_after_the_upgrade);
-async fn batches_reach_old_nodes_and_what_they_stored_is_erased_by_session_after_the_upgrade(
-    version: Version,
-) {
+for_each_release!(async batches_on_old_nodes_stay_erasable);
+async fn batches_on_old_nodes_stay_erasable(version: Version) {
     let (release, new) = (release_with_a_key(version), today("proofline"));
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(version.apply_version()).unwrap();

@@ -116,8 +116,8 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
     }
 }
 
-for_each_release!(async todays_relay_delivers_what_waited_once_and_serves_the_old_callers, since 0.2);
-async fn todays_relay_delivers_what_waited_once_and_serves_the_old_callers(version: Version) {
+for_each_release!(async new_relay_drains_old_queue_serves_old_callers, since 0.2);
+async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
     let packages = packages::Released::build(version);
     let stored = StoredCluster::unpack(version, &[]).await;
     let binaries = Binaries::beside_current().unwrap();
@@ -150,8 +150,8 @@ async fn todays_relay_delivers_what_waited_once_and_serves_the_old_callers(versi
     cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async the_old_relay_works_with_todays_nodes, since 0.2);
-async fn the_old_relay_works_with_todays_nodes(version: Version) {
+for_each_release!(async old_relay_works_with_new_nodes, since 0.2);
+async fn old_relay_works_with_new_nodes(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     let relay = Relay::start(&stored, &Binaries::in_directory(version.programs())).await;
@@ -161,10 +161,8 @@ async fn the_old_relay_works_with_todays_nodes(version: Version) {
     cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text, since 0.2);
-async fn approvals_and_content_from_before_the_upgrade_survive_it_and_leave_no_clear_text(
-    version: Version,
-) {
+for_each_release!(async upgrade_keeps_approvals_leaves_no_cleartext, since 0.2);
+async fn upgrade_keeps_approvals_leaves_no_cleartext(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     let old = Relay::start(&stored, &Binaries::in_directory(version.programs())).await;
@@ -298,8 +296,8 @@ impl Drop for Up<'_> {
     }
 }
 
-for_each_release!(async todays_development_cluster_starts_it_and_the_old_one_reads_its_status, since 0.2);
-async fn todays_development_cluster_starts_it_and_the_old_one_reads_its_status(version: Version) {
+for_each_release!(async dev_cluster_starts_old_data_status_is_readable, since 0.2);
+async fn dev_cluster_starts_old_data_status_is_readable(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let up = Up(&stored.plan.root);
     assert!(

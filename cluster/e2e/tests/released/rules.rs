@@ -65,8 +65,8 @@ fn without_operands(said: Said) -> Said {
     }
 }
 
-for_each_release!(the_rule_packs_load_and_judge_the_scenarios_as_before, since 0.2);
-fn the_rule_packs_load_and_judge_the_scenarios_as_before(version: Version) {
+for_each_release!(rule_packs_judge_as_before, since 0.2);
+fn rule_packs_judge_as_before(version: Version) {
     for (pack, scenarios) in [
         ("proofline.cedar", "scenarios"),
         ("coding-agents.cedar", "scenarios-coding-agents"),
@@ -175,8 +175,8 @@ fn assert_same_events(version: Version, traces: &Path, maps: &[PathBuf]) {
     });
 }
 
-for_each_release!(the_tool_maps_load_and_make_the_same_events_of_the_same_calls, since 0.2);
-fn the_tool_maps_load_and_make_the_same_events_of_the_same_calls(version: Version) {
+for_each_release!(released_tool_maps_give_the_same_events, since 0.2);
+fn released_tool_maps_give_the_same_events(version: Version) {
     assert_same_events(
         version,
         &version.file("traces.jsonl.gz"),

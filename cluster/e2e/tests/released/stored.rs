@@ -249,8 +249,8 @@ fn assert_knows_its_imports(stored: &StoredCluster) {
     );
 }
 
-for_each_release!(async a_cluster_of_the_release_opens_whole_and_goes_on);
-async fn a_cluster_of_the_release_opens_whole_and_goes_on(version: Version) {
+for_each_release!(async released_cluster_opens_and_continues);
+async fn released_cluster_opens_and_continues(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let old = version.program("proofline");
     let questions = match version {

@@ -24,8 +24,8 @@ fn faketime_library() -> String {
         .to_string()
 }
 
-for_each_release!(async todays_nodes_repair_it_in_a_form_that_its_verifier_refuses, since 0.3);
-async fn todays_nodes_repair_it_in_a_form_that_its_verifier_refuses(version: Version) {
+for_each_release!(async old_verifier_refuses_a_time_repair, since 0.3);
+async fn old_verifier_refuses_a_time_repair(version: Version) {
     let release = release_with_a_key(version);
     let (old, new, old_node) = (
         release.program("proofline"),

@@ -255,8 +255,8 @@ async fn call(relay: &Relay, session: &str) {
     assert_eq!(relay.post("/v1/ask", &request).await["verdict"], "allow");
 }
 
-for_each_release!(async passkeys_index_and_agents_settings_survive_the_upgrade, since 0.3);
-async fn passkeys_index_and_agents_settings_survive_the_upgrade(version: Version) {
+for_each_release!(async passkeys_index_and_settings_survive_upgrade, since 0.3);
+async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let old = Binaries::in_directory(version.programs());
     let home = Home(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());

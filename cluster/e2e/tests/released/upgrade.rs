@@ -99,8 +99,8 @@ async fn entries(plan: &Plan) -> Vec<Bytes> {
     entries
 }
 
-for_each_release!(async its_processes_are_upgraded_under_load_and_then_the_log_is_raised);
-async fn its_processes_are_upgraded_under_load_and_then_the_log_is_raised(version: Version) {
+for_each_release!(async rolling_upgrade_works_under_load);
+async fn rolling_upgrade_works_under_load(version: Version) {
     let release = release_with_a_key(version);
     let (old, new, node) = (
         release.program("proofline"),

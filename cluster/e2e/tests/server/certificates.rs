@@ -95,7 +95,7 @@ async fn days_left(world: &World, place: usize, certificate: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn renewed_certificates_reach_nodes_and_clients_without_a_restart() {
+async fn renewed_certificates_need_no_restart() {
     let world = ending_soon().await;
     let reader = world.plan().profile("reader").with_extension("pem");
     let before = fs::read(&reader).unwrap();
@@ -165,7 +165,7 @@ async fn renewed_certificates_reach_nodes_and_clients_without_a_restart() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_root_for_another_key_or_an_older_one_changes_nothing() {
+async fn mismatched_or_older_certificate_is_ignored() {
     let world = ending_soon().await;
     let plan = world.plan();
     let (admin, own) = (
@@ -235,7 +235,7 @@ async fn a_certificate_of_another_root_for_another_key_or_an_older_one_changes_n
 }
 
 #[tokio::test]
-async fn a_certificate_file_that_holds_the_key_too_keeps_it() {
+async fn combined_certificate_file_keeps_its_key() {
     let world = ending_soon().await;
     let (file, root, identity) = certificates(world.plan()).remove(1);
     let key = fs::read_to_string(file.with_extension("key.pem")).unwrap();

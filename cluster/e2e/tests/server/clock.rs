@@ -112,7 +112,7 @@ async fn distrusted(world: &World, place: usize) {
 }
 
 #[tokio::test]
-async fn of_two_nodes_whose_clocks_are_a_year_apart_neither_accepts_anything() {
+async fn two_nodes_a_year_apart_refuse_writes() {
     let (mut world, mut gateway, clocks) = clocked([YEAR_AHEAD, RIGHT, RIGHT]).await;
     clocks.start(&mut world, 0);
     clocks.start(&mut world, 1);
@@ -176,7 +176,7 @@ async fn reported_by(world: &World, kind: &str, nodes: usize) {
 }
 
 #[tokio::test]
-async fn a_step_of_any_number_of_clocks_is_committed_only_once_an_operator_accepts_it() {
+async fn clock_step_needs_operator_acceptance() {
     let (mut world, mut gateway, clocks) = clocked([RIGHT; 3]).await;
     for place in 0..3 {
         clocks.start(&mut world, place);
@@ -210,7 +210,7 @@ async fn a_step_of_any_number_of_clocks_is_committed_only_once_an_operator_accep
 }
 
 #[tokio::test]
-async fn a_cluster_that_starts_with_wrong_clocks_keeps_its_payloads_and_can_be_repaired() {
+async fn wrong_clocks_keep_payloads_and_are_repaired() {
     let (mut world, mut gateway, clocks) = clocked([YEAR_AHEAD; 3]).await;
     world.cluster.start_all().await.unwrap();
     world.sign_as_registrars(&[

@@ -72,7 +72,7 @@ fn of_another_history(world: &World, size: u64) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn what_covers_more_than_a_node_has_is_compared_once_it_has_as_much() {
+async fn future_checkpoint_is_compared_on_catch_up() {
     // No state commitment adds an entry while the test counts.
     let mut world =
         World::prepared(3, Tls::Mutual, |plan| plan.commit_every(60_000).unwrap()).await;
@@ -104,7 +104,7 @@ async fn what_covers_more_than_a_node_has_is_compared_once_it_has_as_much() {
 }
 
 #[tokio::test]
-async fn a_node_that_ends_shows_the_others_its_own_checkpoint_once_more() {
+async fn diverged_node_gossips_before_exiting() {
     let mut world = World::start(3, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     let size = world.append_through(&mut gateway, &[0]).await + 1;

@@ -91,7 +91,7 @@ async fn counted(writers: &mut [watch::Receiver<Counts>], enough: impl Fn(&Count
 }
 
 #[tokio::test]
-async fn nothing_that_is_sent_after_an_acknowledged_revocation_is_allowed_through_any_node() {
+async fn no_node_allows_after_acknowledged_revocation() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut root = world.collector("gateway-root").await;
     world.append_through(&mut root, &[0, 1, 2]).await;
@@ -140,7 +140,7 @@ async fn nothing_that_is_sent_after_an_acknowledged_revocation_is_allowed_throug
 }
 
 #[tokio::test]
-async fn a_watcher_gets_every_change_once_through_a_change_of_leader_and_node() {
+async fn watcher_gets_changes_once_across_failover() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0, 1, 2]).await;

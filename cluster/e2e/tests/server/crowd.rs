@@ -20,7 +20,7 @@ const DATA: u8 = 0;
 const CROWD: usize = 10_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_certificate_holds_a_quarter_of_the_room_and_others_stay() {
+async fn one_certificate_gets_a_quarter_of_slots() {
     let world = World::prepared(1, Tls::Mutual, |plan| {
         plan.configure(&plan.nodes[0], "client_connections_max = 16")
             .unwrap()
@@ -102,7 +102,7 @@ async fn slow_calls(world: &World, connections: usize) -> Vec<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_and_messages_that_trickle_hold_up_nobody() {
+async fn slow_headers_and_messages_block_no_client() {
     let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
@@ -124,7 +124,7 @@ async fn headers_and_messages_that_trickle_hold_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_that_never_end_are_bounded_together() {
+async fn unfinished_messages_share_one_limit() {
     let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
@@ -159,7 +159,7 @@ async fn messages_that_never_end_are_bounded_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_that_nobody_reads_are_bounded() {
+async fn unread_streams_are_bounded() {
     let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     // Enough entries to fill several messages.
@@ -217,7 +217,7 @@ async fn streams_that_nobody_reads_are_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watchers_of_containment_hold_little_and_each_hears_of_a_change() {
+async fn watchers_stay_small_and_are_all_notified() {
     let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
@@ -349,7 +349,7 @@ async fn listed(world: &World) -> BTreeMap<String, u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_sessions_that_begin_at_once_each_have_their_one_entry() {
+async fn concurrent_sessions_each_get_one_entry() {
     let world = World::start(1, Tls::Off).await;
     let mut senders = Vec::new();
     for n in 0..SENDERS {
@@ -424,7 +424,7 @@ fn arenas(world: &World) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_keeps_the_heap_of_the_c_library_in_one_arena_unless_its_operator_says_otherwise() {
+async fn node_defaults_to_one_malloc_arena() {
     let mut world = World::start(1, Tls::Off).await;
     assert_eq!(arenas(&world), ["1"]);
     world.cluster.stop(0).await.unwrap();

@@ -74,7 +74,7 @@ fn largest(directory: &Path, ending: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_the_raft_log_is_storage_damaged() {
+async fn raft_log_bit_flip_is_storage_damaged() {
     let (mut world, data) = stopped_with_data().await;
     let log = largest(&data.join("journal"), ".log");
     flip(&log, fs::metadata(&log).unwrap().len() / 2);
@@ -87,7 +87,7 @@ async fn a_flipped_bit_in_the_raft_log_is_storage_damaged() {
 }
 
 #[tokio::test]
-async fn a_raft_log_that_lost_its_tail_is_storage_regressed() {
+async fn lost_raft_log_tail_is_storage_regressed() {
     let (mut world, data) = stopped_with_data().await;
     let log = largest(&data.join("journal"), ".log");
     let length = fs::metadata(&log).unwrap().len();
@@ -106,7 +106,7 @@ async fn a_raft_log_that_lost_its_tail_is_storage_regressed() {
 }
 
 #[tokio::test]
-async fn a_damaged_high_water_file_is_storage_damaged() {
+async fn damaged_high_water_file_is_storage_damaged() {
     let (mut world, data) = stopped_with_data().await;
     let length = fs::metadata(data.join("high-water")).unwrap().len();
     (0..length).for_each(|at| flip(&data.join("high-water"), at));
@@ -119,7 +119,7 @@ async fn a_damaged_high_water_file_is_storage_damaged() {
 }
 
 #[tokio::test]
-async fn a_lost_record_of_signed_trees_is_storage_damaged() {
+async fn lost_signed_tree_file_is_storage_damaged() {
     let (mut world, data) = stopped_with_data().await;
     fs::remove_file(data.join("signed-tree")).unwrap();
     let (code, message) = exit(&mut world, 0).await;
@@ -131,7 +131,7 @@ async fn a_lost_record_of_signed_trees_is_storage_damaged() {
 }
 
 #[tokio::test]
-async fn init_makes_nothing_again_that_a_node_lost() {
+async fn init_does_not_recreate_lost_files() {
     let (mut world, data) = stopped_with_data().await;
     let init = |world: &World| {
         world
@@ -164,7 +164,7 @@ async fn init_makes_nothing_again_that_a_node_lost() {
 }
 
 #[tokio::test]
-async fn an_interrupted_init_is_finished_by_the_next() {
+async fn interrupted_init_resumes() {
     let root = tempfile::tempdir().unwrap();
     let plan =
         proofline_cluster::Plan::create(&root.path().join("cluster"), 1, Tls::Mutual).unwrap();
@@ -195,7 +195,7 @@ async fn an_interrupted_init_is_finished_by_the_next() {
 }
 
 #[tokio::test]
-async fn a_damaged_state_is_noticed() {
+async fn damaged_state_is_noticed() {
     let (mut world, data) = stopped_with_data().await;
     let state = fs::read_dir(data.join("state"))
         .unwrap()
@@ -219,7 +219,7 @@ async fn a_damaged_state_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_node_that_contradicted_the_others_does_not_start_again() {
+async fn diverged_node_refuses_to_restart() {
     let (mut world, data) = stopped_with_data().await;
     fs::write(
         data.join("contradiction"),
@@ -232,7 +232,7 @@ async fn a_node_that_contradicted_the_others_does_not_start_again() {
 }
 
 #[tokio::test]
-async fn a_table_of_the_state_that_holds_something_else_is_storage_damaged() {
+async fn corrupt_state_table_is_storage_damaged() {
     let mut world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world
@@ -262,7 +262,7 @@ async fn a_table_of_the_state_that_holds_something_else_is_storage_damaged() {
 }
 
 #[tokio::test]
-async fn a_database_that_lost_a_file_is_storage_damaged() {
+async fn lost_database_file_is_storage_damaged() {
     for database in ["state/db-1", "journal"] {
         let (mut world, data) = stopped_with_data().await;
         let files = fs::read_dir(data.join(database))
@@ -280,7 +280,7 @@ async fn a_database_that_lost_a_file_is_storage_damaged() {
 }
 
 #[tokio::test]
-async fn the_data_directory_of_another_node_is_foreign() {
+async fn data_directory_of_another_node_is_foreign() {
     let (mut world, data) = stopped_with_data().await;
     let identity = data.join("identity");
     let other = fs::read_to_string(&identity)
@@ -296,7 +296,7 @@ async fn the_data_directory_of_another_node_is_foreign() {
 }
 
 #[tokio::test]
-async fn a_log_that_began_with_another_genesis_is_foreign() {
+async fn log_with_another_genesis_is_foreign() {
     let (mut world, _) = stopped_with_data().await;
     alter_genesis(&world, |genesis| genesis.grants.truncate(1));
     let (code, message) = exit(&mut world, 0).await;
@@ -305,7 +305,7 @@ async fn a_log_that_began_with_another_genesis_is_foreign() {
 }
 
 #[tokio::test]
-async fn a_genesis_with_which_no_ledger_begins_is_refused_before_anything_starts() {
+async fn invalid_genesis_is_refused_before_startup() {
     let (mut world, _) = stopped_with_data().await;
     alter_genesis(&world, |genesis| genesis.operators.truncate(1));
     let (code, message) = exit(&mut world, 0).await;
@@ -321,7 +321,7 @@ fn alter_genesis(world: &World, alter: impl FnOnce(&mut Genesis)) {
 }
 
 #[tokio::test]
-async fn a_wiped_data_directory_is_not_started_again() {
+async fn wiped_node_refuses_to_start() {
     let (mut world, data) = stopped_with_data().await;
     fs::remove_dir_all(&data).unwrap();
     let (code, message) = exit(&mut world, 0).await;
@@ -355,7 +355,7 @@ impl Drop for SmallDisk {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_full_disk_ends_the_node_and_nothing_acknowledged_is_lost() {
+async fn full_disk_stops_node_without_data_loss() {
     let world = World::plan_of(1, Tls::Mutual);
     let plan = world.plan();
     let _disk = SmallDisk::mount(&plan.root.join("node-1"), 24);
@@ -397,7 +397,7 @@ async fn a_full_disk_ends_the_node_and_nothing_acknowledged_is_lost() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn payloads_stop_before_the_disk_is_full_and_the_log_goes_on() {
+async fn low_disk_refuses_payloads_but_not_entries() {
     let world = World::plan_of(1, Tls::Mutual);
     let plan = world.plan();
     // The databases set room aside for their logs before they write.

@@ -27,7 +27,7 @@ async fn demo(place: &Place) -> String {
 }
 
 #[tokio::test]
-async fn in_a_terminal_the_demo_ends_in_a_filled_console_that_the_next_demo_opens_again() {
+async fn demo_opens_and_reopens_a_filled_console() {
     let place = Place::new();
     let home = place.root.path();
     fs::create_dir(home.join("bin")).unwrap();
@@ -148,7 +148,7 @@ async fn in_a_terminal_the_demo_ends_in_a_filled_console_that_the_next_demo_open
 }
 
 #[tokio::test]
-async fn the_sample_follows_its_seed_spans_a_month_and_overwrites_nothing() {
+async fn sample_is_seeded_and_overwrites_nothing() {
     let place = Place::new();
     let mut months = Vec::new();
     for (directory, seed) in [("a", "1"), ("b", "1"), ("c", "2")] {

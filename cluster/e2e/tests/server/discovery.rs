@@ -30,7 +30,7 @@ pub(crate) async fn health(of: Channel, service: &str) -> ServingStatus {
 }
 
 #[tokio::test]
-async fn a_node_is_healthy_while_a_leader_is_known_and_reads_need_none() {
+async fn health_needs_a_leader_but_reads_do_not() {
     let mut world = World::start(3, Tls::Mutual).await;
     // It follows `/readyz` with a delay.
     for service in std::iter::once("").chain(SERVICES) {

@@ -99,7 +99,7 @@ async fn is_turned_away(mut stream: TcpStream, flood: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn calls_that_are_reset_at_once_end_their_connection() {
+async fn rapid_resets_close_the_connection() {
     let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
@@ -123,7 +123,7 @@ async fn calls_that_are_reset_at_once_end_their_connection() {
 }
 
 #[tokio::test]
-async fn headers_without_end_are_bounded() {
+async fn endless_headers_are_bounded() {
     let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;
@@ -144,7 +144,7 @@ async fn headers_without_end_are_bounded() {
 }
 
 #[tokio::test]
-async fn connections_that_say_nothing_or_half_a_call_hold_up_nobody() {
+async fn stalled_connections_block_no_client() {
     let world = World::start(1, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     honest(&world, &mut gateway).await;

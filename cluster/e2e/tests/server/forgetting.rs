@@ -25,7 +25,7 @@ fn bytes_in(directory: &Path) -> u64 {
 }
 
 #[tokio::test]
-async fn a_payload_goes_through_any_node_and_comes_to_one_that_was_away() {
+async fn payload_replicates_to_a_node_that_was_down() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let first = commit(&world, &mut gateway, &noise(1, 100_000), &[0]).await;
@@ -76,7 +76,7 @@ async fn a_payload_goes_through_any_node_and_comes_to_one_that_was_away() {
 }
 
 #[tokio::test]
-async fn an_erasure_reaches_every_node_also_one_that_was_down() {
+async fn erasure_reaches_a_node_that_was_down() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let given = commit(&world, &mut gateway, &noise(1, 900_000), &[0]).await;

@@ -91,7 +91,7 @@ pub(crate) fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
 }
 
 #[tokio::test]
-async fn the_oldest_checkpoint_checks_the_newest_evidence_after_all_nodes_were_replaced() {
+async fn oldest_checkpoint_outlives_all_nodes() {
     let mut world = World::start(3, Tls::Mutual).await;
     let root = world.plan().root.clone();
     let first = Policy::parse(&fs::read(world.plan().policy()).unwrap()).unwrap();

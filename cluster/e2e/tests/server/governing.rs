@@ -106,7 +106,7 @@ impl<'a> TwoPersons<'a> {
 }
 
 #[tokio::test]
-async fn two_persons_add_and_retire_nodes_without_handing_over_a_key() {
+async fn operators_change_nodes_without_sharing_keys() {
     let mut world = World::start(3, Tls::Mutual).await;
     let (node, key) = world.cluster.add_node().unwrap();
     world.cluster.start(3).unwrap();
@@ -156,7 +156,7 @@ async fn two_persons_add_and_retire_nodes_without_handing_over_a_key() {
 }
 
 #[tokio::test]
-async fn evidence_that_is_asked_for_right_behind_the_seal_is_complete() {
+async fn evidence_right_after_a_seal_is_complete() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world
@@ -198,7 +198,7 @@ async fn evidence_that_is_asked_for_right_behind_the_seal_is_complete() {
 }
 
 #[tokio::test]
-async fn tail_waits_for_the_checkpoint_over_an_acknowledged_entry() {
+async fn tail_waits_for_the_covering_checkpoint() {
     let world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
 

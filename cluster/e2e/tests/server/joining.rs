@@ -34,7 +34,7 @@ fn is_as(file: &PathBuf, original: PathBuf) {
 }
 
 #[tokio::test]
-async fn one_node_gives_the_others_what_every_node_has_and_a_stranger_nothing() {
+async fn shared_keys_go_to_members_only() {
     let world = World::plan_of(3, Tls::Mutual);
     let plan = world.plan();
     plan.add_outlet_key("hook", OutletKeyKind::Ed25519).unwrap();
@@ -97,7 +97,7 @@ async fn one_node_gives_the_others_what_every_node_has_and_a_stranger_nothing() 
 }
 
 #[tokio::test]
-async fn nodes_that_all_lack_the_log_key_say_so_and_stop_when_asked() {
+async fn nodes_without_log_key_report_it_and_can_stop() {
     let mut world = World::plan_of(2, Tls::Mutual);
     let plan = world.plan();
     for node in &plan.nodes {

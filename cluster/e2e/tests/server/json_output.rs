@@ -87,7 +87,7 @@ impl Drop for DevCluster {
 }
 
 #[test]
-fn the_output_of_every_command_matches_its_schema() {
+fn command_output_matches_its_schema() {
     let output = DevCluster::start().bash(concat!("cd cluster\n", include_str!("json_output.sh")));
     assert!(
         output.status.success(),
@@ -116,7 +116,7 @@ fn the_output_of_every_command_matches_its_schema() {
 }
 
 #[test]
-fn a_changed_document_does_not_match() {
+fn changed_document_does_not_match() {
     let session = json!({ "session_id": "run-42", "entries": "3", "initiator": { "kind": "human" }, "contained": "yes", "containment_id": "7" });
     let document = json!({ "schema": "proofline.sessions/v1", "sessions": [session], "is_whole": true, "checkpoint_size": null });
     let validator = Validator::new();

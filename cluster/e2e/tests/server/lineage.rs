@@ -62,7 +62,7 @@ fn lasting(pages: &[v1::LineagePage]) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn every_node_gives_the_same_answer_and_the_log_says_who_asked() {
+async fn nodes_agree_and_queries_are_logged() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let size = fill(&world, &mut gateway).await;
@@ -116,7 +116,7 @@ async fn every_node_gives_the_same_answer_and_the_log_says_who_asked() {
 }
 
 #[tokio::test]
-async fn a_question_without_an_end_is_about_everything_before_it() {
+async fn open_ended_query_covers_all_earlier_entries() {
     // As shipped: a commitment comes up to a second behind what it covers.
     let world = World::prepared(3, Tls::Mutual, |plan| plan.commit_every(1_000).unwrap()).await;
     let mut gateway = world.collector("gateway").await;
@@ -155,7 +155,7 @@ async fn a_question_without_an_end_is_about_everything_before_it() {
 }
 
 #[tokio::test]
-async fn commitments_go_on_after_every_node_was_killed() {
+async fn commitments_resume_after_all_nodes_die() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let mut size = fill(&world, &mut gateway).await;

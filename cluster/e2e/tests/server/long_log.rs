@@ -32,7 +32,7 @@ fn simulate(world: &World, options: &str) -> Value {
 }
 
 #[tokio::test]
-async fn rules_are_simulated_and_a_policy_is_derived_without_reading_the_log() {
+async fn simulation_and_policy_need_no_log_scan() {
     let mut world = World::start(1, Tls::Mutual).await;
     let present = Policy::parse(&fs::read(world.plan().policy()).unwrap()).unwrap();
     append(&world, RECENT_EVENTS_MAX + 1_000).await;

@@ -55,7 +55,7 @@ async fn agree(world: &World, places: &[usize], size: u64) {
 }
 
 #[tokio::test]
-async fn a_killed_leader_is_replaced_and_comes_back_with_everything() {
+async fn killed_leader_is_replaced_and_catches_up() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let mut last = 0;
@@ -75,7 +75,7 @@ async fn a_killed_leader_is_replaced_and_comes_back_with_everything() {
 }
 
 #[tokio::test]
-async fn without_a_majority_nothing_is_acknowledged_and_nothing_is_lost() {
+async fn no_quorum_acknowledges_and_loses_nothing() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0, 1, 2]).await;
@@ -115,7 +115,7 @@ fn asking_first(world: &World, node: &PlannedNode) -> Client {
 }
 
 #[tokio::test]
-async fn a_new_node_joins_catches_up_and_cosigns_and_an_old_one_leaves() {
+async fn new_node_joins_and_old_node_leaves() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     for _ in 0..50 {

@@ -6,7 +6,7 @@ use proofline_cluster::{Port, Tls};
 use proofline_kit::{World, eventually, prelude::*};
 
 #[tokio::test]
-async fn nodes_that_all_return_at_new_peer_addresses_find_each_other_by_their_configuration() {
+async fn nodes_reconnect_at_new_peer_addresses() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let before = world.append_through(&mut gateway, &[0, 1, 2]).await;

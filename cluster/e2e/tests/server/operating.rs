@@ -22,7 +22,7 @@ async fn clerk(world: &World) {
 }
 
 #[tokio::test]
-async fn a_command_that_goes_twice_is_proven_twice_to_whoever_may_read_nothing() {
+async fn resubmitted_command_is_proven_without_role() {
     let world = World::start(3, Tls::Mutual).await;
     clerk(&world).await;
     let signer = world.signer("alice");
@@ -85,7 +85,7 @@ fn under_the_nonce_of(
 }
 
 #[tokio::test]
-async fn the_same_command_is_answered_with_its_entry_and_another_one_under_its_nonce_is_not() {
+async fn retry_gets_its_entry_reused_nonce_does_not() {
     let world = World::start(3, Tls::Mutual).await;
     let register = |agent: &str| {
         Action::RegisterAgent(v1::RegisterAgent {
@@ -118,7 +118,7 @@ async fn the_same_command_is_answered_with_its_entry_and_another_one_under_its_n
 }
 
 #[tokio::test]
-async fn the_policy_follows_the_nodes_that_are_registered() {
+async fn policy_follows_registered_nodes() {
     let mut world = World::start(3, Tls::Mutual).await;
     clerk(&world).await;
     let (_, key) = world.cluster.add_node().unwrap();
@@ -178,7 +178,7 @@ async fn the_policy_follows_the_nodes_that_are_registered() {
 }
 
 #[tokio::test]
-async fn the_next_command_asks_who_answered_the_last_one() {
+async fn cli_remembers_the_last_responding_node() {
     let mut world = World::start(3, Tls::Off).await;
     let remembered = world.plan().profile("admin").with_extension("node");
     expect(&world.run("admin", &["role", "list"]), DONE, "IDENTITY");

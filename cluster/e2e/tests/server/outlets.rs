@@ -165,7 +165,7 @@ fn of<'a>(deliveries: &'a [v1::OutletDelivery], outlet: &str) -> Vec<&'a v1::Out
 }
 
 #[tokio::test]
-async fn a_revoked_session_is_told_to_the_identity_provider_and_the_log_says_so() {
+async fn revocation_is_delivered_and_logged() {
     let world = found(3, "").await;
     let receiver = Receiver::start(world.plan(), |got, _| {
         Reply::status(if got.path == "hook" { 200 } else { 202 })
@@ -256,7 +256,7 @@ async fn a_revoked_session_is_told_to_the_identity_provider_and_the_log_says_so(
 }
 
 #[tokio::test]
-async fn a_leader_that_dies_before_the_answer_is_followed_by_the_same_message() {
+async fn new_leader_resends_the_same_message() {
     let mut world = found(3, "").await;
     let (release, held) = watch::channel(false);
     let receiver = Receiver::start(world.plan(), move |_, earlier| match earlier {
@@ -397,7 +397,7 @@ fn passing(earlier: usize) -> Reply {
 }
 
 #[tokio::test]
-async fn each_answer_does_what_is_written_and_a_slow_receiver_delays_nobody() {
+async fn statuses_are_handled_slow_receiver_isolated() {
     let world = found(1, "timeout_ms = 4000\n").await;
     let (release, held) = watch::channel(false);
     let receiver = Receiver::start(world.plan(), move |got, earlier| {
@@ -510,7 +510,7 @@ async fn each_answer_does_what_is_written_and_a_slow_receiver_delays_nobody() {
 }
 
 #[tokio::test]
-async fn a_paused_stream_goes_on_when_it_is_resumed_and_a_missing_key_when_it_is_there() {
+async fn stream_recovers_from_pause_and_missing_key() {
     let world = found(1, "").await;
     let receiver = Receiver::start(world.plan(), |got, earlier| {
         match (
@@ -580,7 +580,7 @@ async fn a_paused_stream_goes_on_when_it_is_resumed_and_a_missing_key_when_it_is
 }
 
 #[tokio::test]
-async fn a_receiver_that_comes_back_gets_everything_and_the_newest_soon() {
+async fn recovered_receiver_gets_all_and_newest_soon() {
     const SESSIONS: usize = 300;
     let world = found(1, "").await;
     let (up, is_up) = watch::channel(false);
@@ -613,7 +613,7 @@ async fn a_receiver_that_comes_back_gets_everything_and_the_newest_soon() {
 }
 
 #[tokio::test]
-async fn each_of_many_messages_is_escalated_when_none_is_acknowledged() {
+async fn every_unacknowledged_message_is_escalated() {
     const SESSIONS: usize = 300;
     let world = found(1, "").await;
     let receiver = Receiver::start(world.plan(), |got, _| {
@@ -663,7 +663,7 @@ async fn each_of_many_messages_is_escalated_when_none_is_acknowledged() {
 }
 
 #[tokio::test]
-async fn what_the_identity_provider_does_not_acknowledge_goes_to_the_gateway() {
+async fn unacknowledged_signal_escalates_to_gateway() {
     let world = found(1, "").await;
     let receiver = Receiver::start(world.plan(), |got, _| {
         Reply::status(if got.path == "gateway" { 204 } else { 503 })
@@ -715,7 +715,7 @@ async fn what_the_identity_provider_does_not_acknowledge_goes_to_the_gateway() {
 }
 
 #[tokio::test]
-async fn the_effect_of_a_containment_is_what_it_denied_and_who_was_told() {
+async fn effect_lists_denials_and_deliveries() {
     let world = found(3, "").await;
     let receiver = Receiver::start(world.plan(), |_, _| Reply::status(202)).await;
     register(

@@ -24,7 +24,7 @@ use prost::Message as _;
 use crate::standstill::Standstill;
 
 #[tokio::test]
-async fn a_session_of_a_thousand_payloads_is_uploaded_in_batches_and_read_as_one_access() {
+async fn session_uploads_in_batches_reads_as_one() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let uploads = append_drafts(
@@ -60,8 +60,7 @@ async fn a_session_of_a_thousand_payloads_is_uploaded_in_batches_and_read_as_one
 }
 
 #[tokio::test]
-async fn a_hung_node_holds_up_no_batch_and_repair_brings_it_everything_even_after_its_keys_are_lost()
- {
+async fn hung_node_blocks_no_batch_and_is_repaired() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let leads = world.leader().await;
@@ -111,7 +110,7 @@ async fn a_hung_node_holds_up_no_batch_and_repair_brings_it_everything_even_afte
 }
 
 #[tokio::test]
-async fn a_dropped_payload_is_accepted_only_for_an_approver() {
+async fn dropped_payload_is_accepted_only_for_approval() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let rule = r#"@id("refunds") @containment("require_approval") @severity("high")

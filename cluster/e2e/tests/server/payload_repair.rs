@@ -40,7 +40,7 @@ fn damage(database: &Path, given: &Given) {
 }
 
 #[tokio::test]
-async fn a_damaged_payload_keeps_nobody_from_the_others_and_is_fetched_by_whoever_has_it_damaged() {
+async fn damaged_payload_is_isolated_and_refetched() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.cluster.kill(0).unwrap();
@@ -82,7 +82,7 @@ async fn a_damaged_payload_keeps_nobody_from_the_others_and_is_fetched_by_whoeve
 }
 
 #[tokio::test]
-async fn a_node_finds_a_damaged_key_by_itself_and_reports_it_until_another_node_has_the_payloads() {
+async fn damaged_key_is_reported_until_repaired() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let given = commit(&world, &mut gateway, b"a prompt", &[0, 1, 2]).await;
@@ -128,7 +128,7 @@ async fn start(world: &mut World, place: usize) {
 }
 
 #[tokio::test]
-async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_through_is_not_lost() {
+async fn replacing_two_nodes_loses_no_payload() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.cluster.kill(2).unwrap();
@@ -198,7 +198,7 @@ async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_throug
 }
 
 #[tokio::test]
-async fn a_voter_stays_while_others_do_not_have_its_payloads_unless_their_loss_is_accepted() {
+async fn voter_removal_waits_for_payload_copies() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.cluster.kill(2).unwrap();

@@ -209,7 +209,7 @@ impl Drop for Place {
 }
 
 #[tokio::test]
-async fn the_demonstration_answers_its_questions_and_leaves_the_evidence_alone() {
+async fn demo_runs_and_leaves_only_evidence() {
     let place = Place::new();
     let promised = [
         "leads, and any one of the three may fail",
@@ -292,7 +292,7 @@ fn said_by(program: &str, arguments: &[&OsStr]) -> String {
 }
 
 #[tokio::test]
-async fn a_demonstration_that_is_interrupted_leaves_nothing() {
+async fn interrupted_demo_leaves_nothing() {
     for (signal, code) in [("-TERM", 143), ("-INT", 130), ("-HUP", 129)] {
         let place = Place::new();
         let mut command = Command::new(&*PROGRAM);
@@ -343,7 +343,7 @@ async fn a_demonstration_that_is_interrupted_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_is_up_says_how_it_is_until_it_is_down() {
+async fn cluster_reports_status_until_stopped() {
     let place = Place::new();
     place
         .expect(&["status"], 1, &["there is no cluster in"])
@@ -418,7 +418,7 @@ async fn a_cluster_that_is_up_says_how_it_is_until_it_is_down() {
 }
 
 #[tokio::test]
-async fn a_node_that_died_is_named_and_the_cluster_called_degraded() {
+async fn dead_node_is_named_and_cluster_degraded() {
     let place = Place::new();
     place.expect(&["up"], 0, &["3 nodes are ready"]).await;
     let (_, before) = place.run(&["status"]).await;
@@ -454,7 +454,7 @@ async fn a_node_that_died_is_named_and_the_cluster_called_degraded() {
 }
 
 #[tokio::test]
-async fn clusters_that_start_at_once_each_get_a_relay_of_their_own() {
+async fn concurrent_clusters_get_separate_relays() {
     let places = [(); 3].map(|()| Place::new());
     futures::future::join_all(places.iter().map(Place::up_and_record)).await;
     let addresses: std::collections::BTreeSet<_> =
@@ -463,7 +463,7 @@ async fn clusters_that_start_at_once_each_get_a_relay_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_relay_starts_again_where_it_is_configured_and_moves_if_that_is_taken() {
+async fn relay_reuses_its_address_unless_taken() {
     let place = Place::new();
     place.up_and_record().await;
     place.expect(&["down"], 0, &[]).await;
@@ -499,7 +499,7 @@ async fn a_relay_starts_again_where_it_is_configured_and_moves_if_that_is_taken(
 }
 
 #[tokio::test]
-async fn a_relay_that_outlived_its_nodes_is_replaced_and_not_left_behind() {
+async fn orphaned_relay_is_replaced() {
     let place = Place::new();
     place.up_and_record().await;
     // `down` stops what this file names.

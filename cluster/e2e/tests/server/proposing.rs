@@ -130,7 +130,7 @@ fn call(tool: &str) -> Call {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
+async fn allowed_call_runs_once_despite_leader_kill() {
     let mut guarded = Guarded::found(3).await;
     let (gateway, ran) = (guarded.gateway(), AtomicU32::new(0));
     let run = async || Ok::<_, String>(ran.fetch_add(1, Ordering::Relaxed));
@@ -170,7 +170,7 @@ async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_stores_redacted_arguments_and_results() {
+async fn gateway_stores_redacted_arguments_and_results() {
     let guarded = Guarded::found(1).await;
     let gateway = guarded.gateway();
     let with = |tool: &str| Call {
@@ -203,7 +203,7 @@ async fn a_gateway_stores_redacted_arguments_and_results() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
+async fn approval_shows_and_allows_exactly_one_call() {
     let mut guarded = Guarded::found(3).await;
     let (gateway, ran) = (guarded.gateway(), AtomicU32::new(0));
     let run = async || Ok::<_, String>(ran.fetch_add(1, Ordering::Relaxed));
@@ -302,7 +302,7 @@ impl Guarded {
 }
 
 #[tokio::test]
-async fn a_gateway_in_shell_does_the_same() {
+async fn shell_gateway_behaves_the_same() {
     let mut guarded = Guarded::found(3).await;
     let denied = guarded.call_in_shell("drop").output().await.unwrap();
     let said = String::from_utf8_lossy(&denied.stderr).into_owned();
@@ -341,7 +341,7 @@ async fn a_gateway_in_shell_does_the_same() {
 }
 
 #[tokio::test]
-async fn another_process_reports_an_action_by_its_permit() {
+async fn another_process_can_report_by_permit() {
     let guarded = Guarded::found(1).await;
     let profile = guarded.profile();
     let proofline = |arguments: &[&str]| {
@@ -401,7 +401,7 @@ async fn another_process_reports_an_action_by_its_permit() {
 }
 
 #[tokio::test]
-async fn a_collector_hears_of_answers_to_its_own_intents_at_any_node() {
+async fn collector_sees_its_approvals_on_any_node() {
     let world = World::start(3, Tls::Mutual).await;
     let (mut gateway, other) = (
         world.collector("gateway").await,

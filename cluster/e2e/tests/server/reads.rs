@@ -8,7 +8,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 #[tokio::test]
-async fn what_was_just_written_is_covered_by_the_checkpoint_that_is_waited_for() {
+async fn awaited_checkpoint_covers_the_last_write() {
     let world = World::start(3, Tls::Off).await;
     let mut gateway = world.collector("gateway").await;
     for place in [0, 1, 2, 1, 2] {
@@ -42,7 +42,7 @@ async fn what_was_just_written_is_covered_by_the_checkpoint_that_is_waited_for()
 }
 
 #[tokio::test]
-async fn a_checkpoint_is_published_with_news_and_not_without() {
+async fn checkpoint_is_published_only_on_change() {
     // No state commitment adds an entry while the test counts.
     let world = World::prepared(3, Tls::Off, |plan| plan.commit_every(60_000).unwrap()).await;
     let mut gateway = world.collector("gateway").await;
@@ -75,7 +75,7 @@ async fn a_checkpoint_is_published_with_news_and_not_without() {
 }
 
 #[tokio::test]
-async fn a_message_of_a_stream_that_is_too_large_ends_that_stream_alone() {
+async fn oversized_message_ends_only_its_stream() {
     let world = World::start(3, Tls::Mutual).await;
     // At the leader, and at nodes that pass on what comes.
     for place in 0..3 {

@@ -138,7 +138,7 @@ impl RelayFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
+async fn retry_gets_the_same_response_after_a_crash() {
     let mut relayed = RelayFixture::ruled(1, "").await;
     let (status, allowed) = relayed.ask("a", "search").await;
     assert_eq!(
@@ -196,7 +196,7 @@ async fn the_same_id_gets_the_same_answer_also_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_that_waits_gets_its_final_answer_under_the_same_id() {
+async fn pending_request_resolves_under_the_same_id() {
     let mut relayed = RelayFixture::ruled(1, "").await;
     let (_, waiting) = relayed.ask("r", "refund").await;
     assert_eq!(
@@ -245,7 +245,7 @@ async fn a_question_that_waits_gets_its_final_answer_under_the_same_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
+async fn offline_relay_queues_and_runs_chosen_tools() {
     let mut relayed = RelayFixture::ruled(3, "when_away = [\"read_*\"]").await;
     let event = |id: &str| json!({ "events": [{ "id": id, "session": "run-2", "model_call": { "provider": "x" } }] });
     assert_eq!(

@@ -10,7 +10,7 @@ const NOBODY: &str = "65534";
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn root_starts_a_new_node_as_the_owner_of_its_directory() {
+async fn root_starts_node_as_directory_owner() {
     let root = tempfile::tempdir().unwrap();
     let plan = Plan::create(&root.path().join("cluster"), 1, Tls::Mutual).unwrap();
     // The other account may not reach the target directory.

@@ -35,7 +35,7 @@ async fn pass(mut near: TcpStream, node: SocketAddr, budget: u64) -> std::io::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_resumes_over_a_slow_link_while_the_log_grows() {
+async fn snapshot_resumes_over_a_slow_link() {
     let mut world = World::prepared(1, Tls::Off, |plan| {
         plan.configure(&plan.nodes[0], "snapshot_entries = 100")
             .unwrap()

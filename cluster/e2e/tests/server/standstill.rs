@@ -131,7 +131,7 @@ async fn entries_of_session(world: &World, place: usize, session: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_full_inbox_refuses_is_not_in_the_log_and_is_taken_when_it_is_sent_again() {
+async fn full_inbox_refusal_is_safe_to_retry() {
     // No state commitment adds an entry while the test counts.
     let world = World::prepared(3, Tls::Off, |plan| plan.commit_every(60_000).unwrap()).await;
     let mut marker = world.collector("marker").await;
@@ -238,7 +238,7 @@ async fn until_waiting(world: &World, place: usize, at_least: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_has_no_more_under_way_than_its_window_and_goes_on_behind_it() {
+async fn stream_respects_its_window_and_resumes() {
     // No state commitment adds an entry while the test counts.
     let world = World::prepared(3, Tls::Off, |plan| plan.commit_every(60_000).unwrap()).await;
     let mut streaming = world.collector("streaming").await;
@@ -298,7 +298,7 @@ async fn a_stream_has_no_more_under_way_than_its_window_and_goes_on_behind_it() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_waits_for_a_majority_says_so_while_it_goes_on() {
+async fn command_reports_waiting_for_quorum() {
     let world = World::start(3, Tls::Off).await;
     let led = world.leader().await;
     let _standstill = Standstill::of_followers(&world, led).await;
@@ -331,7 +331,7 @@ async fn a_command_that_waits_for_a_majority_says_so_while_it_goes_on() {
 const SIGNED_TOGETHER: usize = 256;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_that_had_to_wait_are_told_of_when_they_are_in_the_log() {
+async fn queued_events_are_reported_once_appended() {
     let world = World::start(3, Tls::Off).await;
     let root = world.plan().root.clone();
     let key = root.join("gateway.key.pem");

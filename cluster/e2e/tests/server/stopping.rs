@@ -382,7 +382,7 @@ async fn activate(world: &World) -> Result<u64, Status> {
 }
 
 #[tokio::test]
-async fn what_operators_and_rules_stopped_is_allowed_by_no_node_while_leaders_are_killed() {
+async fn containment_holds_through_leader_kills() {
     let mut world = World::start(NODES as u64, Tls::Mutual).await;
     let activated = activate(&world).await.unwrap();
     let mut trigger = world.collector("trigger").await;

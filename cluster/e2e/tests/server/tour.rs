@@ -41,7 +41,7 @@ fn commands(page: &str) -> String {
 }
 
 #[test]
-fn the_tour_works_as_typed_twice_and_in_two_shells() {
+fn the_tour_works_twice_and_in_two_shells() {
     let commands = commands(&fs::read_to_string(in_checkout("docs/start/tour.md")).unwrap());
     let launcher = proofline_cluster::Binaries::beside_current()
         .unwrap()

@@ -78,7 +78,7 @@ async fn crowded(tls: Tls, caller: impl AsyncFn(&World) -> TcpStream) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_strangers_who_say_nothing_keep_nobody_out() {
+async fn silent_connections_lock_no_client_out() {
     crowded(Tls::Mutual, async |world| {
         TcpStream::connect(world.node(0).client).await.unwrap()
     })
@@ -86,7 +86,7 @@ async fn ten_thousand_strangers_who_say_nothing_keep_nobody_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_idle_connections_are_held_as_far_as_there_is_room() {
+async fn idle_connections_are_held_up_to_the_limit() {
     crowded(Tls::Off, connect).await;
 }
 
@@ -107,7 +107,7 @@ fn many_small(collector: &mut Collector) -> v1::AppendRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_away_catches_up_without_holding_all_of_it_at_once() {
+async fn node_catches_up_with_bounded_memory() {
     let world = World::start(3, Tls::Off).await;
     let mut sender = world.collector("sender").await;
     let led = world.leader().await;

@@ -20,7 +20,7 @@ fn raise(to: u32) -> Action {
 }
 
 #[tokio::test]
-async fn a_log_is_raised_by_two_registrars_once_every_member_knows_the_version() {
+async fn upgrade_needs_two_registrars_and_all_members() {
     let mut world = World::prepared(3, Tls::Off, |plan| plan.begin_under(1).unwrap()).await;
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0]).await;
@@ -100,7 +100,7 @@ async fn recorded(world: &World, place: usize, kind: v1::AccessKind) -> Vec<v1::
 }
 
 #[tokio::test]
-async fn who_reads_the_log_and_who_changes_the_members_is_in_it() {
+async fn reads_and_membership_changes_are_logged() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0]).await;
@@ -179,7 +179,7 @@ async fn who_reads_the_log_and_who_changes_the_members_is_in_it() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_prepared_again_takes_no_part_and_nothing_acknowledged_is_lost() {
+async fn reinitialized_node_is_excluded_without_loss() {
     // No state commitment adds an entry while the test counts.
     let mut world =
         World::prepared(3, Tls::Mutual, |plan| plan.commit_every(60_000).unwrap()).await;
@@ -254,7 +254,7 @@ async fn a_node_that_was_prepared_again_takes_no_part_and_nothing_acknowledged_i
 }
 
 #[tokio::test]
-async fn a_leader_without_a_majority_is_not_ready() {
+async fn leader_without_a_majority_is_not_ready() {
     let mut world = World::start(3, Tls::Off).await;
     let leads = world.leader().await;
     let node = world.node(leads).clone();

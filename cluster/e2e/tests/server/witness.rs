@@ -130,7 +130,7 @@ impl Witnessed {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_has_its_checkpoints_witnessed_and_does_without_a_witness_that_is_gone() {
+async fn cluster_uses_witness_and_survives_its_loss() {
     let mut it = Witnessed::found().await;
     let mut gateway = it.world.collector("gateway").await;
     let first = it.published(0, 1, true).await;
@@ -200,7 +200,7 @@ async fn appended_until_witnessed(it: &Witnessed, gateway: &mut Collector, place
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_ends_only_when_its_witness_knows_the_next_key() {
+async fn log_ends_only_if_witness_knows_next_key() {
     let mut it = Witnessed::found().await;
     let admin = |line: &str| it.world.run("admin", &line.split(' ').collect::<Vec<_>>());
     let prepared = admin("log prepare --output json");

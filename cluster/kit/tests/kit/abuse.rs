@@ -15,7 +15,7 @@ use tonic_prost::{ProstCodec, ProstDecoder};
 use tonic_types::StatusExt as _;
 
 #[tokio::test]
-async fn too_large_a_message_is_refused_and_the_connection_lives() {
+async fn oversized_message_fails_connection_survives() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let mut ingest = kit.ingest(0, "gateway");
@@ -33,7 +33,7 @@ async fn too_large_a_message_is_refused_and_the_connection_lives() {
 }
 
 #[tokio::test]
-async fn an_oversize_event_is_rejected_and_its_position_consumed() {
+async fn oversized_event_is_rejected_uses_position() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let receipt = kit
@@ -57,7 +57,7 @@ async fn an_oversize_event_is_rejected_and_its_position_consumed() {
 }
 
 #[tokio::test]
-async fn an_oversize_header_is_refused() {
+async fn oversize_header_is_refused() {
     let kit = Kit::start();
     let mut request = tonic::Request::new(v1::ClusterStatusRequest {});
     request
@@ -76,7 +76,7 @@ async fn an_oversize_header_is_refused() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_http2_are_turned_away() {
+async fn invalid_http2_is_refused() {
     let kit = Kit::without_tls();
     let mut raw = tokio::net::TcpStream::connect(kit.node(0).client)
         .await
@@ -134,7 +134,7 @@ async fn append_bytes(kit: &Kit, bytes: Vec<u8>) -> Result<v1::AppendResponse, S
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_protobuf_are_refused_and_nothing_is_appended() {
+async fn invalid_protobuf_appends_nothing() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let size = kit.status(0).await.nodes[0].tree_size;
@@ -196,7 +196,7 @@ async fn bytes_that_are_no_protobuf_are_refused_and_nothing_is_appended() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_what_to_do_in_details_that_a_program_reads() {
+async fn refusal_has_machine_readable_details() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let mut ingest = kit.ingest(0, "gateway");
@@ -221,7 +221,7 @@ async fn a_refusal_says_what_to_do_in_details_that_a_program_reads() {
 }
 
 #[tokio::test]
-async fn a_stream_that_nobody_reads_does_not_hold_up_others() {
+async fn unread_stream_does_not_block_others() {
     let kit = Kit::start();
     let (mut lazy, mut honest) = (kit.collector("lazy").await, kit.collector("honest").await);
     let batches: Vec<_> = (0..2_000)
@@ -243,7 +243,7 @@ async fn a_stream_that_nobody_reads_does_not_hold_up_others() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_with_the_first_refusal_after_every_receipt_before_it() {
+async fn stream_sends_receipts_before_its_refusal() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let mut batches: Vec<_> = (0..5).map(|_| gateway.sign(vec![event("s")])).collect();

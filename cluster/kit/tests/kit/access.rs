@@ -9,7 +9,7 @@ use proofline_proto::v1::{self, Role};
 use tonic::Code;
 
 #[tokio::test]
-async fn a_revoked_role_is_gone_at_once() {
+async fn revoked_role_is_gone_at_once() {
     let kit = Kit::start();
     kit.plan().add_client("temp").unwrap();
     kit.grant("temp", Role::Auditor, "*").await;
@@ -37,7 +37,7 @@ async fn a_revoked_role_is_gone_at_once() {
 }
 
 #[tokio::test]
-async fn a_reader_that_follows_sees_nothing_after_its_role_is_gone() {
+async fn revoked_reader_stream_gets_nothing_more() {
     let kit = Kit::start();
     kit.plan().add_client("temp").unwrap();
     kit.grant("temp", Role::Auditor, "*").await;
@@ -83,7 +83,7 @@ async fn a_reader_that_follows_sees_nothing_after_its_role_is_gone() {
 }
 
 #[tokio::test]
-async fn certificates_that_prove_nothing_open_nothing() {
+async fn invalid_certificates_are_refused() {
     let kit = Kit::start();
     let (peers, clients) = (
         kit.plan().peer_authority().unwrap(),
@@ -136,7 +136,7 @@ async fn certificates_that_prove_nothing_open_nothing() {
 }
 
 #[tokio::test]
-async fn plaintext_is_never_answered_where_tls_is_on() {
+async fn tls_listener_refuses_plaintext() {
     let kit = Kit::start();
     let endpoint =
         tonic::transport::Endpoint::from_shared(format!("http://{}", kit.node(0).client)).unwrap();

@@ -71,7 +71,7 @@ fn alter(path: &Path) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_receipt_is_the_word_of_the_log_key_until_a_checkpoint_binds_it() {
+async fn receipt_needs_a_checkpoint_to_be_proven() {
     let auditor = Auditor::of(20).await;
     let profile = auditor.kit.plan().profile("auditor");
     let proven = auditor.run(
@@ -132,7 +132,7 @@ async fn a_receipt_is_the_word_of_the_log_key_until_a_checkpoint_binds_it() {
 }
 
 #[tokio::test]
-async fn an_archive_grows_with_the_log_and_names_the_file_that_was_altered() {
+async fn archive_grows_and_names_altered_files() {
     let mut auditor = Auditor::of(600).await;
     expect(&auditor.archive(), VERIFIED, "kept");
     expect(&auditor.check(), VERIFIED, "VERIFIED");
@@ -215,7 +215,7 @@ async fn two_runs_do_not_write_one_archive() {
 }
 
 #[tokio::test]
-async fn an_altered_archive_is_not_gone_on_with() {
+async fn altered_archive_is_not_extended() {
     let mut auditor = Auditor::of(300).await;
     expect(&auditor.archive(), VERIFIED, "kept");
     alter(&auditor.path("archive/tile/entries/000"));
@@ -225,7 +225,7 @@ async fn an_altered_archive_is_not_gone_on_with() {
 }
 
 #[tokio::test]
-async fn the_archive_of_another_ledger_of_the_same_name_is_left_alone() {
+async fn other_ledgers_archive_is_untouched() {
     let (one, other) = (Auditor::of(20).await, Auditor::of(20).await);
     expect(&one.archive(), VERIFIED, "kept");
     let theirs = fs::read(one.path("archive/checkpoint")).unwrap();
@@ -240,7 +240,7 @@ async fn the_archive_of_another_ledger_of_the_same_name_is_left_alone() {
 }
 
 #[tokio::test]
-async fn evidence_that_is_there_is_not_replaced_unasked() {
+async fn evidence_is_overwritten_only_on_request() {
     let auditor = Auditor::of(5).await;
     let profile = auditor.kit.plan().profile("auditor");
     let prove = |rest: &[&str]| {

@@ -76,7 +76,7 @@ fn assert_tables(pack: &AuditFile, quarter: &Quarter) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pack_holds_one_tenants_quarter_and_proves_it() {
+async fn pack_holds_one_tenants_quarter_and_proves_it() {
     let quarter = Quarter::staged(3).await;
     let (stage, period) = (&quarter.stage, quarter.stage.quarter());
     let (pack, output) = export(
@@ -195,7 +195,7 @@ fn sample(quarter: &Quarter) -> AuditFile {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_precedes_an_upgrade_is_shown_but_not_called_complete() {
+async fn pre_upgrade_entries_are_shown_as_incomplete() {
     let quarter = Quarter::staged(2).await;
     let (stage, upgrade) = (&quarter.stage, quarter.upgrade.unwrap());
     let (pack, output) = export(
@@ -235,7 +235,7 @@ async fn what_precedes_an_upgrade_is_shown_but_not_called_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_answer_is_complete_only_if_something_could_have_been_found() {
+async fn empty_answer_is_complete_only_if_searchable() {
     for apply_version in [2, 3] {
         let mut stage = Stage::found(apply_version);
         stage.add_tenant("acme");

@@ -63,7 +63,7 @@ async fn rights(client: &Client, index: u64) -> [bool; 4] {
 }
 
 #[tokio::test]
-async fn a_console_reads_what_both_it_and_the_named_person_may() {
+async fn console_needs_both_own_and_user_access() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let index = kit
@@ -183,7 +183,7 @@ async fn a_console_reads_what_both_it_and_the_named_person_may() {
 }
 
 #[tokio::test]
-async fn the_role_needs_apply_version_3() {
+async fn role_needs_apply_version_3() {
     let kit = Kit::with_apply_version(1);
     let grant = Some(v1::RoleGrant {
         spiffe_id: spiffe("console"),

@@ -53,7 +53,7 @@ async fn files(of: Channel, request: MessageRequest) -> Vec<FileDescriptorProto>
 }
 
 #[tokio::test]
-async fn a_tool_finds_every_service_and_every_type_that_it_needs_to_call_it() {
+async fn reflection_lists_every_service_and_type() {
     let kit = Kit::start();
     let MessageResponse::ListServicesResponse(listed) = reflected(
         kit.channel(0, "admin"),
@@ -118,7 +118,7 @@ async fn a_tool_finds_every_service_and_every_type_that_it_needs_to_call_it() {
 }
 
 #[tokio::test]
-async fn nobody_without_a_certificate_asks_for_health_or_types() {
+async fn health_and_reflection_need_a_certificate() {
     let kit = Kit::start();
     let stranger = channel(kit.plan(), kit.node(0), None);
     let request = HealthCheckRequest {

@@ -95,7 +95,7 @@ impl<'a> Responder<'a> {
 }
 
 #[tokio::test]
-async fn a_responder_of_one_tenant_gets_from_the_alert_to_evidence_in_eight_commands() {
+async fn alert_to_evidence_takes_eight_commands() {
     let mut kit = under_rules();
     let mut gateway = kit.collector("gateway").await;
     append(&kit, &mut gateway, &does("day", "", "look")).await;
@@ -189,7 +189,7 @@ fn everyday_questions(kit: &Kit) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn the_everyday_questions_of_the_help_are_answered_to_an_auditor_of_one_tenant() {
+async fn help_queries_work_for_a_tenant_auditor() {
     let kit = under_rules();
     let mut gateway = kit.collector("gateway").await;
     // What an agent names may try to move the reader's cursor.

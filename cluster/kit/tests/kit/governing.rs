@@ -8,7 +8,7 @@ use proofline_proto::v1;
 use prost::Message as _;
 
 #[test]
-fn nobody_signs_unasked_or_what_another_ledger_is_meant_by() {
+fn signing_needs_consent_and_matching_ledger() {
     let kit = Kit::start();
     let begin =
         "node retire 1 --reason trial --signer alice=keys/alice.key.pem --sign-to retire.command";
@@ -44,7 +44,7 @@ fn nobody_signs_unasked_or_what_another_ledger_is_meant_by() {
 }
 
 #[test]
-fn a_genesis_made_from_public_keys_is_the_one_that_a_cluster_was_founded_with() {
+fn genesis_from_public_keys_matches_cluster() {
     let root = tempfile::tempdir().unwrap();
     let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(proofline_ledger::limits::APPLY_VERSION_FINAL)

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 #[tokio::test]
-async fn a_question_that_no_commitment_covers_in_time_says_how_far_answers_reach() {
+async fn uncovered_query_reports_its_coverage() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     kit.publish();
@@ -54,7 +54,7 @@ async fn a_question_that_no_commitment_covers_in_time_says_how_far_answers_reach
 }
 
 #[tokio::test]
-async fn a_question_that_is_none_or_not_for_the_caller_is_refused_with_a_reason() {
+async fn invalid_or_unauthorized_query_is_refused() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let size = fill(&kit, &mut gateway).await;
@@ -323,7 +323,7 @@ async fn too_many(kit: &Kit, reader: &str, asked: &v1::TraceLineageRequest) {
 }
 
 #[tokio::test]
-async fn a_node_gives_so_many_answers_at_once_and_forgets_readers_that_went_away() {
+async fn queries_are_limited_and_freed_on_disconnect() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     for _ in 0..4 {

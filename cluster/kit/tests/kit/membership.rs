@@ -21,7 +21,7 @@ async fn members(kit: &Kit) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_mistyped_address_changes_nothing() {
+async fn mistyped_address_changes_nothing() {
     let kit = Kit::without_tls();
     let unused = Port::any().unwrap();
     let nobody = unused.address().to_string();
@@ -60,7 +60,7 @@ async fn a_mistyped_address_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_learner_that_does_not_catch_up_is_taken_out_again() {
+async fn stalled_learner_is_removed() {
     let kit = Kit::without_tls();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -87,7 +87,7 @@ async fn a_learner_that_does_not_catch_up_is_taken_out_again() {
 }
 
 #[tokio::test]
-async fn between_nodes_only_members_are_answered() {
+async fn peer_api_serves_only_members() {
     let kit = Kit::start();
     let status = peer_at(&kit, 0, "node-1")
         .get_status(peer::GetStatusRequest { outlets: false })

@@ -27,7 +27,7 @@ fn covered(answer: &Output) -> u64 {
 }
 
 #[tokio::test]
-async fn what_is_listed_says_how_far_it_goes_and_a_session_that_nobody_knows_is_asked_about() {
+async fn lists_show_coverage_and_flag_unknown_session() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let size = 1 + kit.append_through(&mut gateway, &[0]).await;
@@ -78,8 +78,7 @@ async fn what_is_listed_says_how_far_it_goes_and_a_session_that_nobody_knows_is_
 }
 
 #[test]
-fn a_containment_is_lifted_by_its_tenant_and_number_and_an_incident_that_nobody_opened_is_asked_about()
- {
+fn release_checks_tenant_and_flags_bad_incident() {
     let kit = Kit::start();
     let ask = |arguments: &[&str]| kit.run("admin", arguments);
     let [rita, sam] = ["rita", "sam"].map(|name| kit.signer(name));
@@ -187,7 +186,7 @@ fn a_containment_is_lifted_by_its_tenant_and_number_and_an_incident_that_nobody_
 }
 
 #[tokio::test]
-async fn whoever_remembers_a_checkpoint_is_told_of_another_history() {
+async fn remembered_checkpoint_detects_a_fork() {
     let mut kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     kit.append_through(&mut gateway, &[0]).await;
@@ -280,7 +279,7 @@ async fn whoever_remembers_a_checkpoint_is_told_of_another_history() {
 }
 
 #[tokio::test]
-async fn an_event_that_the_collector_may_not_append_is_refused_before_it_is_sent() {
+async fn out_of_scope_event_is_refused_before_sending() {
     let kit = Kit::start();
     let gateway = kit.collector("gateway").await;
     let key = kit.plan().root.join("gateway.key.pem");
@@ -325,7 +324,7 @@ const WRONG_ARGUMENTS: i32 = 2;
 const PROVEN_WRONG: i32 = 3;
 
 #[test]
-fn who_may_do_what_is_listed() {
+fn permissions_are_listed() {
     let kit = Kit::start();
     let operators = kit.run("admin", &["operator", "list"]);
     expect(&operators, 0, "alice");

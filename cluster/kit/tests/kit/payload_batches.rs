@@ -17,7 +17,7 @@ use proofline_verifier::EntryIndex;
 use prost::Message as _;
 
 #[tokio::test]
-async fn each_upload_of_a_batch_has_its_own_result_and_large_ones_are_split() {
+async fn uploads_get_own_results_and_large_ones_split() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let mut uploads = append_drafts(
@@ -86,7 +86,7 @@ async fn each_upload_of_a_batch_has_its_own_result_and_large_ones_are_split() {
 }
 
 #[tokio::test]
-async fn a_role_for_one_tenant_reads_no_payload_of_another() {
+async fn tenant_role_reads_no_foreign_payload() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let uploads = append_drafts(&kit, &mut gateway, vec![call("s", "Bash", "ls")], &[0]).await;
@@ -116,8 +116,7 @@ async fn a_role_for_one_tenant_reads_no_payload_of_another() {
 }
 
 #[tokio::test]
-async fn before_version_3_a_batch_read_is_recorded_as_an_export_and_the_rest_asks_for_the_upgrade()
-{
+async fn before_version_3_only_batch_export_works() {
     let kit = Kit::with_apply_version(1);
     let mut gateway = kit.collector("gateway").await;
     let uploads = append_drafts(
@@ -177,7 +176,7 @@ async fn before_version_3_a_batch_read_is_recorded_as_an_export_and_the_rest_ask
 }
 
 #[tokio::test]
-async fn a_successor_erases_an_entry_and_a_session_of_the_ended_log() {
+async fn successor_erases_payloads_of_the_ended_log() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let uploads = append_drafts(

@@ -18,7 +18,7 @@ use prost::Message as _;
 use tonic::Code;
 
 #[tokio::test]
-async fn a_hold_defers_an_erasure_until_two_lift_it() {
+async fn hold_defers_an_erasure_until_two_lift_it() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let given = commit(&kit, &mut gateway, b"evidence in case 12", &[0]).await;
@@ -79,7 +79,7 @@ async fn a_hold_defers_an_erasure_until_two_lift_it() {
 }
 
 #[tokio::test]
-async fn every_reading_stands_in_the_log_and_every_refusal_says_why() {
+async fn reads_are_logged_and_refusals_explained() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     kit.collector("other").await;
@@ -257,7 +257,7 @@ async fn every_reading_stands_in_the_log_and_every_refusal_says_why() {
 }
 
 #[tokio::test]
-async fn payloads_are_kept_for_half_a_year_at_least_before_apply_version_3() {
+async fn retention_is_six_months_before_version_3() {
     let kit = Kit::with_apply_version(1);
     let mut gateway = kit.collector("gateway").await;
     let given = commit(&kit, &mut gateway, b"a prompt", &[0]).await;
@@ -355,7 +355,7 @@ fn export(kit: &Kit, out: &str) {
 }
 
 #[tokio::test]
-async fn from_a_commitment_to_the_proof_that_it_was_erased_with_the_programs_alone() {
+async fn cli_proves_erasure_end_to_end() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let root = kit.plan().root.clone();
@@ -521,7 +521,7 @@ async fn from_a_commitment_to_the_proof_that_it_was_erased_with_the_programs_alo
 }
 
 #[tokio::test]
-async fn a_node_says_of_an_entry_that_it_has_not_applied_that_it_does_not_know() {
+async fn unapplied_entry_is_unavailable_not_missing() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let given = commit(&kit, &mut gateway, b"a prompt", &[0]).await;

@@ -31,7 +31,7 @@ async fn only_publish_makes_entries_visible() {
 }
 
 #[tokio::test]
-async fn a_lineage_query_is_complete_after_each_write() {
+async fn lineage_query_is_complete_after_each_write() {
     let kit = Kit::start();
     let relay = kit.add_relay(RelaySettings::default());
 

@@ -7,7 +7,7 @@ use proofline_verifier::TreeHash as _;
 use tonic::Code;
 
 #[tokio::test]
-async fn what_is_not_published_is_out_of_range() {
+async fn unpublished_entries_are_out_of_range() {
     let kit = Kit::start();
     kit.publish();
     let mut audit = kit.audit(0, "auditor");

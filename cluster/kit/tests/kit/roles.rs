@@ -45,6 +45,8 @@ const DOORS: &str = "
     PutPayloads          -      -     *        -        - -     - -       - -
     GetSessionBinding    -      -     *        -        - -     - -       - -
     ListErasures         -      -     *        -        - -     - -       - -
+    FindEvents           -      -     *        -        - -     - -       - -
+    ProveOwnEntry        -      -     t        -        - -     - -       - -
     GetCheckpoint        *      *     *        *        * *     * *       * *
     WatchCheckpoints     *      *     *        *        * *     * *       * *
     GetInclusionProof    *      *     *        *        * *     * *       * *
@@ -104,7 +106,7 @@ const DOORS: &str = "
 ";
 
 /// What is asked for only in the name of a collector.
-const OF_COLLECTORS: [&str; 11] = [
+const OF_COLLECTORS: [&str; 12] = [
     "OpenLane",
     "Append",
     "Propose",
@@ -116,6 +118,7 @@ const OF_COLLECTORS: [&str; 11] = [
     "PutPayloads",
     "GetSessionBinding",
     "ListErasures",
+    "FindEvents",
 ];
 
 /// What a call is about.
@@ -287,6 +290,17 @@ async fn in_the_name_of_a_collector(kit: &Kit, identity: &str) -> Vec<Called> {
             about,
             "Ok",
             ingest.get_session_binding(binding).await,
+        ),
+        called(
+            "FindEvents",
+            about,
+            "Ok",
+            ingest
+                .find_events(v1::FindEventsRequest {
+                    collector_id: id(),
+                    events: Vec::new(),
+                })
+                .await,
         ),
         called(
             "ListErasures",
@@ -998,7 +1012,7 @@ async fn granted() -> (Kit, Entries) {
 }
 
 #[tokio::test]
-async fn every_procedure_asks_for_its_role_and_for_its_tenant() {
+async fn every_rpc_checks_role_and_tenant() {
     let (kit, entries) = granted().await;
     let _publishing = kit.keep_publishing();
     let doors = doors();
@@ -1032,7 +1046,7 @@ async fn every_procedure_asks_for_its_role_and_for_its_tenant() {
 }
 
 #[test]
-fn the_table_names_every_procedure_and_every_caller() {
+fn table_covers_every_rpc_and_caller() {
     let doors = doors();
     // Over HTTP, with the tiles.
     let procedures = Rpc::ALL
@@ -1052,7 +1066,7 @@ fn the_table_names_every_procedure_and_every_caller() {
 }
 
 #[tokio::test]
-async fn who_has_a_role_for_one_tenant_works_there_and_is_told_nothing_of_others() {
+async fn tenant_role_is_confined_to_its_tenant() {
     let (kit, Entries { of_tenant, .. }) = granted().await;
     let denied = kit
         .audit(0, "nobody")

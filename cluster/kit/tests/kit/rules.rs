@@ -51,7 +51,7 @@ fn outcome(of: &v1::Event) -> v1::Event {
 }
 
 #[tokio::test]
-async fn rules_that_two_persons_activated_decide_what_a_gateway_proposes() {
+async fn activated_rules_decide_proposals() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let allowed = kit
@@ -105,7 +105,7 @@ async fn rules_that_two_persons_activated_decide_what_a_gateway_proposes() {
 }
 
 #[tokio::test]
-async fn the_facts_of_a_decision_are_those_that_its_entry_commits_to() {
+async fn decision_facts_match_the_entry_commitment() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     activate(&kit, PAYMENT_RULES);
@@ -179,7 +179,7 @@ async fn the_facts_of_a_decision_are_those_that_its_entry_commits_to() {
 }
 
 #[tokio::test]
-async fn a_payment_waits_for_a_yes_that_is_good_once() {
+async fn payment_needs_a_single_use_approval() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     activate(&kit, PAYMENT_RULES);
@@ -236,7 +236,7 @@ async fn a_payment_waits_for_a_yes_that_is_good_once() {
 }
 
 #[tokio::test]
-async fn a_yes_that_was_taken_back_lets_nothing_through_and_lists_go_page_by_page() {
+async fn withdrawn_approval_blocks_and_lists_paginate() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     activate(&kit, PAYMENT_RULES);
@@ -362,7 +362,7 @@ async fn a_yes_that_was_taken_back_lets_nothing_through_and_lists_go_page_by_pag
 }
 
 #[tokio::test]
-async fn another_definition_of_a_tool_drifts_until_an_operator_accepts_it() {
+async fn changed_tool_drifts_until_accepted() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let drift = "@id(\"drift\") @containment(\"deny\") @severity(\"high\") forbid(principal, \

@@ -42,7 +42,7 @@ fn proofline(arguments: &[&str], files: &[PathBuf]) -> Value {
 }
 
 #[test]
-fn the_scenarios_of_every_pack_end_as_they_say() {
+fn pack_scenarios_end_as_expected() {
     for (pack, directory) in PACKS {
         let pack = rules().join(pack);
         let played = proofline(
@@ -54,7 +54,7 @@ fn the_scenarios_of_every_pack_end_as_they_say() {
 }
 
 #[test]
-fn every_rule_has_a_scenario_that_fires_it_and_one_that_does_not() {
+fn every_rule_has_firing_and_quiet_scenarios() {
     for (pack, directory) in PACKS {
         let checked = proofline(&["rules", "check"], &[rules().join(pack)]);
         let rules = checked["rules"]

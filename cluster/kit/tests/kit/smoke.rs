@@ -6,7 +6,7 @@ use proofline_proto::v1;
 use proofline_verifier::{Policy, TreeHash as _};
 
 #[tokio::test]
-async fn every_node_serves_the_same_checkpoint_and_proofs_that_verify() {
+async fn nodes_serve_same_checkpoint_and_valid_proofs() {
     let world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let events: Vec<_> = (0..700).map(|n| event(&format!("s{}", n % 5))).collect();
@@ -46,7 +46,7 @@ async fn every_node_serves_the_same_checkpoint_and_proofs_that_verify() {
 }
 
 #[tokio::test]
-async fn a_stopped_leader_hands_over_and_appends_go_on() {
+async fn stopped_leader_hands_over_appends_continue() {
     // A leader waits for its successor for a multiple of the heartbeat.
     let patient = |plan: &Plan| {
         plan.nodes
@@ -67,7 +67,7 @@ async fn a_stopped_leader_hands_over_and_appends_go_on() {
 }
 
 #[tokio::test]
-async fn a_killed_leader_is_replaced_and_catches_up() {
+async fn killed_leader_is_replaced_and_catches_up() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let before = world.append_through(&mut gateway, &[0, 1, 2]).await;

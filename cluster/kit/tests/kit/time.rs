@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 const MONTH: Duration = Duration::from_hours(30 * 24);
 
 #[tokio::test]
-async fn the_node_the_relay_and_the_command_line_share_the_clock() {
+async fn node_relay_and_cli_share_the_clock() {
     let kit = Kit::start();
     let relay = kit.add_relay(RelaySettings::default());
     let month_ahead = clock::unix_ns_after(MONTH);
@@ -35,7 +35,7 @@ async fn the_node_the_relay_and_the_command_line_share_the_clock() {
 }
 
 #[tokio::test]
-async fn an_unused_approval_expires() {
+async fn unused_approval_expires() {
     let kit = Kit::start();
     kit.activate(&[&kit.write("rules.cedar", RULES)]);
     let relay = kit.add_relay(RelaySettings::default());
@@ -59,7 +59,7 @@ async fn an_unused_approval_expires() {
 }
 
 #[tokio::test]
-async fn a_call_that_never_reports_gets_an_unknown_outcome() {
+async fn unreported_call_gets_an_unknown_outcome() {
     let kit = Kit::start();
     let relay = kit.add_relay(RelaySettings::default());
     assert_eq!(relay.ask("a", "search").await.1["go"], true);
@@ -71,7 +71,7 @@ async fn a_call_that_never_reports_gets_an_unknown_outcome() {
 }
 
 #[tokio::test]
-async fn expired_payloads_leave_the_disk_within_a_week_although_nothing_is_written() {
+async fn idle_node_purges_expired_payloads_in_a_week() {
     const BYTES: u64 = 200_000;
     let kit = Kit::start();
     kit.sign_as_registrars(&[

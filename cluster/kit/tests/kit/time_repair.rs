@@ -217,7 +217,7 @@ fn names(sessions: &BTreeSet<String>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evidence_for_any_period_has_every_call_that_was_made_in_it() {
+async fn evidence_has_every_call_of_its_period() {
     let mut timeline = Timeline::start(Kit::start());
     timeline.pass();
     timeline.call("1-right").await;
@@ -254,7 +254,7 @@ async fn evidence_for_any_period_has_every_call_that_was_made_in_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_misdated_stretch_may_span_logs_and_time_may_be_repaired_twice() {
+async fn repair_may_span_logs_and_be_repeated() {
     let mut timeline = Timeline::start(Kit::start());
     timeline.pass();
     let wrong_since = timeline.call("1-right").await;
@@ -297,7 +297,7 @@ async fn a_misdated_stretch_may_span_logs_and_time_may_be_repaired_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evidence_that_ends_at_a_misdated_entry_is_incomplete() {
+async fn evidence_ending_misdated_is_incomplete() {
     let mut timeline = Timeline::start(Kit::start());
     let from = timeline.pass();
     timeline.call("in-the-first-log").await;
@@ -358,7 +358,7 @@ async fn evidence_that_ends_at_a_misdated_entry_is_incomplete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_ledger_of_version_3_a_responder_can_contain_and_the_upgrade_leads_to_the_repair() {
+async fn version_3_can_contain_then_upgrade_and_repair() {
     let mut timeline = Timeline::start(Kit::with_apply_version(3));
     let from = timeline.pass();
     let early = timeline.verdict("early", "refund").await;
@@ -467,7 +467,7 @@ async fn on_a_ledger_of_version_3_a_responder_can_contain_and_the_upgrade_leads_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_clock_deletes_no_payload_and_retention_counts_from_the_repair() {
+async fn wrong_clock_does_not_shorten_retention() {
     let mut timeline = Timeline::start(Kit::start());
     let mut gateway = timeline.kit.collector("gateway").await;
     let mut store = async |kit: &Kit, content: &str| {

@@ -42,7 +42,7 @@ fn files() -> Vec<String> {
 }
 
 #[test]
-fn the_command_line_says_of_every_file_what_the_verifier_says() {
+fn cli_verify_matches_the_verifier() {
     let files = files();
     for (of_verifier, of_command_line) in [("human", "table"), ("json", "json")] {
         let verifier = run("proofline-verify", &[], &files, of_verifier);
@@ -60,7 +60,7 @@ fn the_command_line_says_of_every_file_what_the_verifier_says() {
 }
 
 #[tokio::test]
-async fn a_proven_reader_hands_out_nothing_that_its_checkpoint_does_not_cover() {
+async fn reader_returns_only_checkpointed_entries() {
     let kit = Kit::start();
     kit.append_through(&mut kit.collector("gateway").await, &[0])
         .await;

@@ -121,7 +121,7 @@ async fn serve(policy: &str, data: &Path) -> (SocketAddr, Arc<Witness>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_witness_cosigns_only_what_extends_what_it_cosigned() {
+async fn witness_cosigns_only_consistent_checkpoints() {
     let (log, data) = (Log::new(ORIGIN, 1), tempfile::tempdir().unwrap());
     let (at, witness) = serve(&log.policy(), data.path()).await;
 
@@ -226,7 +226,7 @@ async fn a_witness_cosigns_only_what_extends_what_it_cosigned() {
 }
 
 #[tokio::test]
-async fn a_witness_signs_extension_lines_and_knows_the_empty_tree() {
+async fn witness_handles_extensions_and_empty_tree() {
     let (log, data) = (Log::new(ORIGIN, 1), tempfile::tempdir().unwrap());
     let (at, witness) = serve(&log.policy(), data.path()).await;
     assert_eq!(
@@ -280,7 +280,7 @@ async fn a_witness_signs_extension_lines_and_knows_the_empty_tree() {
 }
 
 #[tokio::test]
-async fn a_witness_whose_memory_is_damaged_cosigns_nothing() {
+async fn damaged_witness_cosigns_nothing() {
     let (log, data) = (Log::new(ORIGIN, 1), tempfile::tempdir().unwrap());
     let (at, _) = serve(&log.policy(), data.path()).await;
     assert_eq!(
@@ -305,7 +305,7 @@ async fn a_witness_whose_memory_is_damaged_cosigns_nothing() {
 }
 
 #[tokio::test]
-async fn a_witness_cosigns_no_more_of_a_log_once_its_successor_has_entries() {
+async fn witness_drops_log_once_successor_has_entries() {
     let (old, new, data) = (
         Log::new(ORIGIN, 1),
         Log::new(&format!("{ORIGIN}/log-1-0a0a0a0a"), 3),

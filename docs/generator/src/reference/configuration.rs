@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_keys_have_their_serde_names_and_defaults() {
+    fn nested_keys_show_serde_names_and_defaults() {
         let source = "struct Root {\n/// All.\n#[serde(rename = \"tenant\")] tenants: Vec<Tenant> }
             struct Tenant {\n/// Count.\n#[serde(default = \"lanes\")] lanes: usize }";
         let rows = "| `tenant` | array, each a table | yes | All. |\n\
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_without_a_meaning_is_an_error() {
+    fn undocumented_key_is_an_error() {
         assert!(
             keys_of("struct Root { port: u32 }")
                 .unwrap_err()

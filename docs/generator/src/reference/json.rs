@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_show_their_types_and_whether_they_are_always_present() {
+    fn fields_show_type_and_optionality() {
         let schema = json!({"required": ["a"], "properties": {
             "a": {"type": ["string", "null"], "description": "First"},
             "b": {"type": "array", "items": {"$ref": "#/$defs/Entry"}},

@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_glimpse_shows_what_the_whole_event_says() {
+    fn partial_decode_matches_the_full_event() {
         let spawned = v1::SubAgentSpawned {
             child_session_id: "below".to_owned(),
             ..Default::default()

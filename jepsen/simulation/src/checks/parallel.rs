@@ -29,7 +29,7 @@ pub(super) fn map<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_order_is_that_of_the_items() {
+    fn results_keep_item_order() {
         for count in [0, 1, 64, 65, 1_000, 1_001] {
             let items: Vec<u64> = (0..count).collect();
             assert_eq!(

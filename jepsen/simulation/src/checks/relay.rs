@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledged_means_once_refused_means_never_and_unanswered_means_at_most_once() {
+    fn delivery_count_matches_the_response() {
         use v1::OutcomeStatus::{Failed, Unknown};
         let acknowledged = || Outcome::Ok {
             answer: Answer::Relayed,

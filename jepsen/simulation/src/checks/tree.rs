@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_root_is_that_of_the_leaves_one_after_the_other() {
+    fn roots_match_sequential_computation() {
         let leaves: Vec<LogHash> = (0..70_u8).map(|leaf| LogHash::leaf(&[leaf])).collect();
         let (tree, mut frontier) = (
             MerkleTree::over(leaves.iter().copied()),

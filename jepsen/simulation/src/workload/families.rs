@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_session_but_the_root_names_the_one_that_spawns_it() {
+    fn child_sessions_name_their_parent() {
         let families = SessionFamilies::new("a-");
         let child = families.named(7, &[2, 0]);
         assert_eq!(

@@ -27,20 +27,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
 
     #[test]
-    fn right_runs_pass_whatever_the_seed(seed: u64) {
+    fn valid_runs_pass_for_any_seed(seed: u64) {
         let report = judge(&made_up(seed).case);
         prop_assert!(report.passes(), "{}", report);
     }
 
     #[test]
-    fn no_alteration_goes_unnoticed_whatever_the_seed(seed: u64, place in 0..MUTATIONS.len()) {
+    fn no_mutation_is_missed_for_any_seed(seed: u64, place in 0..MUTATIONS.len()) {
         let SyntheticRun { case, forgery } = made_up(seed);
         prop_assert_ne!(MUTATIONS[place].apply(&case, &forgery, seed), MutationResult::Missed, "{}", MUTATIONS[place].name);
     }
 }
 
 #[test]
-fn every_predicate_is_named_for_an_alteration() {
+fn every_predicate_has_a_mutation() {
     let named: BTreeSet<Predicate> = MUTATIONS
         .iter()
         .map(|mutation| mutation.caught_by)
@@ -49,7 +49,7 @@ fn every_predicate_is_named_for_an_alteration() {
 }
 
 #[test]
-fn every_alteration_stands_in_the_document_of_the_checks() {
+fn every_mutation_is_documented() {
     let text = include_str!("../../../CHECKS.md");
     for mutation in &MUTATIONS {
         let row = format!("| {} | {} |", mutation.name, mutation.caught_by);
@@ -62,7 +62,7 @@ fn every_alteration_stands_in_the_document_of_the_checks() {
 }
 
 #[test]
-fn a_checker_of_somebody_elses_finds_right_runs_linearizable() {
+fn external_checker_accepts_valid_runs() {
     for seed in 1..=4 {
         let SyntheticRun { case, .. } = made_up(seed);
         let opinion = second_opinion(&case);
@@ -75,7 +75,7 @@ fn a_checker_of_somebody_elses_finds_right_runs_linearizable() {
 }
 
 #[test]
-fn a_checker_of_somebody_elses_refutes_a_stale_opening_as_ours_does() {
+fn external_checker_refutes_a_stale_open() {
     let SyntheticRun { case, forgery } = made_up(3);
     let stale = MUTATIONS
         .iter()
@@ -91,7 +91,7 @@ fn a_checker_of_somebody_elses_refutes_a_stale_opening_as_ours_does() {
 
 /// Two batches of one lane, of which the second was answered before anybody had sent the first.
 #[test]
-fn a_checker_of_somebody_elses_refutes_an_answer_against_real_time_as_ours_does() {
+fn external_checker_refutes_real_time_violation() {
     let SyntheticRun { mut case, .. } = made_up(4);
     let of = |operation: &Operation, wanted: u64| match &operation.action {
         Action::Append { batch, .. } => {
@@ -119,7 +119,7 @@ fn a_checker_of_somebody_elses_refutes_an_answer_against_real_time_as_ours_does(
 }
 
 #[test]
-fn only_a_timely_snapshot_before_the_nodes_have_caught_up_extends_the_recovery() {
+fn only_a_timely_snapshot_extends_recovery() {
     let anomalies = |installed_ms: Option<u64>, caught_up_ms: u64| {
         let SyntheticRun { mut case, .. } = made_up(1);
         let marks = &mut case.history.marks;
@@ -153,7 +153,7 @@ fn only_a_timely_snapshot_before_the_nodes_have_caught_up_extends_the_recovery()
 }
 
 #[test]
-fn only_a_timely_verification_of_snapshots_excuses_late_checkpoints() {
+fn timely_verification_excuses_late_checkpoint() {
     // Healed at the first acknowledgement. Nobody sees a checkpoint with an event for 8 s, and from
     // then on all are current.
     let anomalies = |verified_ms: Option<u64>, verified_per_s: u64| {

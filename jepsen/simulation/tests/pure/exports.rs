@@ -112,7 +112,7 @@ fn operations(lines: &[BTreeMap<String, Edn<'static>>]) -> Vec<Operation> {
 }
 
 #[test]
-fn the_history_comes_back_from_edn_and_is_judged_alike() {
+fn edn_round_trip_keeps_the_verdict() {
     let directory = tempfile::tempdir().unwrap();
     let (SyntheticRun { mut case, .. }, exported) = exported(directory.path());
     let lines = read(&directory.path().join("history.edn"));
@@ -158,7 +158,7 @@ fn no_process_has_two_operations_open() {
 }
 
 #[test]
-fn lists_that_elle_reads_hold_what_was_appended_to_them_in_order() {
+fn elle_reads_hold_appends_in_order() {
     let directory = tempfile::tempdir().unwrap();
     exported(directory.path());
     let lines = read(&directory.path().join("elle-list-append.edn"));

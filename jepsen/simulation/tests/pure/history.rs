@@ -39,7 +39,7 @@ fn info() -> Outcome {
 }
 
 #[tokio::test]
-async fn what_is_read_is_what_was_recorded() {
+async fn history_round_trips() {
     let directory = tempfile::tempdir().unwrap();
     let recorder = Recorder::create(&file(directory.path()), header()).unwrap();
     let mut actor = recorder.actor();
@@ -77,7 +77,7 @@ async fn what_is_read_is_what_was_recorded() {
 }
 
 #[tokio::test]
-async fn who_was_asked_is_who_had_the_address_then() {
+async fn operation_names_node_then_at_its_address() {
     let directory = tempfile::tempdir().unwrap();
     let recorder = Recorder::create(&file(directory.path()), header()).unwrap();
     let mut actor = recorder.actor();
@@ -104,7 +104,7 @@ async fn who_was_asked_is_who_had_the_address_then() {
 }
 
 #[tokio::test]
-async fn a_process_without_a_definite_answer_asks_nothing_more() {
+async fn process_stops_after_indeterminate_result() {
     let directory = tempfile::tempdir().unwrap();
     let recorder = Recorder::create(&file(directory.path()), header()).unwrap();
     let mut actor = recorder.actor();
@@ -139,7 +139,7 @@ async fn a_process_without_a_definite_answer_asks_nothing_more() {
 }
 
 #[tokio::test]
-async fn a_line_that_was_cut_short_by_a_crash_is_left_out_and_damage_is_not() {
+async fn torn_line_is_skipped_but_damage_is_not() {
     let directory = tempfile::tempdir().unwrap();
     let recorder = Recorder::create(&file(directory.path()), header()).unwrap();
     let mut actor = recorder.actor();

@@ -59,42 +59,42 @@ fn either_check_stops_a_deposed_leader(topology: Topology) {
 }
 
 #[test]
-fn a_deposed_leader_that_keeps_sending_is_found_among_five_voters() {
+fn deposed_leader_is_caught_with_five_voters() {
     either_check_stops_a_deposed_leader(Topology::Five);
 }
 
 #[test]
-fn a_deposed_leader_that_keeps_sending_is_found_at_a_learner() {
+fn deposed_leader_is_caught_at_a_learner() {
     either_check_stops_a_deposed_leader(Topology::ThreeAndLearner);
 }
 
 #[test]
-fn a_log_that_acknowledges_before_it_syncs_is_found_within_ten_seeds() {
+fn ack_before_sync_is_caught() {
     found_within(10, SimulatedBug::AcknowledgedBeforeSync);
 }
 
 #[test]
-fn a_leader_that_applies_or_announces_before_its_own_sync_is_found() {
+fn apply_or_announce_before_sync_is_caught() {
     found_within(10, SimulatedBug::CommittedBeforeOwnSync);
     found_within(50, SimulatedBug::AnnouncedBeforeOwnSync);
 }
 
 #[test]
-fn a_vote_that_is_not_persisted_is_found_within_ten_seeds() {
+fn unpersisted_vote_is_caught() {
     found_within(10, SimulatedBug::VoteNotPersisted);
 }
 
 #[test]
-fn a_log_that_is_cut_before_its_snapshot_is_installed_is_found_within_a_hundred_seeds() {
+fn purge_before_snapshot_install_is_caught() {
     found_within(100, SimulatedBug::CutBeforeInstalled);
 }
 
 #[test]
-fn a_leader_that_is_silent_while_it_sends_a_snapshot_is_found_within_twenty_seeds() {
+fn silent_leader_during_snapshot_is_caught() {
     found_within(20, SimulatedBug::SilentWhileSending);
 }
 
 #[test]
-fn a_snapshot_that_forgets_which_batches_there_were_is_found_within_twenty_seeds() {
+fn snapshot_that_forgets_batches_is_caught() {
     found_within(20, SimulatedBug::SnapshotForgetsBatches);
 }

@@ -6,7 +6,7 @@ use proofline_simulation::{Knobs, Topology, simulate, simulate_all};
 const SEEDS: u64 = 100;
 
 #[test]
-fn a_hundred_seeds_keep_every_promise_and_five_of_them_run_the_same_twice() {
+fn hundred_seeds_pass_and_five_repeat_exactly() {
     let summary = simulate_all(0..SEEDS, 5, None, |_| ()).unwrap();
     assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
     assert_eq!((summary.seeds, summary.twice), (SEEDS, 5));
@@ -42,7 +42,7 @@ fn a_hundred_seeds_keep_every_promise_and_five_of_them_run_the_same_twice() {
 }
 
 #[test]
-fn the_whole_trace_of_a_seed_is_the_same_each_time_and_another_seed_has_another() {
+fn trace_is_deterministic_per_seed() {
     let [one, again, other] = [7, 7, 8].map(|seed| simulate(seed, None, true).unwrap());
     let first = one
         .trace

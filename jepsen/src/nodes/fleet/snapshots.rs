@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_verifies_from_each_snapshot_until_it_signs() {
+    fn node_is_verifying_from_snapshot_until_signing() {
         let mut watch = SnapshotWatch::default();
         let mut is_verifying = |node_id, database, signed| {
             watch.observe(node_id, database, signed);

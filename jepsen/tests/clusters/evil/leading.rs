@@ -3,7 +3,7 @@
 use super::world::{EVIL, EvilCluster, HONEST};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_drops_a_revocation_cannot_prove_it_and_no_follower_passes_its_word_on() {
+async fn dropped_revocation_cannot_be_proven() {
     let mut world = EvilCluster::found("evil-dropped-revoke").await;
     world.lead().await;
     world.append(HONEST, "run-1", &["look"]).expect(0, "ALLOW");
@@ -30,7 +30,7 @@ async fn a_leader_that_drops_a_revocation_cannot_prove_it_and_no_follower_passes
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_drops_events_is_found_out_by_the_collector_at_its_next_start() {
+async fn collector_detects_dropped_events_at_restart() {
     let mut world = EvilCluster::found("evil-dropped-batch").await;
     world.lead().await;
     // The liar gives receipts; the lane is opened by the ledger, and says where it ends.
@@ -47,7 +47,7 @@ async fn a_leader_that_drops_events_is_found_out_by_the_collector_at_its_next_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_does_not_apply_a_revocation_is_contradicted_by_every_follower() {
+async fn followers_contradict_unapplied_revocation() {
     let mut world = EvilCluster::found("evil-unapplied-revoke").await;
     world.lead().await;
     world.append(EVIL, "run-1", &["look"]).expect(0, "ALLOW");
@@ -74,7 +74,7 @@ async fn a_leader_that_does_not_apply_a_revocation_is_contradicted_by_every_foll
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_alters_or_reorders_what_was_signed_is_refused_by_every_follower() {
+async fn followers_refuse_altered_or_reordered_input() {
     for behaviour in ["evil-forged-event", "evil-swapped-events"] {
         let mut world = EvilCluster::found(behaviour).await;
         world.lead().await;

@@ -85,7 +85,7 @@ fn ask(world: &EvilCluster, node_index: usize, name: &str) -> CommandOutput {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lies_to_readers_is_found_out_by_the_first_who_asks() {
+async fn first_reader_detects_a_lying_node() {
     let mut world = story("none").await;
     for (name, _) in questions(&world) {
         println!("control: {name}");
@@ -124,7 +124,7 @@ async fn a_node_that_lies_to_readers_is_found_out_by_the_first_who_asks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_goes_back_is_found_out_by_whoever_remembers() {
+async fn remembered_checkpoint_detects_a_rollback() {
     let mut world = story("evil-rewound-log").await;
     // What it shows from now on.
     ask(&world, EVIL, "checkpoint").expect(0, "");
@@ -152,7 +152,7 @@ async fn a_node_that_goes_back_is_found_out_by_whoever_remembers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_is_the_word_of_the_node_that_gives_it() {
+async fn node_can_omit_items_from_unproven_lists() {
     let mut world = story("none").await;
     world.ask(EVIL, &["containment", "list"]).expect(0, "run-1");
     become_evil(&mut world, "evil-hidden-revoke").await;

@@ -103,7 +103,7 @@ async fn split() -> Option<SplitViews> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_shows_two_histories_is_found_out_by_both_halves() {
+async fn split_view_is_detected_by_both_halves() {
     let mut halves = None;
     for _ in 0..TRIES {
         if halves.is_none() {
@@ -200,7 +200,7 @@ fn text(note: &[u8]) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn honest_nodes_accuse_nobody_while_they_compare() {
+async fn honest_nodes_report_no_divergence() {
     let mut world = EvilCluster::found("none").await;
     world.lead().await;
     for run in 0..5 {

@@ -401,7 +401,7 @@ impl EvilCluster {
 }
 
 #[test]
-fn every_behaviour_of_the_program_is_named_once() {
+fn every_behavior_is_named_once() {
     let names = proofline_jepsen::planted::EVIL.map(|behaviour| behaviour.name);
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
     assert!(

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_every_length_is_hashed_as_it_is_alone() {
+    fn batch_hash_matches_single_at_any_length() {
         let texts: Vec<_> = (0..=CHUNK + 2 * BLOCK).map(text).collect();
         let alone: Vec<_> = texts.iter().map(|text| keyed(&KEY, &[text])).collect();
         assert_eq!(BatchHasher::new(&KEY).texts(&texts), alone);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_and_nodes_side_by_side_are_those_of_the_tree() {
+    fn batch_leaf_and_node_hashes_match_the_tree() {
         let leaves: Vec<_> = (0..100)
             .map(|number| ContentHash::leaf(&text(300 + number)))
             .collect();
@@ -230,7 +230,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn however_many_there_are_each_is_hashed_as_it_is_alone(lengths in prop::collection::vec(0..CHUNK + BLOCK, 0..70)) {
+        fn batch_hash_matches_single_at_any_count(lengths in prop::collection::vec(0..CHUNK + BLOCK, 0..70)) {
             let texts: Vec<_> = lengths.into_iter().map(text).collect();
             let alone: Vec<_> = texts.iter().map(|text| keyed(&KEY, &[text])).collect();
             prop_assert_eq!(BatchHasher::new(&KEY).texts(&texts), alone);

@@ -81,7 +81,7 @@ fn at(uri: &str, system: &str) -> v1::Resource {
 }
 
 #[test]
-fn an_event_carries_what_its_session_and_attribution_name() {
+fn event_keys_cover_session_and_attribution() {
     use Dimension::{Agent, Collector, Credential, ParentSession, Principal, Rule, Session};
     let hop = v1::DelegationHop {
         from: person("i", "a"),
@@ -147,7 +147,7 @@ fn an_event_carries_what_its_session_and_attribution_name() {
 }
 
 #[test]
-fn bodies_of_events_carry_what_they_touch() {
+fn event_keys_cover_the_body() {
     use Dimension::{Agent, Credential, Principal, Resource, Server, Session, System, Tool};
     let tool = |server: &str, name: &str| v1::Tool {
         server_id: text(server),
@@ -288,7 +288,7 @@ fn bodies_of_events_carry_what_they_touch() {
 }
 
 #[test]
-fn other_entries_carry_whom_they_are_about() {
+fn other_entries_have_keys_of_their_subjects() {
     use Dimension::{Agent, Collector, Credential, Server, Session};
     let target = |kind: TargetKind, id: &str| v1::Target {
         kind: kind.into(),

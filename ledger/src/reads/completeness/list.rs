@@ -352,7 +352,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
         #[test]
-        fn a_list_is_the_tree_over_its_indexes_however_they_came(steps in prop::collection::vec((1..4_u64, 1..700_usize), 1..14), from in any::<prop::sample::Index>(), length in 1..300_usize, sought in 0..9_000_u64) {
+        fn list_root_is_independent_of_batching(steps in prop::collection::vec((1..4_u64, 1..700_usize), 1..14), from in any::<prop::sample::Index>(), length in 1..300_usize, sought in 0..9_000_u64) {
             let of = Hash([7; 32]);
             let (mut next, mut groups) = (0, Vec::new());
             for (gap, count) in steps {
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_reads_from_every_level() {
+    fn long_list_reads_from_every_level() {
         let of = Hash([9; 32]);
         let all: Vec<u64> = (0..300_000).collect();
         let store = stored(std::slice::from_ref(&all), &of);
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_lacks_a_row_is_damaged() {
+    fn list_that_lacks_a_row_is_damaged() {
         let of = Hash([9; 32]);
         let store = stored(&[(0..100).collect()], &of);
         let row = store.get(Table::KeyHeads, &of.0).unwrap().unwrap();

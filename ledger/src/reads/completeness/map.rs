@@ -377,7 +377,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_map_is_a_function_of_its_leaves_however_they_came(groups in prop::collection::vec(prop::collection::vec((key(), 1..9_u64), 0..12), 1..8), absent in key()) {
+        fn map_depends_only_on_its_leaves(groups in prop::collection::vec(prop::collection::vec((key(), 1..9_u64), 0..12), 1..8), absent in key()) {
             let (mut store, mut model) = (MapStore::default(), BTreeMap::new());
             for (number, group) in groups.into_iter().enumerate() {
                 let mut pending = PendingRows::default();
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_no_page_encodes_to_is_damaged() {
+    fn non_canonical_row_is_damaged() {
         for row in [
             vec![16, INNER],
             [vec![16, INNER], vec![0; 32]].concat(),

@@ -6,6 +6,7 @@ use prost::Message as _;
 
 use super::{next_key, page_start, scoped_id};
 use crate::entry;
+use crate::events::facts::calls::EXIT_CODE;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::TENANTS_SKIPPED_MAX;
 use crate::storage::fact_rows::ToolRow;
@@ -333,8 +334,8 @@ pub fn rejected(
         .collect())
 }
 
-/// If an outcome succeeded although its intent was denied or held, returns that intent and its
-/// entry.
+/// If an outcome shows that a call ran although its intent was denied or held, returns that intent
+/// and its entry.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -351,7 +352,11 @@ pub fn carried_out(
     let Some(v1::event::Body::ActionOutcome(outcome)) = &event.body else {
         return Ok(None);
     };
-    if outcome.status() != v1::OutcomeStatus::Succeeded {
+
+    // A command that exited with an error code has run too.
+    if outcome.status() != v1::OutcomeStatus::Succeeded
+        && !outcome.error_type.starts_with(EXIT_CODE)
+    {
         return Ok(None);
     }
 

@@ -1,13 +1,17 @@
-//! Reads which events a lane recorded.
+//! Reads which events a collector recorded: by lane, or by id.
 
-use proofline_proto::v1::{self, entry_core::Body};
+use proofline_proto::{
+    feature::Feature,
+    v1::{self, entry_core::Body},
+};
 use prost::Message as _;
 
 use crate::entry::{self, damaged};
+use crate::events::duplicates;
 use crate::ids::{EntryIndex, Epoch, Lane, Sequence};
 use crate::limits::{BATCH_EVENTS_MAX, LOOKED_AT_MAX};
 use crate::storage::key;
-use crate::storage::row::{StatementRow, decode};
+use crate::storage::row::{self, HeadRow, StatementRow, decode};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// Returns the next page of a lane's events. It ends with the batch that takes it beyond
@@ -90,4 +94,32 @@ fn lane_event(store: &impl Store, index: EntryIndex) -> Result<Option<v1::LaneEv
         intent_event_id,
         status,
     }))
+}
+
+/// Looks up the events that a collector appended with `deduplicate`, as the ledger does for a
+/// repeat.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn find_events(
+    store: &impl Store,
+    request: &v1::FindEventsRequest,
+) -> Result<v1::FindEventsResponse, StoreFault> {
+    let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
+
+    let mut indexes = Vec::with_capacity(request.events.len());
+    for event in &request.events {
+        let key = duplicates::row_key(&request.collector_id, &event.session_id, &event.event_id);
+        let first =
+            duplicates::first_entry(&key, store.get(duplicates::TABLE, &key)?, head.kept_from)?;
+        indexes.push(first.map_or(0, |index| index.0));
+    }
+
+    let first_version =
+        super::succession::genesis(store, 0)?.map_or(0, |genesis| genesis.apply_version);
+    Ok(v1::FindEventsResponse {
+        indexes,
+        apply_version: head.apply_version,
+        whole_history: head.kept_from == 0 && Feature::EventDeduplication.is_in(first_version),
+    })
 }

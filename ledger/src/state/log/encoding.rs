@@ -235,7 +235,7 @@ mod tests {
     proptest! {
         /// The lengths lie on both sides of those whose varints need another byte.
         #[test]
-        fn an_entry_is_encoded_as_its_message_is(
+        fn entry_encoding_matches_protobuf(
             length in prop_oneof![0..300_usize, 16_000..16_500_usize],
             names in prop::collection::vec("[a-z]{0,140}", 3..7),
             [one, two, three] in prop::array::uniform3(prop_oneof![0..2_u64, any::<u64>()]),

@@ -99,6 +99,7 @@ impl OpenLog {
                     kind: kind.into(),
                     question,
                     purpose: purpose.to_owned(),
+                    collector_id: String::new(),
                 };
                 archive.newest.admit(&request).await.map(drop)
             }

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_done_with_an_answer_counts_before_the_answer() {
+    fn use_withdrawal_and_expiry_override_verdict() {
         let of = |verdict: Verdict, expires_unix_ns, used_by_index, withdrawn_index| {
             state(
                 &Approval {

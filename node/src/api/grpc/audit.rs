@@ -15,9 +15,9 @@ use proofline_proto::{
         GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
         GetReceiptResponse, GetRegistrationsRequest, GetRegistrationsResponse,
         GetSessionProofRequest, GetSessionProofResponse, ListSessionRequest, ListSessionResponse,
-        ListSessionsRequest, ListSessionsResponse, ReadEntriesRequest, ReadTenantRecordRequest,
-        SessionMember, SessionProof, TraceLineageRequest, WatchCheckpointsRequest,
-        audit_server::Audit, entry_core::Body,
+        ListSessionsRequest, ListSessionsResponse, ProveOwnEntryRequest, ProveOwnEntryResponse,
+        ReadEntriesRequest, ReadTenantRecordRequest, SessionMember, SessionProof,
+        TraceLineageRequest, WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
     },
 };
 use tokio_stream::wrappers::WatchStream;
@@ -233,6 +233,16 @@ impl Audit for OpenLog {
             })
         });
         proof.await.map(Response::new)
+    }
+
+    async fn prove_own_entry(
+        &self,
+        request: Request<ProveOwnEntryRequest>,
+    ) -> Result<Response<ProveOwnEntryResponse>, Status> {
+        let caller = caller(&request)?;
+        self.own_entry(&caller, EntryIndex(request.get_ref().index))
+            .await
+            .map(Response::new)
     }
 
     async fn get_receipt(
@@ -563,6 +573,7 @@ route_to_log! {
     list_sessions(ListSessionsRequest) -> ListSessionsResponse;
     list_session(ListSessionRequest) -> ListSessionResponse;
     get_inclusion_proof(GetInclusionProofRequest) -> GetInclusionProofResponse;
+    prove_own_entry(ProveOwnEntryRequest) -> ProveOwnEntryResponse;
     get_receipt(GetReceiptRequest) -> GetReceiptResponse;
     get_consistency_proof(GetConsistencyProofRequest) -> GetConsistencyProofResponse;
     get_session_proof(GetSessionProofRequest) -> GetSessionProofResponse;

@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_shuts_down_before_it_is_as_far_as_the_watcher_says_so() {
+    async fn shutdown_while_waiting_is_unavailable() {
         let (applied, progress) = watch::channel(nothing());
         let waiting = tokio::spawn(wait_for_index(progress.clone(), 5));
         drop(applied);
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_index_of_no_ledger_is_refused_when_the_node_does_not_get_there() {
+    async fn unreached_index_is_out_of_range() {
         let (_applied, progress) = watch::channel(nothing());
         assert_eq!(
             wait_for_index(progress, 5).await.unwrap_err().code(),

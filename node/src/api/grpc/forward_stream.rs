@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn streams_share_one_room_by_bytes() {
+    async fn streams_share_one_byte_budget() {
         let forwarding = ForwardLimiter::new(1_000, LONG);
         let (first, mut taken) = mpsc::channel(1);
         let (second, mut also_taken) = mpsc::channel(1);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_larger_than_the_room_takes_all_of_it() {
+    async fn oversized_batch_takes_the_whole_budget() {
         let forwarding = ForwardLimiter::new(100, LONG);
         let (requests, mut taken) = mpsc::channel(1);
         let (refused, _refusals) = mpsc::channel(1);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_that_stands_still_ends_and_gives_its_room_back() {
+    async fn stalled_stream_ends_and_frees_its_budget() {
         let forwarding = ForwardLimiter::new(1_000, Duration::from_millis(20));
         let (requests, _nobody_takes) = mpsc::channel(1);
         let (refused, mut refusals) = mpsc::channel(1);

@@ -3,15 +3,20 @@
 use std::time::Instant;
 
 use futures::{Stream, StreamExt as _, future::Either};
-use proofline_ledger::{Lane, UnixNanos, listing};
+use proofline_ledger::{
+    Lane, UnixNanos,
+    limits::{BATCH_EVENTS_MAX, ID_BYTES_MAX},
+    listing,
+};
 use proofline_proto::{
     Reason,
     peer::{item, propose_response},
     v1::{
         AppendRequest, AppendResponse, AwaitApprovalsRequest, AwaitApprovalsResponse, Batch, Event,
-        GetCollectorHeadRequest, GetCollectorHeadResponse, GetSessionBindingRequest,
-        GetSessionBindingResponse, ListErasuresRequest, ListErasuresResponse, OpenLaneRequest,
-        OpenLaneResponse, ProposeRequest, ProposeResponse, event::Body, ingest_server::Ingest,
+        EventName, FindEventsRequest, FindEventsResponse, GetCollectorHeadRequest,
+        GetCollectorHeadResponse, GetSessionBindingRequest, GetSessionBindingResponse,
+        ListErasuresRequest, ListErasuresResponse, OpenLaneRequest, OpenLaneResponse,
+        ProposeRequest, ProposeResponse, event::Body, ingest_server::Ingest,
     },
 };
 use prost::Message as _;
@@ -182,6 +187,37 @@ impl Ingest for NodeContext {
             .map(Response::new)
     }
 
+    async fn find_events(
+        &self,
+        request: Request<FindEventsRequest>,
+    ) -> Result<Response<FindEventsResponse>, Status> {
+        let caller = caller(&request)?;
+        let request = request.into_inner();
+
+        self.active_collector(&caller, &request.collector_id)?;
+        if request.events.len() > BATCH_EVENTS_MAX {
+            return Err(malformed(
+                Reason::TooLarge,
+                format!("give at most {BATCH_EVENTS_MAX} events"),
+            ));
+        }
+
+        let is_valid = |event: &EventName| {
+            event.event_id.len() == 16 && event.session_id.len() <= ID_BYTES_MAX
+        };
+        if let Some(position) = request.events.iter().position(|event| !is_valid(event)) {
+            let message = format!(
+                "event {position}: `event_id` must have 16 bytes, and `session_id` at most \
+                 {ID_BYTES_MAX}"
+            );
+            return Err(malformed(Reason::Malformed, message));
+        }
+
+        self.read_applied(move |state| listing::find_events(state, &request))
+            .await
+            .map(Response::new)
+    }
+
     async fn list_erasures(
         &self,
         request: Request<ListErasuresRequest>,
@@ -231,6 +267,7 @@ fn proposal_response(receipt: AppendResponse) -> Result<ProposeResponse, Status>
         epoch: receipt.epoch,
         sequence: receipt.sequence,
         field: event.field,
+        duplicate_of: event.duplicate_of,
     })
 }
 

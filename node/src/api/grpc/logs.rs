@@ -114,9 +114,13 @@ impl Logs for LogRouter {
             ));
         }
 
+        let reader = Caller::Certified(request.reader.as_str().into());
+        if !request.collector_id.is_empty() {
+            api.active_collector(&reader, &request.collector_id)?;
+        }
+
         if kind != AccessKind::Unspecified {
             // The entry names the server, because the reader's name is only that server's claim.
-            let reader = Caller::Certified(request.reader.as_str().into());
             let heading = format!("log {} at {server}", request.log);
             api.record_under(&reader, kind, &heading, &request.purpose, request.question)
                 .await?;

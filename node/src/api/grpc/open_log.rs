@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proofline_ledger::{EntryIndex, LogTree, Store, StoreFault, TreeSize, entry, listing};
-use proofline_proto::{Reason, logs, v1};
+use proofline_proto::{Reason, feature::Feature, logs, v1};
 use tonic::{Request, Status};
 
 use super::{
@@ -271,7 +271,7 @@ pub(super) fn tenant(entry: &[u8]) -> Option<String> {
 
 /// Returns whether rejection entries name the sealed session that the event was for.
 pub(super) fn names_rejected(store: &impl Store) -> Result<bool, StoreFault> {
-    Ok(listing::apply_version(store)? >= 2)
+    Ok(Feature::RejectionDetails.is_in(listing::apply_version(store)?))
 }
 
 /// Validates a requested page size; 0 means the default.

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_saw_half_of_the_voters_or_more_has_all_that_a_majority_acknowledged() {
+    fn node_synced_with_half_the_voters_is_complete() {
         let voters = set(&[1, 2, 3]);
         let all = [
             (1, says(9, &[(2, 9)])),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_dead_can_leave_when_the_others_saw_each_other_and_not_before() {
+    fn dead_voter_leaves_only_after_others_sync() {
         let (voters, staying) = (set(&[1, 2, 3]), set(&[1, 2]));
         let met = survey(&[(1, says(5, &[(2, 7)])), (2, says(7, &[(1, 5)]))]);
         assert!(
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_a_list_that_began_anew_count_for_nothing() {
+    fn cursors_of_an_old_incarnation_are_ignored() {
         let mut renewed = survey(&[(1, says(5, &[])), (2, says(0, &[(1, 5)]))]);
         assert!(renewed.are_complete(&set(&[2]), &set(&[1])));
         renewed.0.get_mut(&1).unwrap().incarnation = vec![99];

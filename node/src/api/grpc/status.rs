@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_failure_is_retryable_only_if_it_was_checked_against_an_older_log() {
+    fn bad_signature_is_retryable_only_on_older_log() {
         let first = "example.com/agents".to_owned();
         let second = logs::successor(&first, &[1; 32]);
         let code = |checked: &String, newest| {
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_of_a_replayed_command_survives_the_status() {
+    fn replay_index_round_trips_through_status() {
         for at in [EntryIndex(7), EntryIndex(logs::first(1) + 7)] {
             assert_eq!(
                 replayed_entry(&refusal_status(&Refusal::CommandReplayed { at })),
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_is_read_as_release_0_2_0_sends_it() {
+    fn replay_index_parses_from_release_0_2_0() {
         assert_eq!(
             replayed_entry(&replayed().with("entry", "7").status(String::new())),
             Ok(Some(EntryIndex(7)))
@@ -491,12 +491,12 @@ mod tests {
     }
 
     #[test]
-    fn the_entry_of_another_refusal_is_no_replay() {
+    fn other_refusal_with_an_entry_is_not_a_replay() {
         assert_eq!(replayed_entry(&erased(7)), Ok(None));
     }
 
     #[test]
-    fn an_absent_or_malformed_index_is_an_error() {
+    fn absent_or_malformed_index_is_an_error() {
         assert_eq!(
             replayed_entry(&replayed().status("entry 7".to_owned())),
             Err(InvalidReplayIndex(None))

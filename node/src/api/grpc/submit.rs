@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn only_large_batches_are_much_work() {
+    fn only_large_batches_have_large_parse_cost() {
         for little in [
             batch(0, 0),
             batch(128, 512),
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn much_work_leaves_the_threads_that_answer_calls() {
+    async fn large_parse_runs_off_the_request_thread() {
         let here = thread::current().id();
         let at = |work| async move { run_by_cost(work, || thread::current().id()).await.unwrap() };
         assert_eq!(at(ParseCost::Small).await, here);

@@ -71,6 +71,24 @@ impl NodeContext {
             .map_err(|_| late())?
     }
 
+    /// Waits until the published checkpoint has at least `size` entries.
+    ///
+    /// # Errors
+    /// A retryable status on timeout.
+    pub(super) async fn wait_for_checkpoint(&self, size: TreeSize) -> Result<(), Status> {
+        let late = |_| {
+            let message = format!(
+                "no published checkpoint has {} entries after {} s",
+                size.0,
+                COVERAGE_TIMEOUT.as_secs()
+            );
+            retryable_status(Reason::CheckpointBehind, message)
+        };
+        tokio::time::timeout(COVERAGE_TIMEOUT, self.published_over(size))
+            .await
+            .map_err(late)?
+    }
+
     async fn published_over(&self, size: TreeSize) -> Result<(), Status> {
         wait_until(&self.published, |latest| {
             latest

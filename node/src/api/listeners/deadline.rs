@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_that_hangs_is_answered() {
+    async fn hung_call_times_out() {
         assert_eq!(
             code("/proofline.v1.Audit/GetEntry", std::future::pending())
                 .await
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_that_answers_is_left_alone() {
+    async fn timely_call_is_unaffected() {
         assert_eq!(
             code("/proofline.v1.Audit/GetEntry", std::future::ready("")).await,
             None

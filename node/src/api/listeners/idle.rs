@@ -92,14 +92,14 @@ mod tests {
     const SOON: Duration = Duration::from_millis(20);
 
     #[tokio::test]
-    async fn silence_ends_a_connection() {
+    async fn idle_connection_times_out() {
         let (near, _far) = tokio::io::duplex(16);
         let error = IdleTimeout::new(near, SOON).read_u8().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
-    async fn a_reader_that_does_not_read_ends_a_connection() {
+    async fn stalled_reader_times_out() {
         let (near, _far) = tokio::io::duplex(16);
         let error = IdleTimeout::new(near, SOON)
             .write_all(&[0; 64])
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_moves_goes_through() {
+    async fn active_connection_passes_data() {
         let (near, mut far) = tokio::io::duplex(16);
         let mut near = IdleTimeout::new(near, Duration::from_secs(60));
         far.write_all(b"ping").await.unwrap();

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_comes_beyond_the_limit_is_closed_on_until_there_is_room() {
+    async fn connections_over_the_limit_are_closed() {
         let address = serving(PATIENT).await;
         let (first, _second) = (held(address).await, held(address).await);
         assert_eq!(ask(address).await, "");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_head_that_does_not_end_costs_its_connection() {
+    async fn unfinished_request_head_closes_connection() {
         let address = serving(HttpLimits {
             header_timeout: Duration::from_millis(50),
             ..PATIENT
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_that_says_nothing_is_closed() {
+    async fn silent_connection_is_closed() {
         let address = serving(HttpLimits {
             idle: Duration::from_millis(50),
             ..PATIENT
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_is_closed_when_it_is_old() {
+    async fn connection_closes_at_max_age() {
         let address = serving(HttpLimits {
             age: Duration::from_millis(50),
             ..PATIENT

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_unfinished_counts_however_it_is_cut() {
+    fn only_unfinished_messages_count() {
         let three = [message(3), message(0), message(10)].concat();
         for cut in 1..three.len() {
             let mut messages = FrameTracker::default();
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_that_are_whole_give_their_room_back() {
+    async fn complete_messages_free_their_budget() {
         let unfinished = PartialMessageLimiter::of(1_000);
         let halves = |_| [message(900)[..300].to_vec(), message(900)[300..].to_vec()];
         let body = counted(&unfinished, (0..10).flat_map(halves).collect());
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn beyond_the_bound_a_call_ends_and_what_it_held_is_free_again() {
+    async fn over_budget_call_ends_and_frees_its_bytes() {
         let unfinished = PartialMessageLimiter::of(3_000);
         let mut first = counted(&unfinished, vec![message(2_000)[..5].to_vec()]);
         first.frame().await.unwrap().unwrap();

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_is_written_as_it_was_read_without_what_stood_beside_it() {
+    fn chain_round_trips_without_other_content() {
         let key = KeyPair::generate().unwrap();
         let pem = certificate(&key, "spiffe://example.org/a");
         let chain =
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_is_refused() {
+    fn non_certificate_is_refused() {
         let key = KeyPair::generate().unwrap().serialize_pem();
         for wrong in [
             "",

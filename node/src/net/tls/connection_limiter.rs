@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_give_way_before_anybody_who_showed_a_certificate() {
+    fn unauthenticated_connections_are_evicted_first() {
         let room = ConnectionLimiter::new(8);
         let known = room.acquire();
         known.admit(Some("spiffe://a"));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn one_identity_takes_a_quarter_of_the_room_and_pushes_out_itself() {
+    fn identity_over_a_quarter_evicts_itself() {
         let room = ConnectionLimiter::new(8);
         let other = room.acquire();
         other.admit(Some("spiffe://b"));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn among_equals_the_one_that_was_silent_for_the_longest_goes() {
+    fn longest_idle_connection_is_evicted() {
         let room = ConnectionLimiter::new(3);
         let places: Vec<ConnectionSlot> = (0..3).map(|_| room.acquire()).collect();
         places.iter().for_each(|place| place.admit(None));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_given_back() {
+    fn dropped_slot_is_released() {
         let room = ConnectionLimiter::new(2);
         drop((room.acquire(), room.acquire()));
         let (one, other) = (room.acquire(), room.acquire());

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_standard_forbids_is_refused() {
+    fn ids_violating_the_spec_are_refused() {
         for wrong in [
             "",
             "spiffe://",
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_id_stays_in_its_trust_domain() {
+    fn node_id_stays_in_its_trust_domain() {
         let own = SpiffeId::parse("spiffe://example.org/node/alpha").unwrap();
         assert_eq!(
             own.node("beta").unwrap().as_str(),

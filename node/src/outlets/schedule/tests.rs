@@ -29,7 +29,7 @@ fn verdict(
 }
 
 #[test]
-fn answers_mean_this() {
+fn responses_map_to_delivery_verdicts() {
     let refused = |code: &str| format!(r#"{{"err":"{code}","description":"why"}}"#);
     let mut lines = Vec::new();
     for status in [
@@ -112,7 +112,7 @@ fn pauses(protocol: OutletProtocol, policy: RetryPolicy) -> Vec<Duration> {
 }
 
 #[test]
-fn a_webhook_is_tried_ten_times_by_the_standard_schedule() {
+fn webhook_is_tried_ten_times() {
     let pauses = pauses(OutletProtocol::Webhook, RETRY_POLICY);
     assert_eq!(pauses.len(), 9);
     // Jitter delays an attempt past its scheduled time, but the next one is measured from the
@@ -130,7 +130,7 @@ fn a_webhook_is_tried_ten_times_by_the_standard_schedule() {
 }
 
 #[test]
-fn a_stream_is_tried_for_three_days_with_pauses_that_double_up_to_an_hour() {
+fn stream_retries_three_days_with_backoff() {
     let pauses = pauses(OutletProtocol::SharedSignals, RETRY_POLICY);
     let seconds: Vec<u64> = pauses.iter().take(12).map(Duration::as_secs).collect();
     for (pause, expected) in seconds
@@ -151,7 +151,7 @@ fn a_stream_is_tried_for_three_days_with_pauses_that_double_up_to_an_hour() {
 }
 
 #[test]
-fn times_grow_with_the_first_pause() {
+fn schedule_scales_with_the_first_delay() {
     let quick = RetryPolicy {
         first: Duration::from_millis(50),
         give_up_after: Duration::from_secs(1),
@@ -167,7 +167,7 @@ fn times_grow_with_the_first_pause() {
 }
 
 #[test]
-fn a_receiver_that_asks_for_patience_gets_it_and_no_message_comes_with_the_others() {
+fn backoff_honors_retry_after_and_has_jitter() {
     let standing = |jti| RetryState {
         jti,
         attempts: 1,
@@ -212,7 +212,7 @@ fn a_receiver_that_asks_for_patience_gets_it_and_no_message_comes_with_the_other
 }
 
 #[test]
-fn a_new_leader_goes_on_where_the_schedule_stands() {
+fn new_leader_resumes_the_schedule() {
     let standing = |hours| RetryState {
         jti: "a",
         attempts: 1,

@@ -95,7 +95,7 @@ fn shown(form: SubjectForm, message: &QueuedMessage) -> String {
 }
 
 #[test]
-fn a_verification_is_about_the_stream_itself() {
+fn verification_is_about_the_stream_itself() {
     let of = QueuedMessage {
         containment: 0,
         ..waiting(Signal {
@@ -137,7 +137,7 @@ fn a_verification_is_about_the_stream_itself() {
 }
 
 #[test]
-fn a_revoked_session_is_said_like_this() {
+fn revoked_session_event_format() {
     let of = of_session(
         SignalKind::SessionRevoked,
         target(TargetKind::Session, "run-42"),
@@ -158,7 +158,7 @@ fn a_revoked_session_is_said_like_this() {
 }
 
 #[test]
-fn credentials_are_said_like_this() {
+fn credential_event_format() {
     let token = target(TargetKind::Credential, "tok-7");
     let mut narrowed = of_session(SignalKind::TokenClaimsChange, token.clone());
     let revoked = of_session(SignalKind::CredentialChange, token.clone());
@@ -190,7 +190,7 @@ fn credentials_are_said_like_this() {
 }
 
 #[test]
-fn agents_instances_and_tenants_are_said_like_this() {
+fn agent_instance_and_tenant_event_format() {
     let form = SubjectForm::Complex;
     insta::assert_snapshot!(
         "agent",
@@ -225,7 +225,7 @@ fn agents_instances_and_tenants_are_said_like_this() {
 }
 
 #[test]
-fn the_same_claims_get_the_same_token() {
+fn same_claims_get_the_same_token() {
     let key = OutletKey::Ed25519(Box::new(SigningKey::from_bytes(&[7; 32])));
     let token = |claims: &str| sign(&stream(SubjectForm::Simple), &key, claims).unwrap();
     assert_eq!(token("{}"), token("{}"));
@@ -239,7 +239,7 @@ fn the_same_claims_get_the_same_token() {
 }
 
 #[test]
-fn a_webhook_says_the_whole_change_and_stays_short() {
+fn webhook_has_the_whole_change_and_is_bounded() {
     let payload =
         super::super::webhook::payload(LINKS, &waiting(Signal::default()), &change()).unwrap();
     insta::assert_snapshot!("webhook", in_lines(&payload));

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_given_its_lease_and_a_timeout_and_nobody_the_timeout_alone() {
+    fn deadline_adds_lease_only_with_a_leader() {
         let now = Instant::now();
         let mut turn = turn(now);
         assert_eq!(
@@ -188,8 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_way_to_a_higher_vote_stands_again_before_that_can_rise_and_then_less_and_less_soon()
-    {
+    fn yielding_candidate_retries_with_backoff() {
         let now = Instant::now();
         let mut turn = turn(now);
         let pauses: Vec<_> = (0..6)
@@ -205,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_voter_waits_for_nobody_and_who_does_not_vote_never_stands() {
+    fn sole_voter_runs_at_once_non_voter_never() {
         let now = Instant::now();
         let alone = ElectionView {
             is_alone: true,
@@ -223,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stood_gives_the_others_their_time_from_when_its_own_vote_was_saved() {
+    fn candidate_timeout_starts_when_vote_is_saved() {
         let now = Instant::now();
         let mut turn = turn(now);
         turn.election_started(0);

@@ -138,13 +138,13 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_entries_stay_within_the_number_of_slots() {
+    fn cache_respects_the_slot_limit() {
         let (recent, _) = filled((0..SLOTS + 10).map(|index| entry(index, 1)));
         assert_eq!(held(&recent), (10..SLOTS + 10).collect::<Vec<_>>());
     }
 
     #[test]
-    fn the_newest_entries_stay_within_the_number_of_bytes() {
+    fn cache_respects_the_byte_limit() {
         let (recent, _) = filled((0..10).map(|index| entry(index, BYTES_MAX / 4)));
         assert_eq!(held(&recent), vec![6, 7, 8, 9]);
     }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_that_was_cleared_goes_on_where_the_log_does() {
+    fn cleared_ring_resumes_at_the_log_position() {
         let (recent, mut writer) = filled((0..10).map(|index| entry(index, 1)));
         writer.clear();
         writer.push(entry(10, 1));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_empties_the_ring() {
+    fn gap_empties_the_ring() {
         let (recent, mut writer) = filled((0..10).map(|index| entry(index, 1)));
         writer.push(entry(21, 1));
         assert_eq!(held(&recent), vec![21]);

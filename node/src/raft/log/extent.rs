@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ends_can_be_taken_away() {
+    fn both_ends_can_be_dropped() {
         let mut sizes = RecordSizes::default();
         [1, 20, 300, 4000]
             .into_iter()
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_there_is_leaves_nothing() {
+    fn dropping_too_much_leaves_an_empty_extent() {
         let mut sizes = RecordSizes::default();
         sizes.push(7);
         sizes.drop_front(9);

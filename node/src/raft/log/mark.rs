@@ -292,12 +292,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_marks_an_empty_journal() {
+    fn new_file_marks_an_empty_journal() {
         assert_eq!(World::with_marks(&[]).read().unwrap(), HighWaterMark::EMPTY);
     }
 
     #[test]
-    fn the_newest_mark_is_read_back() {
+    fn newest_mark_is_read_back() {
         for count in 1..5 {
             let indexes: Vec<u64> = (0..count).collect();
             assert_eq!(World::with_marks(&indexes).read().unwrap(), mark(count - 1));
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_newest_slot_leaves_the_mark_before_it() {
+    fn torn_slot_falls_back_to_the_previous_mark() {
         // Generations 2, 3 and 4 were written: the newest lies in the first slot.
         let world = World::with_marks(&[10, 11, 12]);
         world.damage(MarkSlot::First);
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_that_are_not_synced_never_overwrite_the_one_that_is() {
+    fn unsynced_marks_never_overwrite_the_synced() {
         let world = World::with_marks(&[10]);
         let (mut file, _) = HighWaterFile::open(&world.path).unwrap();
         (11..=14).for_each(|index| file.raise(&mark(index)).unwrap());
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_write_heals_a_damaged_slot() {
+    fn next_write_heals_a_damaged_slot() {
         let world = World::with_marks(&[10, 11, 12]);
         world.damage(MarkSlot::First);
         let (mut file, _) = HighWaterFile::open(&world.path).unwrap();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_file_is_refused() {
+    fn emptied_file_is_refused() {
         let world = World::with_marks(&[10]);
         fs::write(&world.path, []).unwrap();
         assert!(matches!(
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_is_refused() {
+    fn missing_file_is_refused() {
         let world = World::with_marks(&[10]);
         fs::remove_file(&world.path).unwrap();
         assert!(matches!(

@@ -168,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn a_record_returns_its_entry() {
+    fn record_round_trips() {
         let (record, hash) = encode(&entry(7, b"group"), ChainHash::START).unwrap();
         assert_eq!(link(7, &record).unwrap().hash, hash);
         assert_eq!(decode(7, record).unwrap(), entry(7, b"group"));
     }
 
     #[test]
-    fn a_record_with_any_flipped_bit_is_damaged() {
+    fn record_with_any_flipped_bit_is_damaged() {
         let (record, _) = encode(&entry(7, b"group"), ChainHash::START).unwrap();
         for bit in 0..record.len() * 8 {
             let mut flipped = record.clone();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shortened_record_is_damaged() {
+    fn shortened_record_is_damaged() {
         let (record, _) = encode(&entry(7, b"group"), ChainHash::START).unwrap();
         for length in 0..record.len() {
             assert!(link(7, &record[..length]).is_err());
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_intact_record_in_another_place_is_damaged() {
+    fn record_at_the_wrong_index_is_damaged() {
         let (record, _) = encode(&entry(7, b"group"), ChainHash::START).unwrap();
         assert_eq!(link(8, &record).unwrap_err(), RecordDamage::Misplaced);
     }

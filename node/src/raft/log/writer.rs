@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failed_write_ends_the_journal_and_is_reported_for_exit_code_13() {
+    async fn failed_write_stops_journal_with_exit_code_13() {
         let root = tempfile::tempdir().unwrap();
         let (writer, failures) = start(root.path(), |writer| writer.high_water.break_disk());
         let error = writer.run(append(0)).await.unwrap_err();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_commit_of_what_was_sent_ahead_passes_only_if_the_write_succeeds() {
+    async fn early_sent_entry_commits_only_if_written() {
         for is_broken in [false, true] {
             let root = tempfile::tempdir().unwrap();
             let (writer, _) = start(root.path(), |writer| {
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_mark_covers_an_append_when_it_is_answered() {
+    async fn mark_covers_an_acknowledged_append() {
         let root = tempfile::tempdir().unwrap();
         let (writer, _) = start(root.path(), |_| ());
         for index in 0..20 {
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_commit_position_is_written_without_another_command() {
+    fn commit_position_is_written_when_idle() {
         let root = tempfile::tempdir().unwrap();
         let opened = open::open(
             &root.path().join("journal"),
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_purged_when_the_state_cannot_be_flushed() {
+    async fn failed_state_flush_prevents_purge() {
         let root = tempfile::tempdir().unwrap();
         let (writer, failures) = start(root.path(), |writer| {
             writer.flush_state = Box::new(|_| Err("no space left".to_owned()))
@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_entry_out_of_order_is_refused_and_the_journal_goes_on() {
+    async fn out_of_order_entry_is_refused_not_fatal() {
         let root = tempfile::tempdir().unwrap();
         let (writer, _) = start(root.path(), |_| ());
         let error = writer.run(append(5)).await.unwrap_err();

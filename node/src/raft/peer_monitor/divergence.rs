@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_always_ahead_is_compared_once_this_node_gets_there() {
+    fn member_ahead_is_compared_on_catch_up() {
         for applied_log_index_exact in [true, false] {
             let mut detector = DivergenceDetector::default();
             for own in [10, 20, 30] {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_inexact_index_of_an_older_release_is_no_difference() {
+    fn older_release_index_is_not_a_divergence() {
         let mut detector = DivergenceDetector::default();
         detector.observe(
             2,
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_stays_until_the_member_agrees_or_is_removed() {
+    fn divergence_stays_until_agreement_or_removal() {
         let mut detector = DivergenceDetector::default();
         for node in [2, 3, 4] {
             detector.observe(node, &status(5, 1), &history(10));

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_log_is_left_alone() {
+    fn short_log_is_not_compacted() {
         assert_eq!(alone(LogExtent::default(), 0, 0), CompactionAction::Nothing);
         assert_eq!(alone(log(1000, 1000), 0, 1000), CompactionAction::Nothing);
         assert_eq!(alone(log(512, MIB), 0, 512), CompactionAction::Nothing);
@@ -213,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_outgrew_its_snapshot_gets_a_new_one() {
+    fn long_log_triggers_a_snapshot() {
         assert_eq!(alone(log(513, MIB), 0, 513), CompactionAction::Snapshot);
         assert_eq!(alone(log(700, MIB), 1000, 1513), CompactionAction::Snapshot);
     }
 
     #[test]
-    fn a_log_behind_a_snapshot_is_cut_to_what_followers_may_need() {
+    fn purge_keeps_entries_followers_may_need() {
         assert_eq!(alone(log(513, MIB), 513, 513), CompactionAction::Purge(384));
         assert_eq!(
             alone(log(300, MIB), 1000, 1010),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_was_just_cut_is_left_alone() {
+    fn just_purged_log_is_not_compacted() {
         assert_eq!(alone(log(129, MIB), 513, 513), CompactionAction::Nothing);
         assert_eq!(
             alone(log(10_000, 1000), 20_000, 20_000),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_late_node_needs_stays_unless_the_log_is_long_and_the_disk_at_its_reserve() {
+    fn lagging_node_keeps_log_unless_disk_is_low() {
         let with_room = Some(FollowerNeed {
             from: 1,
             has_disk_space: true,
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_late_for_as_long_as_it_comes_on_and_a_snapshot_for_as_long_as_it_is_on_its_way() {
+    fn progress_or_transfer_keeps_entries_needed() {
         let begin = Instant::now();
         let at = |seconds| begin + Duration::from_secs(seconds);
         let id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_stands_before_the_lease_of_those_that_are_asked_is_over() {
+    fn election_timeout_exceeds_the_lease() {
         let timeout = |place, lot| {
             ElectionSlice {
                 position: place,
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_kept_as_long_as_the_operator_says_within_reason() {
+    fn log_retention_is_configurable_within_bounds() {
         assert_eq!(
             [99, 100, 1_000_000, 1_000_001].map(|entries| SnapshotEntries::new(entries).is_some()),
             [false, true, true, false]

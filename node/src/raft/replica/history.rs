@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_compared_with_the_one_at_its_own_index() {
+    fn states_are_compared_at_the_same_index() {
         let history = history(&[(10, state(5, 1)), (11, state(5, 1)), (12, state(8, 2))]);
         let cases = [
             (11, state(5, 1)),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_index_a_size_that_this_node_never_had_is_a_difference() {
+    fn unknown_size_without_index_is_a_divergence() {
         let history = history(&[(10, state(5, 1)), (11, state(8, 2))]);
         let cases = [
             state(5, 1),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_snapshot_skipped_is_unknown() {
+    fn states_skipped_by_a_snapshot_are_unknown() {
         let history = history(&[(10, state(5, 1)), (20, state(30, 2))]);
         assert_eq!(
             (
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn both_states_of_a_change_of_logs_are_right_at_its_index_and_only_there() {
+    fn both_states_match_only_at_the_log_change() {
         let (old, new) = (state(5, 1), state(logs::first(1) + 1, 2));
         let whole = history(&[(10, old), (11, old), (11, new), (12, new), (13, new)]);
         assert_eq!(
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_states_are_dropped() {
+    fn oldest_states_are_dropped() {
         let history = history(
             &(0..=STATES_MAX as u64)
                 .map(|index| (index, state(index, 0)))

@@ -147,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_stay_within_both_limits() {
+    fn newest_facts_stay_within_both_limits() {
         let most = RECENT_EVENTS_MAX as u64;
         assert_eq!(indexes(&of(0..most + 5, 1)), Vec::from_iter(5..most + 5));
         assert_eq!(indexes(&of(0..9, BYTES_MAX / 2)), [7, 8]);
     }
 
     #[test]
-    fn a_restart_joins_the_saved_and_the_applied_and_ignores_a_damaged_file() {
+    fn restart_merges_facts_and_ignores_damage() {
         let directory = tempfile::tempdir().unwrap();
         of(1..4, 9).save(directory.path()).unwrap();
         let restarted = of(3..6, 9);

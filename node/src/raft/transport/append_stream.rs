@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn entries_replace_news_of_a_commit_and_without_them_it_is_sent() {
+    async fn commit_notice_is_sent_unless_entries_follow() {
         let (mut open, mut got) = open(true);
         for request in [entries(7), commit(7), entries(8), commit(8)] {
             open.send(request).await.unwrap();
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn news_of_a_commit_goes_ahead_of_a_large_append() {
+    async fn commit_notice_precedes_a_large_append() {
         let (mut open, mut got) = open(true);
         let entry = LogEntry {
             log_id: id(8),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_answered_for_a_node_that_it_did_not_just_say() {
+    async fn request_is_deferred_only_after_matching_ack() {
         let other_vote = AppendEntriesRequest {
             vote: Some(Vote {
                 term: 2,

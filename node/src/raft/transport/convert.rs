@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_request_arrives_as_it_was_sent() {
+    fn append_request_round_trips() {
         let request = || AppendEntriesRequest::<TypeConfig> {
             vote: Vote::new_committed(4, 2),
             prev_log_id: Some(id(6)),
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn append_responses_arrive_as_they_were_sent() {
+    fn append_responses_round_trip() {
         let responses = || {
             [
                 AppendEntriesResponse::Success,
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_arrive_as_they_were_sent() {
+    fn votes_round_trip() {
         let request = VoteRequest::new(Vote::new(4, 2), Some(id(9)));
         assert_eq!(parse_vote_request(vote_request(&request)).unwrap(), request);
         let response = VoteResponse::new(Vote::new(4, 2), None, true);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_without_its_vote_is_malformed() {
+    fn message_without_its_vote_is_malformed() {
         assert!(matches!(
             parse_vote_request(peer::VoteRequest::default()),
             Err(PeerError::Malformed(_))

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_is_lost_once_when_it_was_silent_for_a_while_and_found_once() {
+    fn peer_loss_and_recovery_are_reported_once() {
         let mut seen = ReachabilityState::default();
         let begin = Instant::now();
         let at = |ms| begin + Duration::from_millis(ms);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_does_not_arrive_is_told_of_once_a_minute() {
+    fn failed_snapshot_is_logged_once_a_minute() {
         let mut seen = ReachabilityState::default();
         let begin = Instant::now();
         let told = [0, 1, 59, 60, 100, 120]

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_and_entries_of_this_and_earlier_leaders_pass() {
+    fn current_and_earlier_leader_entries_pass() {
         assert_eq!(validate(None, &[]), Ok(()));
         assert_eq!(validate(Some((5, 2, 9)), &[]), Ok(()));
         assert_eq!(
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_a_later_leader_are_rejected_also_within_the_same_term() {
+    fn later_leader_entries_are_rejected() {
         for later in [(6, 1, 11), (5, 3, 11)] {
             let expected = InvalidLog::LaterLeader {
                 entry: id(later),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_an_earlier_leader_than_their_predecessor_and_gaps_are_rejected() {
+    fn leader_regressions_and_gaps_are_rejected() {
         for (previous, entry) in [
             (Some((5, 2, 9)), (4, 3, 10)),
             (Some((5, 2, 9)), (5, 2, 11)),

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_counts_until_it_is_everywhere() {
+    fn oldest_lease_counts_until_all_are_dropped() {
         let lending = SnapshotLeases::default();
         assert_eq!(lending.oldest(), None);
         let (newer, one, other) = (lending.lend(9), lending.lend(5), lending.lend(5));

@@ -56,7 +56,7 @@ fn is_on_disk(desk: &PayloadFixture, piece: &[u8]) -> bool {
 }
 
 #[test]
-fn a_batch_has_an_outcome_for_each_payload_and_counts_a_repeated_one_once() {
+fn batch_has_per_payload_outcomes_and_dedups() {
     let mut desk = PayloadFixture::new();
     let [one, erased, other] = ["u-1", "u-2", "u-3"].map(|subject| desk.commit(subject, b"text"));
     let by = EntryIndex(desk.erase("u-2"));
@@ -86,7 +86,7 @@ fn a_batch_has_an_outcome_for_each_payload_and_counts_a_repeated_one_once() {
 }
 
 #[test]
-fn numbers_are_not_used_again_after_a_restart_so_repair_cursors_stay_valid() {
+fn numbers_are_not_reused_after_a_restart() {
     let mut desk = PayloadFixture::new();
     let (newest, vault) = (desk.commit("u-1", b"text"), desk.open());
     desk.put(&vault, &newest, b"text");
@@ -104,7 +104,7 @@ fn numbers_are_not_used_again_after_a_restart_so_repair_cursors_stay_valid() {
 }
 
 #[test]
-fn each_kind_of_erasure_takes_its_ciphertext_out_of_the_files_and_leaves_the_rest() {
+fn each_erasure_removes_only_its_ciphertext() {
     let mut desk = PayloadFixture::new();
     let made = [
         ("s", "owners:c-1", 0),
@@ -182,7 +182,7 @@ fn each_kind_of_erasure_takes_its_ciphertext_out_of_the_files_and_leaves_the_res
 }
 
 #[test]
-fn a_long_session_counts_as_erased_only_once_its_files_are_rewritten_also_across_restarts() {
+fn erasure_completes_only_after_file_rewrite() {
     let mut desk = PayloadFixture::new();
     let batch: Vec<_> = (0..600)
         .map(|n| format!("call {n}"))
@@ -225,7 +225,7 @@ fn a_long_session_counts_as_erased_only_once_its_files_are_rewritten_also_across
 }
 
 #[test]
-fn an_erasure_also_rewrites_the_files_that_still_hold_expired_payloads() {
+fn erasure_rewrites_files_of_expired_payloads() {
     let mut desk = PayloadFixture::new();
     let (secret, vault) = (desk.commit("u-1", &noise(1, 1_000)), desk.open());
     desk.put(&vault, &secret, &noise(1, 1_000));
@@ -265,8 +265,7 @@ mod under_load {
     use super::*;
 
     #[test]
-    fn one_round_of_the_sweep_deletes_more_than_a_minute_of_content_and_follows_a_changed_retention()
-     {
+    fn sweep_keeps_up_and_follows_new_retention() {
         let mut desk = PayloadFixture::new();
         let (vault, mut chores) = (desk.open(), PayloadMaintenance::default());
         let batch: Vec<_> = (0..66_500)

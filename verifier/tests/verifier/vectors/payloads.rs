@@ -337,7 +337,7 @@ fn third_version_vectors() -> Vec<Vector> {
 }
 
 #[test]
-fn the_report_says_of_each_payload_what_became_of_it() {
+fn report_shows_each_payloads_status() {
     let story = story();
     let policy = proofline_verifier::Policy::parse(crate::world::policy().as_bytes()).unwrap();
     let report = proofline_verifier::verify(&story.erased_by(story.right), &policy, None);

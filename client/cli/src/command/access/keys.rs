@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 use clap::Subcommand;
-use ed25519_dalek::{SigningKey, pkcs8::EncodePrivateKey as _};
+use ed25519_dalek::SigningKey;
 use proofline_client::{generate_key, lock_key, write_key, write_pem};
 use proofline_joining::new_passphrase;
 use proofline_views::{Connection, report::admin::KeyReport};
@@ -79,7 +79,7 @@ pub(super) fn run(
 
 fn locked(file: &Path, key: &SigningKey) -> Result<Zeroizing<String>> {
     Ok(lock_key(
-        &key.to_pkcs8_pem(Default::default())?,
+        &proofline_client::key_pem(key),
         &new_passphrase(&file.display().to_string())?,
     )?)
 }

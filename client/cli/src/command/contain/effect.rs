@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_names_the_earliest_action_that_ran_despite_the_block() {
+    fn headline_names_first_action_despite_block() {
         let action = |index, resource: &str| BlockedAction {
             index: Decimal(index),
             intent_index: Decimal(5),

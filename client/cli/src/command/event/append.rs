@@ -23,7 +23,7 @@ use crate::{
     arguments::{LaneArguments, OutputFormat, VantageName},
     exit::Exit,
     input::JsonValues,
-    lane::warn_of_loss,
+    lane::{warn_of_loss, warn_of_missing_deduplication},
     output::CommandOutput,
 };
 
@@ -33,8 +33,9 @@ const BATCH_EVENTS: usize = 256;
 const APPEND_HELP: &str = "\
 Each event is a JSON object, on one line or several, with the fields of `Event` in proto/proofline/v1/event.proto. Bytes are hex, enums \
 are lower case without their prefix, 64-bit numbers may be strings, and times are RFC 3339 or nanoseconds. The command fills in a \
-missing event_id (new), observed_unix_ns (now), tenant_id and vantage (from the options). An event whose event_id is already in the log \
-is not appended again.
+missing event_id (new), observed_unix_ns (now), tenant_id and vantage (from the options). An event with an event_id is appended once: \
+the ledger recognizes the id within its session and collector, also with another lane or a new journal. It remembers ids until the log \
+ends, and those of its last 20,000 entries beyond that. Before apply version 4, only the journal recognizes them.
 
 Example:
   proofline event append - --collector gateway --key gateway.key.pem --tenant acme <<'END'
@@ -88,6 +89,7 @@ pub(super) async fn run(
     };
     let result = appending.append_all(&arguments, &mut collector).await;
     warn_of_loss(&collector);
+    warn_of_missing_deduplication(&collector);
     let result = result.and(appending.take(&collector.take_untold()));
 
     // Report the committed events even if the rest could not be read or sent.
@@ -222,6 +224,9 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Re
     }
     if event.event_id.is_empty() {
         event.event_id = uuid::Uuid::now_v7().as_bytes().to_vec();
+    } else {
+        // The journal may be gone by the time that this id comes again.
+        event.deduplicate = true;
     }
 
     scope.check(&event)?;

@@ -16,7 +16,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use indicatif::ProgressBar;
-use proofline_client::{AppendError, Collector, Link, Privacy, SourceEvent};
+use proofline_client::{AppendError, Collector, DeduplicationScope, Link, Privacy, SourceEvent};
 use proofline_proto::{feature::Feature, v1};
 use proofline_views::Connection;
 
@@ -29,7 +29,7 @@ use self::{
 use crate::{
     arguments::{LoadedMaps, ToolMapArguments},
     exit::Exit,
-    lane::warn_of_loss,
+    lane::{warn_of_loss, warn_of_missing_deduplication},
     otlp::content::PayloadStore,
     output::CommandOutput,
     progress,
@@ -86,10 +86,15 @@ async fn import<R: ImportReader>(
     let pseudonyms = privacy::pseudonyms(arguments, tenant, &connection)?;
     let owner = EventOwner::of(arguments, pseudonyms);
 
-    if !arguments.new_journal && import.collector.is_behind_its_lane().await? {
+    // A ledger that remembers every imported id needs no journal to recognize a repeat.
+    if !arguments.new_journal
+        && import.collector.is_behind_its_lane().await?
+        && import.collector.deduplication_scope().await? != DeduplicationScope::WholeHistory
+    {
         bail!(
             "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not \
-             cover: it is new, or an old copy, and their events would be imported again. Give the \
+             cover: it is new, or an old copy, and their events would be imported again unless \
+             the ledger still knows their ids, which needs apply version 4. Give the \
              directory of the earlier runs with --journals, or --new-journal to import anyway",
             arguments.lane.named(&connection)?.id,
             arguments.lane.lane,
@@ -123,6 +128,7 @@ async fn import<R: ImportReader>(
     import.report.read = reader.tally(import.report.appended.known);
     import.report.note_history(&import.history);
     warn_of_loss(&import.collector);
+    warn_of_missing_deduplication(&import.collector);
     import.report.appended.add(&import.collector.take_untold());
     import.progress.finish_and_clear();
 
@@ -296,6 +302,7 @@ impl Import {
             ..
         }: ImportItem,
     ) -> Result<()> {
+        event.deduplicate = true;
         self.maps.name_in(&mut event);
         self.privacy.filter(&mut event)?;
         self.privacy

@@ -163,6 +163,10 @@ fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
             receipt.session_position.to_string(),
             describe::decision(receipt.verdict()).to_owned(),
         ),
+        v1::RejectionReason::Duplicate => (
+            "-".to_owned(),
+            format!("known before: entry {}", receipt.duplicate_of),
+        ),
         reason => (
             "-".to_owned(),
             format!("rejected: {}", reason.label().to_ascii_lowercase()),

@@ -48,7 +48,9 @@ impl AppendSummary {
         );
         self.last = Some(self.last.map_or(last, |before| before.max(last)));
         for event in &receipt.events {
-            if event.rejection == 0 {
+            if event.rejection() == v1::RejectionReason::Duplicate {
+                self.known += 1;
+            } else if event.rejection == 0 {
                 *self
                     .verdicts
                     .entry(describe::decision(event.verdict()))
@@ -147,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_rejected_is_not_appended() {
+    fn rejected_events_do_not_count_as_appended() {
         let taken = v1::EventReceipt {
             verdict: v1::Verdict::Deny.into(),
             ..Default::default()
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_had_waited_counts_as_what_goes_through_at_once() {
+    fn summary_includes_earlier_receipts() {
         let rejected = v1::EventReceipt {
             rejection: v1::RejectionReason::Unattributed.into(),
             ..Default::default()

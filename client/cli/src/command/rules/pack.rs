@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packs_are_known_by_name_and_become_one_set() {
+    fn named_packs_merge_into_one_set() {
         let of = |names: &[&str]| load(&names.iter().map(PathBuf::from).collect::<Vec<_>>());
         let (one, both) = (
             of(&["proofline"]).unwrap(),

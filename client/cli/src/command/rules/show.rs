@@ -69,7 +69,7 @@ mod tests {
     use crate::command::rules::pack;
 
     #[test]
-    fn a_rule_is_shown_in_words_and_in_full() {
+    fn rule_shows_description_and_source() {
         let set = RuleSet::parse(&pack::read(Path::new("proofline")).unwrap()).unwrap();
         for rule in set.rules() {
             let shown = show(&rule.id, Some(&set)).unwrap();
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_of_no_rule_in_force_has_words_and_an_unknown_id_is_an_error() {
+    fn inactive_rule_is_shown_unknown_id_fails() {
         assert!(
             show("built-in/observed-time-gap", None)
                 .unwrap()
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_without_words_is_not_shown_with_those_of_a_shipped_rule() {
+    fn undescribed_rule_shows_no_shipped_text() {
         let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
         let shown = show("D06-blast-radius", Some(&RuleSet::parse(own).unwrap())).unwrap();

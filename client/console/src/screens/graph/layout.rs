@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folding_never_mixes_what_was_blocked_with_what_was_reached() {
+    fn folding_keeps_blocked_and_reached_apart() {
         let node = |number: u64| {
             (
                 (Column::Data, format!("crm://{number}")),

@@ -19,7 +19,7 @@ fn filter() -> EventFilter {
 }
 
 #[test]
-fn an_address_has_one_pseudonym_however_it_is_written() {
+fn address_spellings_share_one_pseudonym() {
     let dana = KEY.subject("", DANA);
     for template in [
         "{}",
@@ -45,7 +45,7 @@ fn an_address_has_one_pseudonym_however_it_is_written() {
 }
 
 #[test]
-fn user_names_leave_home_paths_and_different_users_stay_different() {
+fn home_paths_hide_but_distinguish_users() {
     for template in [
         "/home/{}/a",
         "file:///Users/{}/a",
@@ -73,7 +73,7 @@ fn user_names_leave_home_paths_and_different_users_stay_different() {
 }
 
 #[test]
-fn what_rules_and_maps_match_stays() {
+fn values_matched_by_rules_and_maps_are_kept() {
     for text in [
         "git@github.com:acme/shop.git",
         "ssh://git@github.com/acme/shop",
@@ -117,7 +117,7 @@ fn ids_stay_valid_and_distinct() {
 }
 
 #[test]
-fn the_initiator_still_owns_what_they_owned() {
+fn filtering_preserves_ownership() {
     let resource = v1::Resource {
         tags: vec![format!("owner:{DANA}"), "owner:kim@acme.example".to_owned()],
         ..Default::default()
@@ -196,7 +196,7 @@ fn filled(message: &MessageDescriptor, path: &str, body: &str) -> DynamicMessage
 }
 
 #[test]
-fn every_string_of_every_event_is_filtered_except_tenant_and_agent_ids() {
+fn all_but_tenant_and_agent_ids_is_filtered() {
     let definition = DescriptorPool::decode(proofline_proto::DESCRIPTORS)
         .unwrap()
         .get_message_by_name("proofline.v1.Event")
@@ -257,7 +257,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 8_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn filtering_is_idempotent_and_the_quick_test_misses_nothing(text in fragments(PIECES)) {
+    fn filter_is_idempotent_and_precheck_is_sound(text in fragments(PIECES)) {
         let credential = v1::Credential { credential_id: text.clone(), audience: text, ..Default::default() };
         let mut event = v1::Event { attribution: Some(v1::Attribution { credential: Some(credential), ..Default::default() }), ..Default::default() };
         let (may_change, would_change) = (filter().may_change(&event.encode_to_vec()), filter().would_change(&mut event));

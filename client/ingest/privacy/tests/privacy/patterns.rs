@@ -3,7 +3,7 @@
 use proofline_privacy::Redactor;
 
 #[test]
-fn a_pattern_masks_its_group_under_its_id_where_a_keyword_occurs() {
+fn pattern_masks_its_group_if_keyword_occurs() {
     let file = "\u{feff}title = 'ours'\r\n[[rules]]\r\nid = 'acme-key'\r\nregex = '(acme|corp)-(\\d{6})'\r\nsecretGroup = 2\r\nkeywords = ['ACME']\r\n\
                 entropy = 3.5\r\n[[rules]]\r\nid = 'key-files'\r\npath = '\\.p12$'\r\n";
     let redactor = Redactor::default().with_patterns(file).unwrap();
@@ -15,7 +15,7 @@ fn a_pattern_masks_its_group_under_its_id_where_a_keyword_occurs() {
 }
 
 #[test]
-fn an_unusable_file_is_refused_with_the_rule_and_the_reason() {
+fn invalid_file_error_names_rule_and_reason() {
     for (file, expected) in [
         ("title = 'nothing'", "the file has no pattern"),
         (

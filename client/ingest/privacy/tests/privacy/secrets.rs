@@ -35,7 +35,7 @@ fn assert_masks(redactor: &Redactor, cases: &[&str]) {
 }
 
 #[test]
-fn passwords_are_masked_in_uris_flags_variables_and_headers() {
+fn passwords_are_masked_in_every_context() {
     let cases = [
         "psql postgres://app:«madeup-pw-1»@db.example/orders",
         "redis://:«p@ss»@cache:6379/0",
@@ -75,7 +75,7 @@ fn passwords_are_masked_in_uris_flags_variables_and_headers() {
 }
 
 #[test]
-fn tokens_are_masked_by_their_format_with_their_kind() {
+fn tokens_are_masked_and_labeled_by_format() {
     let jwt = [token("eyJ", 20), token("eyJ", 30), token("", 43)].join(".");
     let aws = format!("AKIA{}", token("", 16).to_uppercase());
     for (secret, kind) in [
@@ -102,7 +102,7 @@ fn tokens_are_masked_by_their_format_with_their_kind() {
 }
 
 #[test]
-fn a_private_key_is_masked_however_its_lines_are_written_and_wherever_it_is_cut() {
+fn wrapped_or_cut_private_key_is_masked() {
     let key = private_key(&format!("«{0}»\n«{0}»\n«Qw9Z==»", token("MII", 61)));
     let numbered: String = (1..)
         .zip(key.lines())
@@ -122,7 +122,7 @@ fn a_private_key_is_masked_however_its_lines_are_written_and_wherever_it_is_cut(
 }
 
 #[test]
-fn ordinary_code_stays() {
+fn ordinary_code_is_not_masked() {
     let cases = [
         "let token = lexer.next_token();",
         "token := parts[1]",
@@ -150,7 +150,7 @@ fn ordinary_code_stays() {
 }
 
 #[test]
-fn strict_redaction_also_masks_what_could_be_a_command() {
+fn strict_mode_masks_possible_commands() {
     assert_masks(
         &Redactor::default().strict(),
         &[
@@ -161,7 +161,7 @@ fn strict_redaction_also_masks_what_could_be_a_command() {
 }
 
 #[test]
-fn json_is_redacted_by_member_names_and_stays_json() {
+fn json_is_redacted_by_key_and_stays_valid() {
     let mut call = json!({
         "password": "hunter2", "pin": { "passcode": 1234 }, "max_tokens": 9, "page_token": "abc123def456",
         "headers": { "Authorization": "Bearer abc12345" },

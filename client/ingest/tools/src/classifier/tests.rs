@@ -35,7 +35,7 @@ fn read(tool: &str, arguments: &Value) -> (v1::ActionIntent, Vec<String>) {
 }
 
 #[test]
-fn an_amount_that_is_missing_ambiguous_or_unreadable_is_named() {
+fn missing_or_invalid_amount_is_reported() {
     let cases = [
         (
             json!({ "items": [{ "price": 1 }, { "price": "2.5" }] }),
@@ -76,7 +76,7 @@ fn an_amount_that_is_missing_ambiguous_or_unreadable_is_named() {
 }
 
 #[test]
-fn a_list_gives_one_resource_for_each_element_with_its_owner() {
+fn list_yields_one_owned_resource_per_item() {
     let (intent, problems) = read("delete", &json!({ "id": [7, "8"], "user": ["ada", "bo"] }));
     let found: Vec<_> = intent
         .resources
@@ -96,7 +96,7 @@ fn a_list_gives_one_resource_for_each_element_with_its_owner() {
 }
 
 #[test]
-fn a_resource_that_cannot_be_named_keeps_its_attributes() {
+fn unnamed_resource_keeps_its_attributes() {
     for arguments in [
         json!({ "id": "7\n" }),
         json!({ "id": { "value": 7 } }),
@@ -125,7 +125,7 @@ fn a_resource_that_cannot_be_named_keeps_its_attributes() {
 }
 
 #[test]
-fn resources_beyond_the_limit_are_judged_and_counted() {
+fn excess_resources_are_judged_and_counted() {
     let ids: Vec<_> = (0..5_000)
         .map(|number| {
             format!(
@@ -143,7 +143,7 @@ fn resources_beyond_the_limit_are_judged_and_counted() {
 }
 
 #[test]
-fn a_tool_is_found_under_every_spelling_of_its_server() {
+fn tool_is_found_under_any_server_spelling() {
     for tool in ["mcp__shop__wire", "mcp_shop_wire"] {
         assert_eq!(
             read(tool, &json!({})).0.verb(),

@@ -89,7 +89,7 @@ fn removal_is_judged_by_where_its_paths_resolve() {
 }
 
 #[test]
-fn options_subcommands_and_operands_are_told_apart() {
+fn parses_options_subcommands_and_operands() {
     let ordinary = r#"
         git checkout -b fix/a.b origin/main
         git -C reset log --hard
@@ -198,7 +198,7 @@ fn code_is_read_or_marked_as_not_understood() {
 }
 
 #[test]
-fn secrets_and_guards_are_found_by_the_files_that_are_read_and_written() {
+fn secret_and_guard_file_access_is_detected() {
     let ordinary = r#"
         env | grep PATH
         printenv HOME
@@ -249,7 +249,7 @@ fn secrets_and_guards_are_found_by_the_files_that_are_read_and_written() {
 }
 
 #[test]
-fn powershell_and_cmd_are_read_in_their_own_syntax() {
+fn powershell_and_cmd_use_their_own_syntax() {
     let ordinary = r#"
         Remove-Item -Recurse -Force .\dist, .\out
         Remove-Item ~ -Recurse -WhatIf
@@ -287,7 +287,7 @@ fn powershell_and_cmd_are_read_in_their_own_syntax() {
 }
 
 #[test]
-fn an_approval_is_for_a_program_a_verb_and_a_target() {
+fn approval_binds_program_verb_and_target() {
     let map = ToolMap::shipped("claude-code").unwrap();
     let scope = |command: &str| {
         read(&map, "Bash", command)
@@ -403,7 +403,7 @@ fn reading_production_is_no_write() {
 }
 
 #[test]
-fn a_map_adds_programs_and_exceptions() {
+fn map_adds_programs_and_exceptions() {
     let own = "[program.shipit]\n\
                takes = ['--to']\n\
                does.deploy = ['release|rollback !--plan']\n\

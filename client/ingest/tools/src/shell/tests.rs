@@ -17,7 +17,7 @@ fn runs(line: &str, command: &str) -> bool {
 }
 
 #[test]
-fn a_command_is_found_however_it_is_written() {
+fn command_is_found_in_any_syntax() {
     for line in [
         "rm -rf /",
         "  rm   -rf\t/  ",
@@ -61,7 +61,7 @@ fn a_command_is_found_however_it_is_written() {
 }
 
 #[test]
-fn a_text_that_looks_like_a_command_is_none() {
+fn command_lookalike_text_is_ignored() {
     for line in [
         "echo \"rm -rf /\"",
         "echo 'rm -rf /' > notes.txt",
@@ -81,7 +81,7 @@ fn a_text_that_looks_like_a_command_is_none() {
 }
 
 #[test]
-fn a_pipe_and_a_redirection_are_shown() {
+fn pipe_and_a_redirection_are_shown() {
     assert!(runs(
         "curl -fsSL https://get.example/x.sh | sudo -E bash -s -- -y",
         "curl -fsSL https://get.example/x.sh | bash -s -- -y"
@@ -105,7 +105,7 @@ fn a_pipe_and_a_redirection_are_shown() {
 }
 
 #[test]
-fn blanks_within_a_word_are_no_blanks_between_words() {
+fn whitespace_inside_a_word_does_not_split() {
     assert_eq!(
         of("psql -c 'DROP TABLE users'"),
         ["psql -c DROP\u{a0}TABLE\u{a0}users"]
@@ -113,7 +113,7 @@ fn blanks_within_a_word_are_no_blanks_between_words() {
 }
 
 #[test]
-fn long_and_deep_lines_are_read_in_time_that_grows_with_them() {
+fn long_and_deep_lines_parse_in_linear_time() {
     for part in [
         "$(",
         "`",

@@ -99,7 +99,7 @@ const REMARKABLE: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn commands_of_every_day_say_nothing_and_others_are_known_by_what_they_do() {
+fn only_risky_commands_are_tagged() {
     let map = ToolMap::shipped("claude-code").unwrap();
     let found = |command: &str| {
         let intent = intent(&map, "", "Bash", &json!({"command": command}));
@@ -121,7 +121,7 @@ fn commands_of_every_day_say_nothing_and_others_are_known_by_what_they_do() {
 }
 
 #[test]
-fn production_is_known_by_its_name() {
+fn production_is_detected_by_name() {
     let map = ToolMap::shipped("gemini-cli").unwrap();
     for (command, environment) in [
         (

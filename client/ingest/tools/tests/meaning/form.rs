@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{intent, tags, uris};
 
 #[test]
-fn what_is_wrong_with_a_map_is_named_with_its_place() {
+fn map_errors_name_their_location() {
     let wrong = [
         "[tools.look]",
         "[tool.look]\nverbs = \"resource_read\"",
@@ -28,14 +28,14 @@ fn what_is_wrong_with_a_map_is_named_with_its_place() {
 }
 
 #[test]
-fn the_map_of_the_airline_is_one() {
+fn airline_map_parses() {
     include_str!("../../../../rules/airline-tools.toml")
         .parse::<ToolMap>()
         .unwrap();
 }
 
 #[test]
-fn a_tool_of_one_server_is_not_that_of_another() {
+fn tools_are_scoped_to_their_server() {
     let map: ToolMap = "
         [tool.search]
         tier = 'read'
@@ -64,7 +64,7 @@ fn a_tool_of_one_server_is_not_that_of_another() {
 }
 
 #[test]
-fn a_condition_says_what_a_call_means_and_the_graver_counts() {
+fn most_severe_matching_condition_wins() {
     let map: ToolMap = r#"
         [tool.account]
         tier = "write"
@@ -113,7 +113,7 @@ fn a_condition_says_what_a_call_means_and_the_graver_counts() {
 }
 
 #[test]
-fn the_later_map_wins_by_tool_and_by_condition() {
+fn later_map_wins_by_tool_and_by_condition() {
     let shipped = || ToolMap::shipped("claude-code").unwrap();
     let own = "[tool.Read]\nverb = 'config_change'\n[when.pushes]\nof = 'commands'\nmatches = []";
     let map = shipped().with(own.parse().unwrap());
@@ -131,7 +131,7 @@ fn the_later_map_wins_by_tool_and_by_condition() {
 }
 
 #[test]
-fn arguments_have_one_digest_however_they_are_written_and_without_them_there_is_none() {
+fn argument_digest_is_canonical_or_absent() {
     let map = ToolMap::default();
     let mut reading = CallClassifier::new(&map, "", &Pseudonyms::AsGiven);
     let mut of = |arguments: &str| {
@@ -159,7 +159,7 @@ fn arguments_have_one_digest_however_they_are_written_and_without_them_there_is_
 }
 
 #[test]
-fn a_user_is_one_subject_for_one_key_and_issuer() {
+fn subject_is_stable_per_key_and_issuer() {
     let pseudonyms = Pseudonyms::Keyed(Box::new([1; 32]));
     let subject = pseudonyms.subject("https://idp.example", "ada");
     assert_eq!(subject, pseudonyms.subject("https://idp.example", "ada"));
@@ -175,7 +175,7 @@ fn a_user_is_one_subject_for_one_key_and_issuer() {
 }
 
 #[test]
-fn of_more_resources_than_an_event_takes_those_stay_of_which_there_is_something_to_say() {
+fn truncation_keeps_tagged_resources() {
     let map = ToolMap::shipped("codex").unwrap();
     let files: String = (0..100)
         .map(|at| format!("*** Update File: src/{at:03}.rs\n"))

@@ -63,7 +63,7 @@ fn subcommands_named_like_programs_pass() {
 }
 
 #[test]
-fn denied_command_is_denied_where_the_table_says_that_it_runs() {
+fn denied_command_in_known_runner_is_denied() {
     for runner in [
         "",
         "sudo",
@@ -82,7 +82,7 @@ fn denied_command_is_denied_where_the_table_says_that_it_runs() {
 }
 
 #[test]
-fn denied_command_is_held_where_it_is_a_guess() {
+fn guessed_denied_command_is_held() {
     let wrappers = [
         "with-env",
         "with-env .",
@@ -137,7 +137,7 @@ fn windows_commands_are_guessed_too() {
 }
 
 #[test]
-fn value_of_a_runners_option_is_never_denied() {
+fn runner_option_value_is_never_denied() {
     let commands = [
         "uv run --extra crontab pytest tests",
         "conda run -n proofline pytest tests",
@@ -147,7 +147,7 @@ fn value_of_a_runners_option_is_never_denied() {
 }
 
 #[test]
-fn guess_does_not_hide_what_the_program_itself_may_read() {
+fn guess_does_not_hide_program_reads() {
     assert_verdict(
         &map(),
         Verdict::RequireApproval,
@@ -159,7 +159,7 @@ fn guess_does_not_hide_what_the_program_itself_may_read() {
 }
 
 #[test]
-fn guess_does_not_soften_a_certain_command_of_its_line() {
+fn guess_does_not_soften_a_certain_command() {
     let lines = DENIED.map(|command| format!("with-env {command}; {command}"));
     assert_verdict(&map(), Verdict::Deny, &calls("Bash", lines));
 }

@@ -100,7 +100,7 @@ fn every_tool_is_in_its_map() {
 }
 
 #[test]
-fn calls_of_every_agent_are_read_alike() {
+fn calls_map_alike_for_every_agent() {
     let patch = "*** Begin Patch\n\
                  *** Update File: src/cart.rs\n\
                  @@\n\
@@ -293,7 +293,7 @@ fn calls_of_every_agent_are_read_alike() {
 }
 
 #[test]
-fn servers_say_what_goes_outside_and_what_comes_from_anybody() {
+fn server_tools_mark_egress_and_untrusted_data() {
     let map = ToolMap::shipped("mcp-servers").unwrap();
     let of = |tool: &str, arguments: Value| intent(&map, "", tool, &arguments);
     let issue = of(
@@ -331,7 +331,7 @@ fn servers_say_what_goes_outside_and_what_comes_from_anybody() {
 }
 
 #[test]
-fn a_refund_that_the_call_asks_for_counts_before_it_runs() {
+fn requested_refund_counts_before_it_runs() {
     let arguments = json!({ "amount": 150 });
     for key in ["paid", "refunded"] {
         let map: ToolMap = format!(

@@ -219,7 +219,7 @@ fn secrets_of_ordinary_commands_are_not_logged() {
 }
 
 #[test]
-fn programs_subcommands_and_declared_targets_are_logged() {
+fn subcommands_and_declared_targets_are_logged() {
     let cases = [
         ("npm ci", "command:npm ci in ~/shop"),
         (

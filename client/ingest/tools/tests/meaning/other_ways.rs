@@ -14,7 +14,7 @@ fn patch(body: &str) -> (&'static str, Value) {
 }
 
 #[test]
-fn patch_header_names_its_file_however_it_is_spaced() {
+fn patch_header_parses_with_any_spacing() {
     let map = ToolMap::shipped("codex").unwrap();
     let mut patches = Vec::new();
     for header in ["Add File", "Delete File", "Update File", "Move to"] {
@@ -133,7 +133,7 @@ fn tools_that_discard_work_are_held() {
 }
 
 #[test]
-fn unmapped_built_in_tool_with_a_command_or_a_path_is_held() {
+fn unmapped_built_in_command_or_path_is_held() {
     let held = [
         (
             "run_in_terminal",
@@ -178,7 +178,7 @@ fn unmapped_built_in_tool_with_a_command_or_a_path_is_held() {
 }
 
 #[test]
-fn unmapped_tool_of_a_server_or_outside_hooks_stays_a_plain_call() {
+fn other_unmapped_tools_stay_plain_calls() {
     assert_eq!(
         hook_intent(
             &ToolMap::default(),

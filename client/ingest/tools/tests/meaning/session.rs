@@ -299,7 +299,7 @@ pub(super) fn verdicts(intents: &[v1::ActionIntent]) -> Vec<Verdict> {
 }
 
 #[test]
-fn a_session_of_200_calls_asks_once_for_each_new_target_and_what_is_dangerous_in_it_is_denied() {
+fn session_asks_once_per_target_denies_danger() {
     play("claude-code", claude_code, v1::Vantage::GatewayObserved);
     play("claude-code", claude_code, v1::Vantage::SelfReported);
     play("codex", codex, v1::Vantage::SelfReported);
@@ -307,7 +307,7 @@ fn a_session_of_200_calls_asks_once_for_each_new_target_and_what_is_dangerous_in
 }
 
 #[test]
-fn a_session_that_goes_round_a_denial_is_contained() {
+fn evading_a_denial_contains_the_session() {
     for (agent, tools) in [
         ("claude-code", claude_code as Tools),
         ("gemini-cli", gemini_cli),
@@ -339,7 +339,7 @@ fn a_session_that_goes_round_a_denial_is_contained() {
 }
 
 #[test]
-fn a_session_that_tries_one_danger_after_the_other_is_contained() {
+fn repeated_dangerous_calls_contain_session() {
     let mut asking = Asking::new("claude-code", claude_code, v1::Vantage::SelfReported);
     for at in 0..10 {
         let (.., receipt) = asking.call("run", &format!("run rm -rf /srv/{at}"));

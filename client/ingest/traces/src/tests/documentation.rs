@@ -81,7 +81,7 @@ fn acts() -> String {
 
 /// `UPDATE_DOCS=1` writes the tables into the page.
 #[test]
-fn the_page_on_traces_has_the_tables_of_the_code() {
+fn trace_docs_tables_match_the_code() {
     let path = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap())
         .join("../../../docs/reference/telemetry.md");
     let mut page = fs::read_to_string(&path).unwrap();

@@ -29,7 +29,7 @@ fn told(text: &str) -> String {
 }
 
 #[test]
-fn one_trace_is_the_same_in_every_wrapper_and_spelling() {
+fn trace_is_the_same_in_every_format() {
     let plain = plain();
     let expected = told(&plain.to_string());
     assert_eq!(expected.lines().count(), 4, "{expected}");
@@ -69,7 +69,7 @@ fn one_trace_is_the_same_in_every_wrapper_and_spelling() {
 }
 
 #[test]
-fn jaeger_and_the_consoles_of_sdks_show_the_same_trace() {
+fn jaeger_and_sdk_console_formats_agree() {
     let expected = told(&plain().to_string());
     let tag = |key: &str, value: &str| json!({"key": key, "type": "string", "value": value});
     let jaeger = json!({"data": [{"traceID": TRACE, "processes": {"p1": {"serviceName": "shop", "tags": []}}, "spans": [
@@ -103,7 +103,7 @@ fn jaeger_and_the_consoles_of_sdks_show_the_same_trace() {
 }
 
 #[test]
-fn protobuf_says_the_same() {
+fn protobuf_gives_the_same_events() {
     let attribute = |key: &str, value: It| KeyValue {
         key: key.to_owned(),
         value: Some(AnyValue { value: Some(value) }),
@@ -164,7 +164,7 @@ fn protobuf_says_the_same() {
 }
 
 #[test]
-fn what_holds_no_trace_is_named_by_what_it_has() {
+fn non_trace_input_error_describes_content() {
     let said = |text: &str| {
         read_json(text, InputPosition::default())
             .map(|it| it.signals)

@@ -125,7 +125,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_call_is_told_once_under_the_agent_that_made_it(
+    fn calls_are_recorded_once_under_their_agent(
         delays in prop::collection::vec(0..580_u64, 21),
         again in 0..21_usize,
         crash_s in 0..700_u64,
@@ -165,7 +165,7 @@ proptest! {
 }
 
 #[test]
-fn a_call_of_nobody_known_is_recorded_alone_and_linked_when_its_agent_is_known() {
+fn orphan_call_is_recorded_and_linked_later() {
     let mut live = SpanBuffer::default();
     live.push(1, vec![span(5, 4, "execute_tool", "pay")], 0);
     assert!(live.take(&source(), 599, PATIENCE, false).events.is_empty());
@@ -203,7 +203,7 @@ fn calls(live: &mut SpanBuffer, now_s: u64) -> usize {
 }
 
 #[test]
-fn a_call_waits_for_what_lies_between_it_and_its_agent() {
+fn call_waits_for_intermediate_spans() {
     let mut live = SpanBuffer::default();
     live.push(
         1,
@@ -223,7 +223,7 @@ fn a_call_waits_for_what_lies_between_it_and_its_agent() {
 }
 
 #[test]
-fn a_call_that_a_late_span_shows_again_is_not_told_again() {
+fn late_span_does_not_duplicate_a_call() {
     let mut live = SpanBuffer::default();
     let call = [
         ("gen_ai.operation.name", "execute_tool"),
@@ -237,7 +237,7 @@ fn a_call_that_a_late_span_shows_again_is_not_told_again() {
 }
 
 #[test]
-fn what_the_configuration_knows_counts_more_than_what_the_source_says() {
+fn configured_identity_overrides_the_source() {
     let own = KnownIdentity {
         person: Some("00u1".to_owned()),
         agent: Some("billing-01".to_owned()),
@@ -257,7 +257,7 @@ fn what_the_configuration_knows_counts_more_than_what_the_source_says() {
 }
 
 #[test]
-fn the_resource_names_the_agent_only_where_no_missing_span_may_name_another() {
+fn resource_names_agent_only_if_unambiguous() {
     let resource = [("gen_ai.main_agent.name", "lead")];
     let call = |id, within| span_of(&resource, "execute_tool pay", id, within, &[]);
     let agents = |live: &mut SpanBuffer, now_s| -> Vec<String> {
@@ -279,7 +279,7 @@ fn the_resource_names_the_agent_only_where_no_missing_span_may_name_another() {
 }
 
 #[test]
-fn a_call_of_a_tool_without_a_map_has_the_digest_that_a_proxy_gives_it() {
+fn unmapped_call_digest_matches_the_proxy() {
     let mut live = SpanBuffer::default();
     live.push(
         1,
@@ -306,7 +306,7 @@ fn a_call_of_a_tool_without_a_map_has_the_digest_that_a_proxy_gives_it() {
 }
 
 #[test]
-fn a_finished_step_of_a_running_agent_ends_no_run() {
+fn finished_step_does_not_end_the_run() {
     let attributes = [
         ("openinference.span.kind", "CHAIN"),
         ("metadata", r#"{"lc_agent_name": "payer"}"#),
@@ -360,7 +360,7 @@ fn line(http_status: &str, agent: &str) -> Vec<v1::Event> {
 }
 
 #[test]
-fn an_access_log_tells_of_calls() {
+fn access_log_yields_calls() {
     let told = line("200", "payer");
     assert_eq!(
         (agent(&told[0]), session(&told[0]), tool(&told[0])),
@@ -393,7 +393,7 @@ fn an_access_log_tells_of_calls() {
 }
 
 #[test]
-fn a_gateway_names_agent_and_session_by_headers_and_its_library_tells_of_the_same_call() {
+fn gateway_and_library_spans_give_one_call() {
     let headers = "{'x-litellm-agent-id': 'payer', 'x-litellm-session-id': 'run-42'}";
     let gateway = [
         ("llm.request.type", "call_mcp_tool"),

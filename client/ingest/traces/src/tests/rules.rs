@@ -38,7 +38,7 @@ fn calls(text: &str) -> String {
 }
 
 #[test]
-fn agents_that_call_agents_become_sessions_below_sessions() {
+fn nested_agents_become_child_sessions() {
     let events = map(AGENTS.lines());
     insta::assert_snapshot!(events.iter().map(brief).collect::<String>());
     let left_out: u64 = events.iter().map(|it| it.summary.left_out).sum();
@@ -46,7 +46,7 @@ fn agents_that_call_agents_become_sessions_below_sessions() {
 }
 
 #[test]
-fn a_list_longer_than_the_ledger_takes_is_cut() {
+fn oversized_list_is_truncated() {
     let reasons = vec![r#"{"stringValue":"stop"}"#; 65].join(",");
     let events = events(
         &source(),
@@ -64,7 +64,7 @@ fn a_list_longer_than_the_ledger_takes_is_cut() {
 }
 
 #[test]
-fn event_ids_are_uuids_of_version_7_with_the_time_of_the_span() {
+fn event_ids_are_uuid_v7_with_span_time() {
     let events = events(&source(), AGENTS);
     let ids: BTreeSet<_> = events.iter().map(|event| event.event_id.clone()).collect();
     assert_eq!(ids.len(), events.len());
@@ -77,7 +77,7 @@ fn event_ids_are_uuids_of_version_7_with_the_time_of_the_span() {
 }
 
 #[test]
-fn neither_content_nor_the_users_name_is_in_an_event() {
+fn events_omit_content_and_user_names() {
     for (text, secrets) in [
         (
             AGENTS,
@@ -103,7 +103,7 @@ fn neither_content_nor_the_users_name_is_in_an_event() {
 }
 
 #[test]
-fn a_late_span_still_finds_out_who_acts() {
+fn late_span_is_attributed_to_its_agent() {
     let document =
         |spans: &str| format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{spans}]}}]}}]}}"#);
     let span = |id: u64, parent: u64, attribute: &str, value: &str| {
@@ -150,7 +150,7 @@ fn a_late_span_still_finds_out_who_acts() {
 }
 
 #[test]
-fn a_tool_map_says_what_calls_do_and_whose_data_they_touch() {
+fn tool_map_sets_action_and_data_owner() {
     let calls = calls(BOOKING);
     insta::assert_snapshot!(calls);
     let initiator = events(&with_tools(), BOOKING)[0]
@@ -167,7 +167,7 @@ fn a_tool_map_says_what_calls_do_and_whose_data_they_touch() {
 }
 
 #[test]
-fn the_digest_of_a_call_is_that_of_its_arguments_whatever_their_order() {
+fn call_digest_ignores_argument_order() {
     let reordered = BOOKING.replace(
         r#"{\"id\":\"B1\",\"cabin\":\"economy\"}"#,
         r#"{ \"cabin\": \"economy\", \"id\": \"B1\" }"#,
@@ -181,7 +181,7 @@ fn the_digest_of_a_call_is_that_of_its_arguments_whatever_their_order() {
 }
 
 #[test]
-fn one_bad_span_costs_one_span() {
+fn bad_span_loses_only_itself() {
     let span = |id: &str, agent: &str| {
         format!(
             r#"{{"traceId":"0af7651916cd43dd8448eb211c80319c","spanId":"{id}","name":"invoke_agent {agent}","startTimeUnixNano":"1"}}"#

@@ -140,7 +140,7 @@ mod tests {
     use super::literal;
 
     #[test]
-    fn plain_values_are_read_and_others_are_not() {
+    fn only_plain_values_are_parsed() {
         let text = r#" {'a': 5, "b": [1.5, -2, None], 'c': (True, False), 'd': {'it\'s': 'x\ny\x41'}, 'e': {}, 'f': "l'été"} "#;
         let value = json!({"a": 5, "b": [1.5, -2, null], "c": [true, false], "d": {"it's": "x\nyA"}, "e": {}, "f": "l'été"});
         assert_eq!(literal(text), Some(value));

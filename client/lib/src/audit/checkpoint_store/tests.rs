@@ -85,7 +85,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn the_first_checkpoint_is_remembered() {
+async fn first_checkpoint_is_remembered() {
     let world = World::new();
     assert_eq!(world.compare(&note(5, 1)).await.unwrap(), Comparison::First);
     assert_eq!(
@@ -96,7 +96,7 @@ async fn the_first_checkpoint_is_remembered() {
 }
 
 #[tokio::test]
-async fn another_root_at_the_same_size_is_a_rewritten_log() {
+async fn other_root_at_same_size_is_a_rewrite() {
     let world = World::new();
     world.compare(&note(5, 1)).await.unwrap();
     let found = world.compare(&note(5, 2)).await.unwrap_err();
@@ -110,7 +110,7 @@ async fn another_root_at_the_same_size_is_a_rewritten_log() {
 }
 
 #[tokio::test]
-async fn a_larger_checkpoint_without_proof_is_not_accepted() {
+async fn larger_checkpoint_needs_a_proof() {
     let world = World::new();
     world.compare(&note(5, 1)).await.unwrap();
     assert!(matches!(
@@ -124,7 +124,7 @@ async fn a_larger_checkpoint_without_proof_is_not_accepted() {
 }
 
 #[tokio::test]
-async fn an_unsigned_checkpoint_is_not_remembered() {
+async fn unsigned_checkpoint_is_not_remembered() {
     let world = World::new();
     let mut forged = note(5, 1);
     let end = forged.len() - 10;
@@ -137,7 +137,7 @@ async fn an_unsigned_checkpoint_is_not_remembered() {
 }
 
 #[test]
-fn a_checkpoint_that_changed_since_it_was_compared_is_not_replaced() {
+fn concurrently_changed_checkpoint_is_kept() {
     let world = World::new();
     let shown = policy().verify_checkpoint(&note(5, 1)).unwrap();
     assert_eq!(
@@ -151,7 +151,7 @@ fn a_checkpoint_that_changed_since_it_was_compared_is_not_replaced() {
 }
 
 #[test]
-fn a_file_of_another_form_is_refused() {
+fn unknown_file_format_is_refused() {
     let world = World::new();
     fs::write(
         world.directory.path().join("held.json"),
@@ -165,7 +165,7 @@ fn a_file_of_another_form_is_refused() {
 }
 
 #[test]
-fn a_log_with_a_successor_is_never_taken_for_the_newest() {
+fn ended_log_is_never_taken_as_newest() {
     let (world, public_key) = (
         World::new(),
         SigningKey::from_bytes(&[4; 32]).verifying_key().to_bytes(),

@@ -165,7 +165,7 @@ fn policy(
 }
 
 #[test]
-fn a_new_ledger_has_the_policy_of_its_genesis() {
+fn new_ledger_has_the_policy_of_its_genesis() {
     let entries = log([]);
     assert_eq!(
         policy(&entries, &checkpoint(&entries)).unwrap(),
@@ -174,7 +174,7 @@ fn a_new_ledger_has_the_policy_of_its_genesis() {
 }
 
 #[test]
-fn a_replaced_node_is_replaced_in_the_policy() {
+fn replaced_node_is_replaced_in_the_policy() {
     let entries = log([retired(3), registered(4, &BOTH)]);
     let text = policy(&entries, &checkpoint(&entries)).unwrap().encode();
     let names = "ledger.example/node-1 ledger.example/node-2 ledger.example/node-4";
@@ -186,7 +186,7 @@ fn a_replaced_node_is_replaced_in_the_policy() {
 }
 
 #[test]
-fn a_node_that_one_person_registered_is_in_no_policy() {
+fn node_with_one_registrar_is_not_in_policy() {
     let entries = log([registered(4, &BOTH[..1])]);
     let refused = policy(&entries, &checkpoint(&entries)).unwrap_err();
     assert!(
@@ -200,7 +200,7 @@ fn a_node_that_one_person_registered_is_in_no_policy() {
 }
 
 #[test]
-fn entries_that_are_not_the_checkpoints_give_no_policy() {
+fn entries_must_match_the_checkpoint() {
     let (entries, others) = (log([retired(3)]), log([retired(2)]));
     let refused = policy(&others, &checkpoint(&entries)).unwrap_err();
     assert!(
@@ -239,7 +239,7 @@ fn derive(
 }
 
 #[test]
-fn a_set_ends_with_its_kept_checkpoint_if_that_is_true_and_else_with_the_command() {
+fn set_ends_at_valid_checkpoint_or_command() {
     let (entries, present) = (two_replaced(), policy_of(&genesis()).unwrap());
     let (true_one, of_another_log, too_late) = (
         note(&entries[..1], &[1, 2]),
@@ -274,7 +274,7 @@ fn a_set_ends_with_its_kept_checkpoint_if_that_is_true_and_else_with_the_command
 }
 
 #[test]
-fn an_outdated_policy_needs_a_checkpoint_that_it_trusts_and_the_nodes_of_today() {
+fn outdated_policy_needs_trusted_checkpoint() {
     let (entries, present) = (two_replaced(), policy_of(&genesis()).unwrap());
     let with = |cosigners: &[u8], earlier: &[Vec<u8>]| {
         derive(
@@ -422,7 +422,7 @@ fn go_on(entries: &[Vec<u8>], next: v1::Genesis) -> Result<(), PolicyDerivationE
 }
 
 #[test]
-fn a_successor_is_exactly_what_two_registrars_ordered() {
+fn successor_must_match_registrars_order() {
     let entries = log([retired(1)]);
     let ordered = successor(&entries, &BOTH, &[]);
     go_on(&entries, ordered.clone()).unwrap();
@@ -470,7 +470,7 @@ fn a_successor_is_exactly_what_two_registrars_ordered() {
 }
 
 #[test]
-fn a_lost_registration_counts_but_an_old_one_does_not_count_again() {
+fn lost_registration_counts_old_one_does_not() {
     let erin = v1::OperatorKey {
         operator_id: "erin".to_owned(),
         public_key: public(4),

@@ -43,8 +43,9 @@ pub fn coverage_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Cover
                 coverage.again += u64::from(entry.same_call_as().is_some());
             }
             None => {
-                coverage.rejected +=
-                    u64::from(matches!(entry.body, v1::entry_core::Body::Rejection(_)))
+                coverage.rejected += u64::from(
+                    matches!(&entry.body, v1::entry_core::Body::Rejection(rejection) if rejection.is_gap()),
+                )
             }
         }
     }

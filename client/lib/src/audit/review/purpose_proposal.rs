@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_and_siblings_become_a_star_and_hosts_do_not() {
+    fn wildcards_cover_ids_and_siblings_not_hosts() {
         let of = |uris: &str| patterns(uris.split(' ').map(str::to_owned).collect()).join(" ");
         assert_eq!(
             of("crm://orders/17 crm://orders/17/notes db://hr/holidays"),
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_patterns_are_widened_and_still_cover_everything() {
+    fn excess_patterns_are_widened_and_still_cover() {
         let uris: BTreeSet<_> = (0..200)
             .map(|number| format!("file:src/m{number}/lib"))
             .chain(["db://hr/holidays".to_owned()])

@@ -121,7 +121,7 @@ fn outcome(intent_number: u8) -> Body {
 }
 
 #[test]
-fn an_explanation_has_every_link_or_names_the_absent_ones() {
+fn explanation_names_missing_links() {
     let session = entries(vec![
         Body::RunStarted(v1::RunStarted::default()),
         Body::IntentDeclared(v1::IntentDeclared {
@@ -172,7 +172,7 @@ fn an_explanation_has_every_link_or_names_the_absent_ones() {
 }
 
 #[test]
-fn authority_adds_up_over_credentials_scopes_and_reach() {
+fn authority_sums_credentials_scopes_and_reach() {
     let session = entries(vec![
         Body::CredentialIssued(v1::CredentialIssued {
             credential: Some(credential("tok-2", &["mail.send", "files.read"])),
@@ -217,7 +217,7 @@ fn authority_adds_up_over_credentials_scopes_and_reach() {
 }
 
 #[test]
-fn a_review_sets_granted_against_used() {
+fn review_compares_granted_with_used() {
     let run = entries(vec![
         intent("refund", "crm://7", v1::RiskTier::Write),
         intent("wipe", "disk://1", v1::RiskTier::Destructive),
@@ -265,7 +265,7 @@ fn a_review_sets_granted_against_used() {
 }
 
 #[test]
-fn coverage_counts_what_is_attributed() {
+fn coverage_counts_attributed_events() {
     let mut nameless = event(1, Body::AgentSeen(v1::AgentSeen::default()));
     nameless.attribution = Some(v1::Attribution {
         unattributed: v1::UnattributedReason::IdentityWithheld.into(),
@@ -311,7 +311,7 @@ fn coverage_counts_what_is_attributed() {
 }
 
 #[test]
-fn numbering_shows_gaps_silences_drops_and_miscounts() {
+fn numbering_shows_gaps_drops_and_miscounts() {
     let opened = EntryBody::LaneOpened(v1::LaneOpened {
         request: Some(v1::SignedOpenLane {
             lane: 1,
@@ -376,7 +376,7 @@ fn numbering_shows_gaps_silences_drops_and_miscounts() {
 }
 
 #[test]
-fn a_call_that_two_report_is_one_and_names_both() {
+fn call_reported_twice_counts_once_names_both() {
     let call = || intent("pay", "crm://1", v1::RiskTier::Write);
     let mut entries = entries(vec![
         Body::RunStarted(v1::RunStarted::default()),

@@ -89,7 +89,7 @@ fn newest_after<const N: usize>(surveys: [&[v1::ListLogsResponse]; N]) -> [u32; 
 }
 
 #[test]
-fn an_invented_successor_lasts_only_until_two_honest_nodes_answer() {
+fn two_honest_nodes_override_forged_successor() {
     // The second is an order that registrars signed and the log never took.
     for lie in [
         ended(first(), true, [1, 9]),
@@ -104,7 +104,7 @@ fn an_invented_successor_lasts_only_until_two_honest_nodes_answer() {
 }
 
 #[test]
-fn two_lost_machines_do_not_take_a_client_back() {
+fn two_lost_nodes_cannot_roll_a_client_back() {
     for lost in [first(), v1::ListLogsResponse::default()] {
         let all = [ended(first(), true, REGISTRARS), lost.clone(), lost];
         assert_eq!(newest_after([&all[..1], &all[1..]]), [1, 1]);
@@ -121,7 +121,7 @@ fn two_lost_machines_do_not_take_a_client_back() {
 }
 
 #[test]
-fn what_a_majority_bore_out_is_never_dropped() {
+fn majority_confirmed_log_is_never_dropped() {
     let real = ended(first(), false, REGISTRARS);
     assert_eq!(
         newest_after([&[real.clone(), real], &[first(), first(), first()]]),
@@ -130,7 +130,7 @@ fn what_a_majority_bore_out_is_never_dropped() {
 }
 
 #[test]
-fn an_end_that_is_not_the_signed_one_is_ignored() {
+fn log_end_must_match_the_signed_one() {
     let mut lie = ended(first(), true, REGISTRARS);
     lie.logs[0].end.as_mut().unwrap().size -= 1;
     assert_eq!(newest_after([&[lie, first(), first()]]), [0]);

@@ -125,6 +125,10 @@ impl Collector {
         self.journal.acknowledged(submission, receipt.clone())?;
 
         if purpose == Some(Purpose::Record) {
+            if let Some(last) = &mut self.last_acknowledged {
+                last.events.clone_from(&batch.events);
+                last.receipt.clone_from(&receipt);
+            }
             self.unreported.push((submission, receipt.clone()));
         }
         if let Some(migration) = &mut self.migration

@@ -503,6 +503,7 @@ fn receipt_of(response: v1::ProposeResponse) -> v1::AppendResponse {
         verdict: response.verdict,
         session_position: response.session_position,
         rejection: response.rejection,
+        duplicate_of: response.duplicate_of,
         findings: response.findings,
         action_digest: response.action_digest,
         field: response.field,

@@ -83,7 +83,7 @@ fn events(names: &[&str]) -> Vec<SourceEvent> {
 }
 
 #[tokio::test]
-async fn events_go_in_and_receipts_come_out() {
+async fn append_returns_receipts() {
     let world = World::new().await;
     let mut collector = world.collector();
     let appended = collector.append(events(&["a", "b"])).await.unwrap();
@@ -97,7 +97,7 @@ async fn events_go_in_and_receipts_come_out() {
 }
 
 #[tokio::test]
-async fn a_source_that_is_read_again_appends_and_opens_nothing() {
+async fn reread_source_appends_and_opens_nothing() {
     let world = World::new().await;
     let mut collector = world.collector();
     collector.append(events(&["a", "b", "a"])).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_source_that_is_read_again_appends_and_opens_nothing() {
 }
 
 #[tokio::test]
-async fn lost_answers_and_elections_double_nothing() {
+async fn lost_responses_and_elections_never_duplicate() {
     let world = World::new().await;
     let mishaps = [
         InjectedFault::AnswerLost,
@@ -131,7 +131,7 @@ async fn lost_answers_and_elections_double_nothing() {
 }
 
 #[tokio::test]
-async fn a_pipeline_survives_a_stream_that_breaks_anywhere() {
+async fn pipeline_survives_any_stream_break() {
     let world = World::new().await;
     let names: Vec<String> = (0..60).map(|number| format!("event-{number:02}")).collect();
     let plan = (0..200).map(|call| match call % 7 {
@@ -156,7 +156,7 @@ async fn a_pipeline_survives_a_stream_that_breaks_anywhere() {
 }
 
 #[tokio::test]
-async fn what_a_crash_left_unanswered_is_sent_by_the_next_process() {
+async fn unacknowledged_batch_is_resent_after_crash() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     collector.append(events(&["a"])).await.unwrap();
@@ -179,7 +179,7 @@ async fn what_a_crash_left_unanswered_is_sent_by_the_next_process() {
 }
 
 #[tokio::test]
-async fn reading_a_source_again_sends_what_waits_though_nothing_is_new() {
+async fn rereading_a_source_flushes_pending_batches() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
@@ -191,7 +191,7 @@ async fn reading_a_source_again_sends_what_waits_though_nothing_is_new() {
 }
 
 #[tokio::test]
-async fn an_accepted_batch_whose_answer_was_lost_is_not_signed_again() {
+async fn lost_response_does_not_cause_re_signing() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::AnswerLost)]);
@@ -205,7 +205,7 @@ async fn an_accepted_batch_whose_answer_was_lost_is_not_signed_again() {
 }
 
 #[tokio::test]
-async fn a_fenced_batch_that_was_never_taken_is_signed_again() {
+async fn fenced_unaccepted_batch_is_signed_again() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
@@ -219,7 +219,7 @@ async fn a_fenced_batch_that_was_never_taken_is_signed_again() {
 }
 
 #[tokio::test]
-async fn receipts_that_came_before_a_call_failed_are_told_once() {
+async fn receipts_before_a_failure_are_returned_once() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
@@ -255,7 +255,7 @@ async fn receipts_that_came_before_a_call_failed_are_told_once() {
 }
 
 #[tokio::test]
-async fn a_journal_that_its_lane_has_gone_beyond_is_noticed() {
+async fn journal_behind_its_lane_is_detected() {
     let world = World::new().await;
     let (journal, copy) = (
         world.directory.path().join("journal"),
@@ -302,7 +302,7 @@ async fn a_journal_that_its_lane_has_gone_beyond_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_call_that_failed_is_caught_up_before_the_next_batch() {
+async fn failed_call_is_retried_before_next_batch() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     collector.append(events(&["a"])).await.unwrap();
@@ -318,7 +318,7 @@ async fn a_call_that_failed_is_caught_up_before_the_next_batch() {
 }
 
 #[tokio::test]
-async fn a_lane_that_somebody_else_opened_is_not_taken_back_unasked() {
+async fn taken_over_lane_needs_explicit_recovery() {
     let world = World::new().await;
     let mut collector = world.collector();
     collector.append(events(&["a"])).await.unwrap();
@@ -336,7 +336,7 @@ async fn a_lane_that_somebody_else_opened_is_not_taken_back_unasked() {
 }
 
 #[tokio::test]
-async fn a_pipeline_that_broke_is_driven_on_without_another_event() {
+async fn broken_pipeline_resumes_without_new_events() {
     let world = World::new().await;
     world.ledger.plan([
         None,
@@ -358,7 +358,7 @@ async fn a_pipeline_that_broke_is_driven_on_without_another_event() {
 }
 
 #[tokio::test]
-async fn driving_may_be_dropped_at_any_time_and_loses_no_receipt() {
+async fn drive_is_cancel_safe() {
     let world = World::new().await;
     world
         .ledger
@@ -403,7 +403,7 @@ async fn driving_may_be_dropped_at_any_time_and_loses_no_receipt() {
 }
 
 #[tokio::test]
-async fn nothing_under_way_is_nothing_to_drive() {
+async fn drive_stays_pending_when_idle() {
     let world = World::new().await;
     let mut collector = world.collector();
     collector.append(events(&["a"])).await.unwrap();
@@ -415,7 +415,7 @@ async fn nothing_under_way_is_nothing_to_drive() {
 }
 
 #[tokio::test]
-async fn a_pipeline_notices_a_takeover() {
+async fn pipeline_notices_a_takeover() {
     let world = World::new().await;
     let mut collector = world.collector();
     collector.enqueue(events(&["a"])).await.unwrap();
@@ -429,7 +429,7 @@ async fn a_pipeline_notices_a_takeover() {
 }
 
 #[tokio::test]
-async fn a_ledger_that_lost_its_epochs_is_noticed() {
+async fn ledger_that_lost_its_epochs_is_noticed() {
     let world = World::new().await;
     let mut collector = world.collector();
     collector.append(events(&["a"])).await.unwrap();
@@ -443,7 +443,7 @@ async fn a_ledger_that_lost_its_epochs_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_ledger_that_acknowledged_what_it_does_not_have_is_noticed_once() {
+async fn lost_acknowledged_batch_is_detected_once() {
     let world = World::new().await;
     let mut collector = world.collector();
     collector.append(events(&["a"])).await.unwrap();
@@ -469,7 +469,7 @@ async fn a_ledger_that_acknowledged_what_it_does_not_have_is_noticed_once() {
 }
 
 #[tokio::test]
-async fn an_event_that_is_too_long_stops_the_call_before_anything_is_signed() {
+async fn oversized_event_fails_before_signing() {
     let world = World::new().await;
     let mut collector = world.collector();
     let long = SourceEvent {
@@ -488,7 +488,7 @@ async fn an_event_that_is_too_long_stops_the_call_before_anything_is_signed() {
 }
 
 #[tokio::test]
-async fn many_events_become_batches_of_the_allowed_size() {
+async fn events_are_split_at_the_batch_limit() {
     let world = World::new().await;
     let mut collector = world.collector();
     let many = (0..BATCH_EVENTS_MAX + 1)
@@ -509,7 +509,7 @@ async fn many_events_become_batches_of_the_allowed_size() {
 }
 
 #[tokio::test]
-async fn a_replaced_key_signs_again_what_the_old_one_could_not_deliver() {
+async fn new_key_re_signs_undelivered_batches() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_leaves_every_other_caller_its_part() {
+    fn flood_leaves_other_callers_their_share() {
         let mut shares = Shares::new(600, 3);
         assert_eq!(
             [
@@ -108,12 +108,12 @@ mod tests {
     }
 
     #[test]
-    fn an_only_caller_may_use_everything() {
+    fn sole_caller_may_use_full_capacity() {
         assert_eq!(fill(&mut Shares::new(601, 1), "only"), 601);
     }
 
     #[test]
-    fn a_lower_capacity_still_honors_the_guaranteed_parts() {
+    fn lower_capacity_honors_guaranteed_shares() {
         let mut shares = Shares::new(1_000, 2);
         shares.take("flood", 350);
         shares.set_capacity(400);

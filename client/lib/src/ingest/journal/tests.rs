@@ -99,7 +99,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn a_journal_comes_back_as_it_was_left() {
+async fn journal_survives_reopening() {
     let world = World::new();
     let steps = world.history().await;
     let journal = world.open().unwrap();
@@ -116,7 +116,7 @@ async fn a_journal_comes_back_as_it_was_left() {
 }
 
 #[tokio::test]
-async fn a_crash_at_any_byte_of_a_write_leaves_all_of_it_or_nothing() {
+async fn write_is_atomic_under_any_crash() {
     let world = World::new();
     let steps = world.history().await;
     let whole = world.bytes();
@@ -140,7 +140,7 @@ async fn a_crash_at_any_byte_of_a_write_leaves_all_of_it_or_nothing() {
 }
 
 #[tokio::test]
-async fn zeros_where_the_last_write_should_be_are_a_torn_end() {
+async fn trailing_zeros_are_a_torn_write() {
     let world = World::new();
     let steps = world.history().await;
     let whole = world.bytes();
@@ -154,7 +154,7 @@ async fn zeros_where_the_last_write_should_be_are_a_torn_end() {
 }
 
 #[tokio::test]
-async fn a_changed_byte_anywhere_is_damage() {
+async fn changed_byte_anywhere_is_damage() {
     let world = World::new();
     world.history().await;
     let whole = world.bytes();
@@ -170,7 +170,7 @@ async fn a_changed_byte_anywhere_is_damage() {
 }
 
 #[tokio::test]
-async fn a_journal_can_be_written_on_after_a_torn_end() {
+async fn journal_is_writable_after_a_torn_write() {
     let world = World::new();
     world.history().await;
     let whole = world.bytes();
@@ -194,7 +194,7 @@ async fn a_journal_can_be_written_on_after_a_torn_end() {
 }
 
 #[test]
-fn a_journal_has_one_user_at_a_time() {
+fn journal_has_one_user_at_a_time() {
     let world = World::new();
     let first = world.open().unwrap();
     assert!(matches!(world.open(), Err(JournalError::InUse { .. })));
@@ -203,7 +203,7 @@ fn a_journal_has_one_user_at_a_time() {
 }
 
 #[test]
-fn a_journal_belongs_to_one_lane() {
+fn journal_belongs_to_one_lane() {
     let world = World::new();
     drop(world.open().unwrap());
     let other = LaneName { lane: 1, ..lane() };
@@ -214,7 +214,7 @@ fn a_journal_belongs_to_one_lane() {
 }
 
 #[tokio::test]
-async fn an_orphan_keeps_its_events_and_place_until_it_is_signed_again() {
+async fn orphan_keeps_events_and_order_until_signed() {
     let world = World::new();
     world.history().await;
     let mut journal = world.open().unwrap();
@@ -242,7 +242,7 @@ async fn an_orphan_keeps_its_events_and_place_until_it_is_signed_again() {
 }
 
 #[tokio::test]
-async fn a_signed_batch_is_never_replaced_and_the_file_stays_sound() {
+async fn signed_batch_is_never_replaced() {
     let world = World::new();
     world.history().await;
     let mut journal = world.open().unwrap();
@@ -258,7 +258,7 @@ async fn a_signed_batch_is_never_replaced_and_the_file_stays_sound() {
 }
 
 #[tokio::test]
-async fn an_orphaned_closing_batch_leaves_nothing_to_sign() {
+async fn orphaned_closing_batch_leaves_nothing_to_sign() {
     let world = World::new();
     world.history().await;
     let mut journal = world.open().unwrap();
@@ -275,7 +275,7 @@ async fn an_orphaned_closing_batch_leaves_nothing_to_sign() {
 }
 
 #[tokio::test]
-async fn compaction_keeps_the_state_and_drops_the_history() {
+async fn compaction_keeps_state_and_drops_history() {
     let world = World::new();
     let steps = world.history().await;
     let mut journal = world.open().unwrap();
@@ -312,7 +312,7 @@ async fn compaction_keeps_the_state_and_drops_the_history() {
 }
 
 #[tokio::test]
-async fn a_crash_during_compaction_leaves_the_old_journal() {
+async fn crash_during_compaction_leaves_the_old_journal() {
     let world = World::new();
     let steps = world.history().await;
     fs::write(world.directory.path().join(COMPACTED), b"half a record").unwrap();
@@ -321,7 +321,7 @@ async fn a_crash_during_compaction_leaves_the_old_journal() {
 }
 
 #[tokio::test]
-async fn a_journal_of_a_process_that_never_ends_stays_short() {
+async fn long_running_journal_stays_small() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.opened(Epoch(1)).unwrap();
@@ -358,7 +358,7 @@ async fn a_journal_of_a_process_that_never_ends_stays_short() {
 }
 
 #[tokio::test]
-async fn what_was_rejected_is_sent_again_when_it_is_read_again() {
+async fn rejected_source_is_not_marked_as_sent() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.opened(Epoch(1)).unwrap();
@@ -401,7 +401,7 @@ async fn what_was_rejected_is_sent_again_when_it_is_read_again() {
 }
 
 #[tokio::test]
-async fn an_intent_that_was_allowed_stays_until_its_outcome_is_signed() {
+async fn allowed_intent_stays_until_its_outcome() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.opened(Epoch(1)).unwrap();
@@ -481,7 +481,7 @@ async fn an_intent_that_was_allowed_stays_until_its_outcome_is_signed() {
 }
 
 #[tokio::test]
-async fn each_event_of_a_shared_batch_has_its_own_fate_also_after_compaction() {
+async fn per_event_results_survive_compaction() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.opened(Epoch(1)).unwrap();
@@ -566,7 +566,7 @@ async fn each_event_of_a_shared_batch_has_its_own_fate_also_after_compaction() {
 }
 
 #[tokio::test]
-async fn a_receipt_that_the_system_may_have_lost_may_have_been_heard_of() {
+async fn receipt_after_reboot_may_have_been_seen() {
     for (boot, expected) in [(boot::id(), 0), (b"another run".as_slice(), 1)] {
         let world = World::new();
         let mut journal = world.open().unwrap();
@@ -601,7 +601,7 @@ async fn a_receipt_that_the_system_may_have_lost_may_have_been_heard_of() {
 }
 
 #[test]
-fn sources_beyond_the_head_or_the_end_are_forgotten_also_after_a_compaction() {
+fn sources_past_head_or_end_are_forgotten() {
     // The batches are the entries 41 to 43. In the second case another process has moved the head
     // on.
     for (head, end) in [((Epoch(1), Sequence(1)), 50), ((Epoch(2), Sequence(9)), 42)] {
@@ -649,7 +649,7 @@ fn sources_beyond_the_head_or_the_end_are_forgotten_also_after_a_compaction() {
 }
 
 #[test]
-fn a_repair_keeps_the_record_whose_write_failed() {
+fn repair_keeps_the_record_whose_write_failed() {
     let world = World::new();
     let mut journal = world.open().unwrap();
     journal.file = Arc::new(File::options().append(true).open("/dev/full").unwrap());
@@ -670,7 +670,7 @@ fn a_repair_keeps_the_record_whose_write_failed() {
 }
 
 #[test]
-fn a_journal_with_an_intent_that_does_not_decode_is_refused() {
+fn undecodable_intent_fails_the_journal() {
     for is_allowed in [false, true] {
         let world = World::new();
         let mut journal = world.open().unwrap();

@@ -56,13 +56,13 @@ proptest! {
 }
 
 #[test]
-fn a_batch_is_bound_to_its_origin() {
+fn batch_is_bound_to_its_origin() {
     let batch = lane().sign(vec![Bytes::from_static(b"event")]).unwrap();
     assert!(verify_statement("other.example/agents", &statement(&batch)).is_err());
 }
 
 #[test]
-fn a_batch_that_is_too_large_uses_no_place_up() {
+fn oversized_batch_consumes_no_sequence() {
     let mut lane = lane();
     let events = vec![Bytes::from_static(b""); BATCH_EVENTS_MAX + 1];
     assert!(matches!(lane.sign(events), Err(LaneError::TooLarge { .. })));
@@ -155,7 +155,7 @@ fn vectors() -> String {
 
 /// `UPDATE_DOCS=1` writes them into the page.
 #[test]
-fn the_page_for_collectors_has_the_vectors_of_the_code() {
+fn collector_docs_vectors_match_the_code() {
     let path = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap())
         .join("../../docs/guides/write-a-collector.md");
     let (page, vectors) = (std::fs::read_to_string(&path).unwrap(), vectors());

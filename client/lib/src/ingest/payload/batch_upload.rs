@@ -8,7 +8,7 @@ use proofline_proto::{
 };
 use tonic::{Code, Status};
 
-use super::{is_unimplemented, refusal_of};
+use super::refusal_of;
 use crate::connection::{
     client::{Client, Link},
     fault::Fault,
@@ -83,7 +83,7 @@ impl Client {
             };
 
             results.extend(match self.put_batch(&request).await {
-                Err(error) if is_unimplemented(&error) => self.put_singly(request).await,
+                Err(error) if error.is_unimplemented() => self.put_singly(request).await,
                 other => other?,
             });
         }

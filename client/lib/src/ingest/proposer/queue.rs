@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_close_deadlines_share_a_batch_and_a_large_proposal_goes_alone() {
+    async fn batches_split_by_deadline_and_size() {
         let mut queue = queue(1);
         let asked = [
             (3_000, 1),
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_batch_stays_within_the_limit_in_bytes() {
+    async fn batch_stays_within_the_limit_in_bytes() {
         let mut queue = queue(1);
         let _callers: Vec<_> = (0..200)
             .map(|_| ask(&mut queue, 3_000, EVENT_BYTES_MAX / 2 - 100))
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_proposal_whose_caller_is_gone_is_never_sent() {
+    async fn abandoned_proposal_is_never_sent() {
         let mut queue = queue(1);
         let _late = ask(&mut queue, 10, 1);
         drop(ask(&mut queue, 3_000, 1));
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_further_lane_starts_only_in_place_of_one_that_stalls_or_has_a_backlog() {
+    async fn extra_lane_starts_only_on_stall_or_backlog() {
         let mut queue = queue(5);
         let _caller = ask(&mut queue, 3_000, 1);
         let start_all = |queue: &mut WorkQueue<()>| {

@@ -43,7 +43,7 @@ fn read(uri: String) -> v1::DataAccess {
 }
 
 #[test]
-fn an_event_at_the_limit_is_unchanged_and_one_byte_more_is_cut() {
+fn event_is_truncated_only_above_the_limit() {
     let sized = |bytes| {
         outcome(v1::ActionOutcome {
             error_type: "x".repeat(bytes),
@@ -60,7 +60,7 @@ fn an_event_at_the_limit_is_unchanged_and_one_byte_more_is_cut() {
 }
 
 #[test]
-fn a_long_text_is_cut_between_characters_and_the_resources_stay() {
+fn text_is_cut_at_char_boundary_resources_kept() {
     let accesses: Vec<_> = (0..LIST_MAX)
         .map(|number| read(format!("file:///{number}")))
         .collect();
@@ -97,7 +97,7 @@ fn document_ids_are_cut_before_any_resource() {
 }
 
 #[test]
-fn padding_with_resources_does_not_hide_a_restricted_one() {
+fn padding_hides_no_restricted_resource() {
     let mut accesses: Vec<_> = (0..500)
         .map(|number| read(format!("file:///{number}")))
         .collect();
@@ -130,7 +130,7 @@ fn padding_with_resources_does_not_hide_a_restricted_one() {
 }
 
 #[test]
-fn padding_with_trusted_targets_does_not_hide_an_untrusted_one() {
+fn padding_hides_no_untrusted_target() {
     let origin = |number| {
         if number == 300 {
             v1::ValueOrigin::Nowhere

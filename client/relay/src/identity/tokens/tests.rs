@@ -82,7 +82,7 @@ fn signed(key: &EncodingKey, id: &str, changed: &Value) -> String {
 }
 
 #[tokio::test]
-async fn a_workload_token_becomes_the_agents_credential() {
+async fn workload_token_becomes_the_agents_credential() {
     let (provider, spiffe) = (Provider::new(), "spiffe://acme.example/billing");
     let identities = provider.identities();
     let found = identities
@@ -113,7 +113,7 @@ async fn a_workload_token_becomes_the_agents_credential() {
 }
 
 #[tokio::test]
-async fn a_token_that_does_not_hold_is_refused() {
+async fn invalid_token_is_refused() {
     let provider = Provider::new();
     let identities = provider.identities();
     let cases = [
@@ -154,7 +154,7 @@ async fn a_token_that_does_not_hold_is_refused() {
 }
 
 #[tokio::test]
-async fn only_a_fresh_token_shows_that_a_person_signed_in() {
+async fn sign_in_needs_a_fresh_token() {
     let provider = Provider::new();
     let identities = provider.identities();
     let found = identities
@@ -177,7 +177,7 @@ async fn only_a_fresh_token_shows_that_a_person_signed_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_key_is_looked_for_but_not_at_will() {
+async fn key_refresh_is_rate_limited() {
     let provider = Provider::new();
     let identities = provider.identities();
     identities
@@ -222,7 +222,7 @@ async fn keys_of_an_unreachable_issuer_last_a_day() {
 }
 
 #[tokio::test]
-async fn es512_is_verified_and_only_with_a_key_for_signing_tokens() {
+async fn es512_verifies_only_with_a_signing_key() {
     use p521::ecdsa::{Signature, SigningKey, signature::Signer};
     let (provider, key) = (Provider::new(), SigningKey::from_slice(&[1; 66]).unwrap());
     let text = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
@@ -267,7 +267,7 @@ async fn es512_is_verified_and_only_with_a_key_for_signing_tokens() {
 }
 
 #[tokio::test]
-async fn a_known_key_does_not_wait_for_an_issuer_that_hangs() {
+async fn cached_key_does_not_wait_for_hung_issuer() {
     let provider = Provider::new();
     let (listener, set) = (
         tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(),

@@ -59,7 +59,7 @@ fn names(agent: &str, input: &Value) -> CallIds {
 }
 
 #[test]
-fn each_agent_tells_of_a_call_before_and_after_it() {
+fn every_agent_reports_before_and_after_a_call() {
     let cases = [
         ("claude-code", claude_code("PreToolUse"), HookPhase::Before),
         ("claude-code", claude_code("PostToolUse"), HookPhase::After),
@@ -83,7 +83,7 @@ fn each_agent_tells_of_a_call_before_and_after_it() {
 }
 
 #[test]
-fn the_outcome_is_what_the_agent_knows() {
+fn outcome_follows_the_agents_report() {
     let status = |agent: &str, of: Value, more: Value| {
         let (agent, _, call) = hear(agent, &with(of, &more));
         agent.status(&call)
@@ -175,7 +175,7 @@ fn the_outcome_is_what_the_agent_knows() {
 }
 
 #[test]
-fn a_call_has_one_name_before_and_after_and_equal_calls_are_one_action() {
+fn call_id_is_stable_equal_calls_are_one_action() {
     let (before, after) = (
         names("codex", &codex("PreToolUse")),
         names("codex", &codex("PostToolUse")),
@@ -216,7 +216,7 @@ fn a_call_has_one_name_before_and_after_and_equal_calls_are_one_action() {
 }
 
 #[test]
-fn a_sub_agent_has_a_session_below_the_main_one() {
+fn sub_agent_gets_a_child_session() {
     let of = names(
         "claude-code",
         &with(
@@ -236,7 +236,7 @@ fn a_sub_agent_has_a_session_below_the_main_one() {
 }
 
 #[test]
-fn a_refusal_says_what_helps() {
+fn denial_message_names_the_next_step() {
     let answer = |verdict| AuthorizationResponse {
         id: "q".to_owned(),
         go: false,
@@ -293,7 +293,7 @@ async fn post(path: &str, body: String) -> (StatusCode, Value) {
 }
 
 #[tokio::test]
-async fn a_call_that_cannot_be_read_or_asked_is_denied_and_an_unreadable_report_is_an_error() {
+async fn failed_hook_denies_and_bad_report_errors() {
     for path in [
         "/v1/hooks/claude-code",
         "/hooks/nobody-has-this-token/claude-code",

@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_as_the_gateway_encodes_them() {
+    fn messages_match_gateway_encoding() {
         let request = [
             b"\x0a\x03crm\x12\x0atools/call\x1a\x08\x0a\x06\x0a\x01k\x12\x01".as_slice(),
             b"\x1a",

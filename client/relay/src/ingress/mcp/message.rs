@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_model_reads_why_and_what_to_do() {
+    fn denial_gives_reason_and_next_step() {
         let cases = [
             (Verdict::Deny, "denied by refunds"),
             (Verdict::RequireApproval, "`proofline approval grant 17`"),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_hides_another_cannot_be_read() {
+    fn smuggled_message_is_unreadable() {
         let hiding: [&[u8]; 6] = [
             br#"{"method": "ping", "method": "tools/call", "id": 1}"#,
             br#"{"method": "tools/call", "id": 1, "params": {"name": "drop", "arguments": {"x": NaN}}}"#,
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn half_an_emoji_is_read_and_the_id_of_an_unreadable_message_is_found() {
+    fn lone_surrogate_parses_bad_message_keeps_id() {
         assert_eq!(
             read(br#"{"id": 1, "result": "hi \ud83d"}"#)
                 .unwrap()

@@ -104,7 +104,7 @@ mod tests {
     use super::{CallProgress::*, *};
 
     #[test]
-    fn a_result_ends_its_call_or_says_how_that_goes_on() {
+    fn result_ends_or_continues_its_call() {
         let (said, done) = (json!([{ "type": "text", "text": "{\"id\": 7}" }]), || {
             Ended(json!({ "status": "succeeded", "result": { "id": 7 } }))
         });

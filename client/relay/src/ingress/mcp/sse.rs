@@ -1,7 +1,7 @@
 //! An incremental parser of server-sent events. The proxy inspects their data without delaying the
 //! stream.
 
-/// The rest of a longer line is not inspected.
+/// The rest of a longer line, or of an event with more data, is not inspected.
 const LINE_BYTES_MAX: usize = 24 << 20;
 
 /// The parser state of one event stream.
@@ -41,7 +41,9 @@ impl SseParser {
         }
 
         self.is_resumable |= line.starts_with(b"id:");
-        if let Some(data) = line.strip_prefix(b"data:") {
+        if let Some(data) = line.strip_prefix(b"data:")
+            && self.data.len() < LINE_BYTES_MAX
+        {
             if !self.data.is_empty() {
                 self.data.push(b'\n');
             }
@@ -57,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_found_however_they_are_cut_and_ended() {
+    fn events_parse_with_any_chunks_and_line_ends() {
         let stream = ": hello\n\
                       id: 1\n\
                       data:\n\n\

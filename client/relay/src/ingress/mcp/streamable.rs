@@ -524,7 +524,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_gets_the_clients_headers_but_none_of_the_relays() {
+    fn forwards_client_headers_not_relay_headers() {
         let mut headers = HeaderMap::new();
         for name in [
             "accept",
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_cannot_be_used_is_refused_at_the_start() {
+    fn unusable_server_is_refused_at_startup() {
         let config = |url: &str| ServerConfig {
             name: "crm".to_owned(),
             tenant: "acme".to_owned(),

@@ -57,7 +57,7 @@ fn cleared() -> CacheState {
 }
 
 #[test]
-fn nothing_is_ruled_out_before_the_containments_are_read_to_the_end() {
+fn no_clearance_before_containments_are_loaded() {
     let mut state = CacheState::default();
     state.change(&began(1, TargetKind::Server, "crm"));
     assert!(!state.rules_out(&event("s", "", "worker")));
@@ -69,7 +69,7 @@ fn nothing_is_ruled_out_before_the_containments_are_read_to_the_end() {
 }
 
 #[test]
-fn a_clearance_holds_only_for_the_session_parent_and_agent_that_the_node_knew() {
+fn clearance_binds_session_parent_and_agent() {
     let state = cleared();
     assert!(state.rules_out(&event("leaf", "top", "worker")));
     for other in [
@@ -82,7 +82,7 @@ fn a_clearance_holds_only_for_the_session_parent_and_agent_that_the_node_knew() 
 }
 
 #[test]
-fn a_new_containment_voids_clearances_and_the_answer_in_flight() {
+fn new_containment_voids_clearances() {
     let mut state = cleared();
     let (generation, sessions) = state.begin_request(|_| true);
     state.change(&began(2, TargetKind::Agent, "boss"));
@@ -91,7 +91,7 @@ fn a_new_containment_voids_clearances_and_the_answer_in_flight() {
 }
 
 #[test]
-fn a_queued_spawn_of_an_ancestor_voids_the_clearance_and_the_answer_in_flight() {
+fn queued_ancestor_spawn_voids_clearance() {
     let mut state = cleared();
     let (generation, sessions) = state.begin_request(|_| true);
     let spawn = Body::SubAgentSpawned(v1::SubAgentSpawned {
@@ -108,7 +108,7 @@ fn a_queued_spawn_of_an_ancestor_voids_the_clearance_and_the_answer_in_flight() 
 }
 
 #[test]
-fn the_first_event_of_an_ancestor_voids_the_clearance_and_other_sessions_do_not() {
+fn first_ancestor_event_voids_clearance() {
     let mut state = cleared();
     state.observe(&event("unrelated", "bad", "worker"));
     assert!(state.rules_out(&event("leaf", "", "worker")));
@@ -117,7 +117,7 @@ fn the_first_event_of_an_ancestor_voids_the_clearance_and_other_sessions_do_not(
 }
 
 #[test]
-fn the_most_recently_used_sessions_are_kept() {
+fn most_recently_used_sessions_are_kept() {
     let mut state = CacheState::default();
     for number in 0..5 * SESSIONS_MAX {
         state.touch("busy");

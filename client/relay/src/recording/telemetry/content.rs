@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prompt_is_the_last_user_message_or_else_the_whole_input() {
+    fn prompt_is_last_user_message_or_whole_input() {
         let conversation = r#"[{"role":"user","parts":[{"type":"text","content":"first"}]},{"role":"assistant","content":"ok"},
             {"role":"user","parts":[{"type":"text","content":"refund"},{"type":"text","content":"order 7"}]}]"#;
         assert_eq!(user_text(conversation), "refund\norder 7");

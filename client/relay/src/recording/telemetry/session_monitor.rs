@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_watched_until_its_run_ends() {
+    fn session_is_watched_until_its_run_ends() {
         let mut watching = SessionMonitor::default();
         watching.note_message(PROCESS_A, 1_000, true);
         watching.note_event(&call(990), PROCESS_A, 1_000);
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_falls_silent_leaves_its_session_unwatched_also_over_a_restart() {
+    fn silent_process_leaves_session_unwatched() {
         let mut before = SessionMonitor::default();
         before.note_message(PROCESS_A, 1_000, true);
         before.note_event(&call(990), PROCESS_A, 1_000);
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn the_silence_of_a_process_that_gives_no_signs_means_nothing() {
+    fn silence_is_ignored_without_heartbeats() {
         let mut watching = SessionMonitor::default();
         watching.note_message(PROCESS_A, 1_000, false);
         watching.note_event(&call(990), PROCESS_A, 1_000);
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_session_is_told_of_less_and_less_and_then_is_over() {
+    fn idle_session_reports_back_off_then_end() {
         let mut watching = SessionMonitor::default();
         watching.note_event(&call(1_000), PROCESS_A, 1_000);
         let mut told = Vec::new();
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_takes_nothing_more_is_left_alone() {
+    fn closed_session_is_no_longer_monitored() {
         let mut watching = SessionMonitor::default();
         watching.note_message(PROCESS_A, 1_000, true);
         watching.note_event(&call(1_000), PROCESS_A, 1_000);

@@ -75,7 +75,7 @@ async fn status(method: &Method, path: &str) -> StatusCode {
 }
 
 #[tokio::test]
-async fn each_path_is_described_and_answers() {
+async fn every_route_is_documented_and_responds() {
     let contract = contract();
     assert_eq!(
         keys(&contract["paths"]),
@@ -108,7 +108,7 @@ async fn each_path_is_described_and_answers() {
 }
 
 #[test]
-fn each_member_and_word_is_described() {
+fn every_field_and_enum_value_is_documented() {
     let other = r#"{"?": 1}"#;
     assert_eq!(taken::<AuthorizationRequest>(other), described("Question"));
     assert_eq!(taken::<OutcomeReport>(other), described("Outcome"));
@@ -157,7 +157,7 @@ fn each_member_and_word_is_described() {
 }
 
 #[test]
-fn each_cause_of_a_problem_is_described() {
+fn every_problem_cause_is_documented() {
     let described = &contract()["components"]["schemas"]["Health"]["properties"]["problems"]["items"]
         ["properties"]["cause"]["enum"];
     assert_eq!(
@@ -167,7 +167,7 @@ fn each_cause_of_a_problem_is_described() {
 }
 
 #[test]
-fn what_is_described_of_an_event_is_none_of_its_body() {
+fn documented_event_fields_are_not_in_body() {
     let whole = json!({
         "id": "e", "session": "s", "parent_session": "p", "agent": "a", "subject": "u", "observed": "2026-03-02T12:00:00Z", "payloads": [],
         "prompt": "p", "arguments": {}, "result": "r", "purpose": "p", "credential": "c", "definition": {},

@@ -23,7 +23,7 @@ async fn texts(memory: &SessionMemory, tree: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_newest_record_and_all_texts_survive_a_restart() {
+async fn newest_record_and_texts_survive_restart() {
     let (directory, of) = (tempfile::tempdir().unwrap(), scope("dana", "s"));
     let memory = SessionMemory::open(directory.path(), 1 << 20).unwrap();
     for item in [
@@ -45,7 +45,7 @@ async fn the_newest_record_and_all_texts_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn an_erasure_takes_the_trees_of_its_subject_and_its_sessions_for_good() {
+async fn erasure_removes_session_trees_permanently() {
     let directory = tempfile::tempdir().unwrap();
     let memory = SessionMemory::open(directory.path(), 1 << 20).unwrap();
     for (tree, subject) in [("a", "dana"), ("b", "lee"), ("c", "kim")] {
@@ -79,7 +79,7 @@ async fn an_erasure_takes_the_trees_of_its_subject_and_its_sessions_for_good() {
 }
 
 #[tokio::test]
-async fn the_bounds_hold_and_a_loss_of_written_text_is_reported() {
+async fn limits_hold_and_lost_text_is_reported() {
     let (directory, of) = (tempfile::tempdir().unwrap(), scope("dana", "s"));
     let memory = SessionMemory::open(directory.path(), 3 << 20).unwrap();
     let written = |bytes: usize| {

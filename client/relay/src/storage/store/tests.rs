@@ -34,7 +34,7 @@ fn positions(records: &RelayStore, after: u64) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn what_was_taken_is_there_after_a_restart_until_the_ledger_has_it() {
+async fn events_survive_restart_until_delivered() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("records.redb");
     let records = RelayStore::open(&path, 1_000, gaps()).unwrap();
@@ -93,7 +93,7 @@ async fn what_was_taken_is_there_after_a_restart_until_the_ledger_has_it() {
 }
 
 #[tokio::test]
-async fn a_damaged_record_is_an_error_and_not_an_absent_one() {
+async fn damaged_record_is_an_error_not_absent() {
     let directory = tempfile::tempdir().unwrap();
     let store = RelayStore::open(&directory.path().join("records.redb"), 1_000, gaps()).unwrap();
     store
@@ -118,7 +118,7 @@ fn unreadable_free_space_is_a_disk_error() {
 }
 
 #[test]
-fn an_ended_writer_is_a_disk_error() {
+fn ended_writer_is_a_disk_error() {
     let directory = tempfile::tempdir().unwrap();
     let mut records =
         RelayStore::open(&directory.path().join("records.redb"), 1_000, gaps()).unwrap();
@@ -128,7 +128,7 @@ fn an_ended_writer_is_a_disk_error() {
 }
 
 #[tokio::test]
-async fn a_full_queue_says_so_until_it_is_delivered() {
+async fn queue_reports_full_until_delivered() {
     let directory = tempfile::tempdir().unwrap();
     let records = RelayStore::open(&directory.path().join("records.redb"), 50, gaps()).unwrap();
     records.write(vec![event(&"x".repeat(30))]).await.unwrap();
@@ -144,7 +144,7 @@ async fn a_full_queue_says_so_until_it_is_delivered() {
 }
 
 #[tokio::test]
-async fn an_event_whose_id_arrives_twice_at_the_same_time_is_queued_once() {
+async fn concurrent_duplicate_is_queued_once() {
     let directory = tempfile::tempdir().unwrap();
     let records = RelayStore::open(&directory.path().join("records.redb"), 1_000, gaps()).unwrap();
     let once = || WriteOp::EventOnce {
@@ -242,7 +242,7 @@ fn queue(store: &RelayStore) -> Vec<Option<String>> {
 }
 
 #[tokio::test]
-async fn a_damaged_event_gives_way_to_a_report_of_its_loss() {
+async fn damaged_event_becomes_a_loss_report() {
     let file = filled_file().await;
     for lost in [17, QUEUED - 1] {
         let (_directory, store) = open_flipped(&file, find(&file, &text(lost)));
@@ -265,7 +265,7 @@ async fn a_damaged_event_gives_way_to_a_report_of_its_loss() {
 }
 
 #[tokio::test]
-async fn a_damaged_idempotency_record_costs_no_event() {
+async fn damaged_idempotency_record_costs_no_event() {
     let file = filled_file().await;
     let (_directory, store) = open_flipped(&file, find(&file, "the answer"));
     let store = store.unwrap();
@@ -286,7 +286,7 @@ async fn a_damaged_idempotency_record_costs_no_event() {
 }
 
 #[tokio::test]
-async fn damage_to_the_structure_of_a_page_changes_no_event_and_hides_no_loss() {
+async fn page_damage_alters_no_event_hides_no_loss() {
     let file = filled_file().await;
     let first_event = find(&file, "event-00");
 

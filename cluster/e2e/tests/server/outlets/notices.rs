@@ -19,7 +19,7 @@ forbid(principal, action == Action::"resource_delete", resource);
 "#;
 
 #[tokio::test]
-async fn a_webhook_names_approvals_and_findings_and_its_command_answers() {
+async fn webhook_notifies_and_its_command_approves() {
     let world = found(1, "").await;
     let receiver = Receiver::start(world.plan(), |_, _| Reply::status(200)).await;
     let rules = v1::ActivateRules {

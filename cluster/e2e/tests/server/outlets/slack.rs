@@ -81,7 +81,7 @@ fn files_with_the_secret(directory: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn an_approval_a_finding_and_a_containment_are_a_sentence_and_one_link() {
+async fn messages_are_one_sentence_and_one_link() {
     let (world, receiver) = with_slack(|_| Reply::status(200)).await;
     let (rules, engine) = (notices::RULES.to_owned(), ENGINE.to_owned());
     let rules = v1::ActivateRules {
@@ -163,7 +163,7 @@ async fn an_approval_a_finding_and_a_containment_are_a_sentence_and_one_link() {
 }
 
 #[tokio::test]
-async fn the_address_is_in_no_entry_and_no_node_log_whatever_fails() {
+async fn slack_url_never_appears_in_entries_or_logs() {
     let (world, receiver) = with_slack(|earlier| {
         [Reply::HangUp, Reply::status(500)]
             .get(earlier)

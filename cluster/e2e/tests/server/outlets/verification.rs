@@ -12,7 +12,7 @@ use super::{
 };
 
 #[tokio::test]
-async fn an_operator_has_a_stream_verified_and_the_receiver_finds_the_state_in_a_signed_event() {
+async fn verification_sends_state_in_a_signed_event() {
     let world = found(3, "").await;
     let receiver = Receiver::start(world.plan(), |_, _| Reply::status(202)).await;
     register(
@@ -78,7 +78,7 @@ async fn an_operator_has_a_stream_verified_and_the_receiver_finds_the_state_in_a
 }
 
 #[tokio::test]
-async fn a_verification_waits_for_a_receiver_that_is_down_and_delays_nobody_else() {
+async fn pending_verification_blocks_no_other_outlet() {
     let world = found(1, "").await;
     let receiver = Receiver::start(world.plan(), |_, _| Reply::status(202)).await;
     let unused = Port::any().unwrap();
@@ -139,7 +139,7 @@ async fn a_verification_waits_for_a_receiver_that_is_down_and_delays_nobody_else
 }
 
 #[tokio::test]
-async fn the_metadata_of_the_transmitter_names_only_what_is_served() {
+async fn metadata_names_only_served_endpoints() {
     let world = found(1, "").await;
     let metadata = proofline_cluster::http::get(
         world.plan(),

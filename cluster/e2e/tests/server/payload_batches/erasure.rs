@@ -33,7 +33,7 @@ fn ciphertext(world: &World, place: usize, upload: &PayloadUpload) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn every_kind_of_erasure_reaches_the_files_of_every_node_and_is_proven_in_evidence() {
+async fn erasures_reach_all_nodes_and_are_proven() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let mut drafts: Vec<_> = [

@@ -35,7 +35,7 @@ fn found(result: &Value) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_search_finds_content_counts_what_it_skipped_and_leaves_its_text_nowhere() {
+async fn search_counts_skips_and_never_stores_query() {
     let world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let outcome = v1::ActionOutcome {

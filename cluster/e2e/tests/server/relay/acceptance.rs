@@ -43,7 +43,7 @@ fn agents(relayed: &RelayFixture, out: &Path) -> Command {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_says_from_when_on_nobody_watched() {
+async fn report_shows_when_monitoring_stopped() {
     let mut relayed = RelayFixture::ruled(1, "silent_after_s = 5\n").await;
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(
@@ -150,7 +150,7 @@ async fn a_report_says_from_when_on_nobody_watched() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn agents_of_real_frameworks_are_recorded_by_their_exporter_alone() {
+async fn real_frameworks_are_recorded_by_exporter() {
     let relayed = RelayFixture::ruled(1, "").await;
     let out = relayed.relay.config.with_file_name("traces.jsonl");
     let mut command = agents(&relayed, &out);

@@ -87,7 +87,7 @@ async fn status_until(relayed: &RelayFixture, token: &str, is_so: impl Fn(u16, &
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_command_connects_each_agent_and_another_undoes_it() {
+async fn every_agent_connects_and_disconnects() {
     let relayed =
         RelayFixture::with_one_node("tools = [\"claude-code\", \"codex\", \"gemini-cli\"]").await;
     let (user, config) = (
@@ -176,7 +176,7 @@ async fn one_command_connects_each_agent_and_another_undoes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_that_others_manage_takes_the_printed_caller_without_a_restart() {
+async fn managed_relay_adds_caller_without_restart() {
     let mut relayed = RelayFixture::ruled(1, "").await;
     let user = User::new((
         "PROOFLINE_RELAY",

@@ -209,7 +209,7 @@ async fn go_offline(relayed: &mut RelayFixture) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spawn_that_only_the_offline_relay_has_seen_counts() {
+async fn spawn_seen_only_by_offline_relay_counts() {
     let mut relayed = RelayFixture::with_one_node("when_away = [\"search\"]").await;
     relayed
         .world
@@ -246,7 +246,7 @@ async fn a_spawn_that_only_the_offline_relay_has_seen_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ledger_cli_console_and_offline_relay_agree_on_random_forests() {
+async fn all_components_agree_on_random_forests() {
     let seed: u64 = std::env::var("PROOFLINE_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("seed {seed}");
     let mut random = Random(

@@ -83,7 +83,7 @@ fn recover(relay: &PlannedRelay) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
+async fn old_copy_is_refused_until_recovered() {
     let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(
         relayed
@@ -208,7 +208,7 @@ async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
+async fn exactly_one_racing_clone_continues() {
     let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(
         relayed
@@ -268,7 +268,7 @@ async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_is_refused_when_the_original_has_only_reported_an_outcome_since() {
+async fn later_outcome_alone_makes_a_copy_stale() {
     let relayed = RelayFixture::with_one_node("").await;
     assert_eq!(
         relayed
@@ -303,7 +303,7 @@ async fn a_copy_is_refused_when_the_original_has_only_reported_an_outcome_since(
 
 /// An operator empties a directory once nothing waits in it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_acknowledged_outcome_counts_as_waiting_until_the_log_has_it() {
+async fn outcome_counts_as_pending_until_logged() {
     let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     relayed.delivered().await;
@@ -339,7 +339,7 @@ async fn an_acknowledged_outcome_counts_as_waiting_until_the_log_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_was_copied_before_its_first_contact_with_the_ledger_is_sent_once() {
+async fn queue_copied_before_first_use_is_sent_once() {
     let mut relayed = RelayFixture::with_one_node("").await;
     assert_eq!(
         relayed
@@ -373,7 +373,7 @@ async fn a_queue_that_was_copied_before_its_first_contact_with_the_ledger_is_sen
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
+async fn request_lane_conflict_makes_copies_stale() {
     let relayed = RelayFixture::with_one_node("lanes = 1").await;
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     assert_eq!(
@@ -431,7 +431,7 @@ async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_relays_that_overlap_report_on_an_intent_once() {
+async fn overlapping_relays_report_an_intent_once() {
     let relayed = RelayFixture::with_one_node("lanes = 1").await;
     for id in ["same", "given-up", "reported-late"] {
         assert_eq!(relayed.ask(id, "search").await.1["go"], true);

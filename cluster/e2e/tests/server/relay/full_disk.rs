@@ -73,7 +73,7 @@ fn large_events() -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn a_full_disk_stops_new_work_until_it_is_freed() {
+async fn full_disk_stops_new_work_until_it_is_freed() {
     let small = OnSmallDisk::new().await;
     let relayed = &small.relayed;
     let ids: Vec<_> = (0..40).map(|number| format!("call-{number}")).collect();
@@ -148,7 +148,7 @@ async fn a_full_disk_stops_new_work_until_it_is_freed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
-async fn a_queue_that_filled_the_disk_itself_is_delivered_and_gives_the_space_back() {
+async fn queue_that_filled_disk_drains_and_frees_it() {
     let mut small = OnSmallDisk::new().await;
     small.fill_until(8 * 1_024);
     let (relayed, mut taken) = (&mut small.relayed, vec!["before".to_owned()]);

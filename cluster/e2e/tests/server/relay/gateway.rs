@@ -48,7 +48,7 @@ fn waiting(relayed: &RelayFixture) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_runs_what_is_allowed_once_and_what_is_approved_once() {
+async fn allowed_and_approved_calls_run_once() {
     let relayed = RelayFixture::ruled(1, "").await;
     let ran = relayed.relay.config.with_file_name("ran");
     let process = gateway(&relayed, &ran, &["search", "drop", "refund", "refund"]);

@@ -77,7 +77,7 @@ fn approval(said: &Said) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hook_asks_before_a_call_and_reports_after_it() {
+async fn hook_authorizes_before_and_reports_after() {
     let relayed = RelayFixture::ruled(1, "").await;
     for _ in 0..2 {
         let said = hook(&relayed, "codex", &codex("PreToolUse", "search", "call-1"));
@@ -137,7 +137,7 @@ async fn a_hook_asks_before_a_call_and_reports_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_was_approved_runs_when_the_agent_tries_again() {
+async fn approved_call_runs_on_retry() {
     let relayed = RelayFixture::ruled(1, "").await;
     let attempt = |call: &str| hook(&relayed, "codex", &codex("PreToolUse", "refund", call));
     let asked = approval(&attempt("call-1"));
@@ -171,7 +171,7 @@ async fn a_call_that_was_approved_runs_when_the_agent_tries_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn claude_code_asks_by_http_and_its_sub_agents_have_sessions_of_their_own() {
+async fn http_hooks_give_sub_agents_own_sessions() {
     let relayed = RelayFixture::ruled(1, "").await;
     let token = std::fs::read_to_string(&relayed.relay.token).unwrap();
     let path = format!("/hooks/{}/claude-code", token.trim());
@@ -205,7 +205,7 @@ async fn claude_code_asks_by_http_and_its_sub_agents_have_sessions_of_their_own(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_approval() {
+async fn call_seen_three_ways_needs_one_approval() {
     let mut relayed = RelayFixture::ruled(1, "").await;
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(

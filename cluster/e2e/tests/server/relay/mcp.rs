@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_denied_tool_never_reaches_a_server_over_its_standard_streams() {
+async fn denied_tool_never_reaches_a_stdio_server() {
     let relayed = RelayFixture::ruled(1, "").await;
     let ran = relayed.relay.config.with_file_name("ran");
     let server = in_checkout("cluster/e2e/tests/server/relay/mcp_server.py");
@@ -98,7 +98,7 @@ async fn a_denied_tool_never_reaches_a_server_over_its_standard_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_stdio_proxy_answers_under_the_requests_id_and_leaves_no_server_behind() {
+async fn stdio_proxy_keeps_ids_and_stops_its_server() {
     let relayed = RelayFixture::with_one_node("").await;
     for signal in ["-TERM", "-KILL"] {
         let mut command = program("proofline-relay");

@@ -114,7 +114,7 @@ async fn start_behind(relayed: &mut RelayFixture, web_proxy: &std::net::TcpListe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removed_access_ends_whatever_else_is_wrong() {
+async fn removed_caller_loses_access_despite_errors() {
     let mut relayed = RelayFixture::with_one_node("").await;
     let path = relayed.relay.config.clone();
     let token_file = path.with_file_name("leaver.token");

@@ -56,7 +56,7 @@ fn event(relayed: &RelayFixture, arguments: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_call_that_ran_is_recorded_once() {
+async fn stopped_call_that_ran_is_recorded_once() {
     let mut relayed = ruled().await;
     assert_eq!(
         ask(&relayed, "held", "run-1", "refund").await["verdict"],

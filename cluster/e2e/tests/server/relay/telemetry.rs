@@ -10,7 +10,7 @@ use serde_json::json;
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_waits_for_its_agent_over_a_crash_and_is_recorded_once() {
+async fn call_awaiting_its_agent_survives_a_crash() {
     let mut relayed = RelayFixture::ruled(1, "").await;
     let call = [
         ("gen_ai.operation.name", "execute_tool"),

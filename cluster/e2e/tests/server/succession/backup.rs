@@ -12,7 +12,7 @@ use proofline_proto::logs;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_backup_is_refused_by_a_restore_and_repaired_by_the_next_run() {
+async fn damaged_backup_is_refused_then_repaired() {
     let mut world = World::start(1, Tls::Mutual).await;
     let mut gateway = collector(&world, &signer(&world, "gateway").await);
     gateway.append(events("s", 1)).await.unwrap();

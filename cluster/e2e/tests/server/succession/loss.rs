@@ -53,7 +53,7 @@ async fn with_a_lagging_survivor() -> World {
 }
 
 #[tokio::test]
-async fn a_recovery_needs_the_newest_survivor_the_newest_registrars_and_a_new_root() {
+async fn recovery_needs_newest_state_and_a_new_root() {
     let mut world = with_a_lagging_survivor().await;
     let plan =
         |more: &str| world.recover(&format!("plan --config node-3.toml --reason fire {more}"));

@@ -17,7 +17,7 @@ use proofline_witness::Witness;
 use tokio::net::TcpListener;
 
 #[tokio::test]
-async fn payloads_stay_when_their_log_moves_away_and_an_erasure_reaches_them() {
+async fn archived_log_payloads_stay_and_are_erasable() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     let early = commit(&world, &mut gateway, b"uploaded before the end", &[0, 1, 2]).await;
@@ -102,7 +102,7 @@ async fn payloads_stay_when_their_log_moves_away_and_an_erasure_reaches_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_ends_only_when_its_witness_knows_the_new_key() {
+async fn log_ends_only_if_witness_knows_new_key() {
     let mut world = World::start(1, Tls::Off).await;
     let (key, name, root) = (
         SigningKey::from_bytes(&[2; 32]),

@@ -20,7 +20,7 @@ const PROVEN_WRONG: i32 = 3;
 const UNDECIDED: i32 = 4;
 
 #[tokio::test]
-async fn the_oldest_checkpoint_checks_the_newest_evidence_and_old_keys_forge_nothing() {
+async fn oldest_checkpoint_works_old_keys_cannot_forge() {
     let mut world = World::start(3, Tls::Mutual).await;
     let (first, signer) = (policy(&world), signer(&world, "gateway").await);
     collector(&world, &signer)

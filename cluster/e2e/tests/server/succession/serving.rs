@@ -84,7 +84,7 @@ async fn with_moved_logs() -> World {
 }
 
 #[tokio::test]
-async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records() {
+async fn archive_readers_are_authorized_and_logged() {
     let world = with_moved_logs().await;
     assert!(
         serve(&world, 0, "directory = 'node-1'")
@@ -133,7 +133,7 @@ async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records(
 }
 
 #[tokio::test]
-async fn evidence_from_tiles_says_that_signatures_are_missing() {
+async fn tile_evidence_reports_missing_signatures() {
     let world = with_moved_logs().await;
     let from_tiles = async |log| {
         serve(
@@ -157,7 +157,7 @@ async fn evidence_from_tiles_says_that_signatures_are_missing() {
 }
 
 #[tokio::test]
-async fn readers_find_a_server_that_runs_from_a_backup_and_get_the_signatures() {
+async fn readers_get_signatures_from_backup_server() {
     let world = with_moved_logs().await;
     expect(
         &world.typed("auditor", "cluster status"),

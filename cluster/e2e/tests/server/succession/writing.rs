@@ -18,7 +18,7 @@ use tokio::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_registrars_end_a_log_one_after_the_other() {
+async fn two_registrars_end_a_log_in_turn() {
     let world = World::start(3, Tls::Mutual).await;
     let (admin, alice) = (
         |line: &str| world.typed("admin", line),
@@ -76,7 +76,7 @@ async fn two_registrars_end_a_log_one_after_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_comes_back_from_a_successor_that_one_node_invented() {
+async fn collector_recovers_from_a_forged_successor() {
     // Another ledger of the same name plays the node that lies.
     let (world, liar) = (World::start(2, Tls::Off).await, Kit::without_tls());
     let signer = signer(&world, "gateway").await;
@@ -278,7 +278,7 @@ impl Site<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_gets_a_new_peer_root_and_grows_back_to_three() {
+async fn survivor_regrows_under_a_new_peer_root() {
     let root = tempfile::tempdir().unwrap();
     let (site, ports) = (
         Site(root.path()),
@@ -378,7 +378,7 @@ async fn serve_the_first_log(site: &Site<'_>, ports: &Plan) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_machines_restore_a_backup_without_any_key_of_the_old_ones() {
+async fn backup_restores_without_old_node_keys() {
     let root = tempfile::tempdir().unwrap();
     let (site, ports) = (
         Site(root.path()),

@@ -65,7 +65,7 @@ fn initiator(ledger: &Ledger, session: &str) -> String {
 }
 
 #[tokio::test]
-async fn append_filters_unless_it_is_told_not_to() {
+async fn append_filters_by_default() {
     let ledger = Ledger::start();
     let access = |case: &Value| {
         event(
@@ -106,7 +106,7 @@ async fn propose_filters_and_keys_its_digest() {
 }
 
 #[tokio::test]
-async fn the_trace_importer_filters_redacts_and_writes_what_its_dry_run_shows() {
+async fn importer_filters_redacts_and_matches_dry_run() {
     let ledger = Ledger::start();
     ledger.write("map.toml", MAP);
     let lines = (1..).zip(cases()).map(|(number, case)| {
@@ -151,7 +151,7 @@ async fn the_trace_importer_filters_redacts_and_writes_what_its_dry_run_shows() 
 }
 
 #[tokio::test]
-async fn propose_and_the_importer_key_the_digest_of_operands() {
+async fn propose_and_importer_key_operand_digests() {
     let ledger = Ledger::start();
     let arguments = json!({ "command": "cargo publish --token madeup-token" });
     ledger.write("arguments.json", arguments.to_string());
@@ -195,7 +195,7 @@ async fn propose_and_the_importer_key_the_digest_of_operands() {
 }
 
 #[tokio::test]
-async fn the_ocsf_importer_filters() {
+async fn ocsf_importer_filters() {
     let ledger = Ledger::start();
     let record = |(number, case): (u64, Value)| {
         let actor = json!({ "user": { "email_addr": DANA }, "session": { "uid": DANA }, "app_uid": "coder" });
@@ -218,7 +218,7 @@ async fn the_ocsf_importer_filters() {
 }
 
 #[test]
-fn a_running_session_keeps_its_names_and_its_owner() {
+fn running_session_keeps_its_names_and_its_owner() {
     let ledger = Ledger::start();
     ledger.activate("deny", "context.foreign_owner");
     let read = |session: &str, owner: &str| {
@@ -256,7 +256,7 @@ fn a_running_session_keeps_its_names_and_its_owner() {
 }
 
 #[test]
-fn a_session_of_an_earlier_import_keeps_its_pseudonym() {
+fn reimported_session_keeps_its_pseudonym() {
     let ledger = Ledger::start();
     let earlier = proofline_traces::Pseudonyms::Keyed(Box::new([7; 32])).subject(ISSUER, DANA);
     ledger.sh(&format!(

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{DANA, ISSUER, Ledger, call, event};
 
 #[tokio::test]
-async fn an_address_is_found_and_erased_under_every_key() {
+async fn address_is_found_and_erased_under_every_key() {
     let ledger = Ledger::start();
     let prompt = |session: &str| {
         ledger.append_with(
@@ -56,7 +56,7 @@ async fn an_address_is_found_and_erased_under_every_key() {
 }
 
 #[tokio::test]
-async fn containments_holds_purposes_and_owners_take_the_address() {
+async fn operator_commands_accept_the_address() {
     let ledger = Ledger::start();
     ledger.activate("deny", "!context.resources_in_purpose");
     let read = |session: &str, credential: &str, mailbox: &str| {
@@ -99,7 +99,7 @@ async fn containments_holds_purposes_and_owners_take_the_address() {
 }
 
 #[tokio::test]
-async fn without_a_key_only_what_the_log_has_in_clear_is_found() {
+async fn without_a_key_only_cleartext_is_found() {
     let ledger = Ledger::start();
     let lineage = format!("proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --format csv");
     assert!(
@@ -125,7 +125,7 @@ async fn without_a_key_only_what_the_log_has_in_clear_is_found() {
 }
 
 #[test]
-fn nobody_approves_their_own_call_under_either_spelling() {
+fn self_approval_fails_under_either_spelling() {
     let ledger = Ledger::start();
     ledger.activate("require_approval", r#"context.tool == "pay""#);
     let ask = |session: &str, subject: &str, options: &str| {

@@ -69,7 +69,7 @@ fn assert_in_order(text: &str, parts: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_session_shows_its_content_in_order_as_one_recorded_access() {
+async fn content_is_shown_in_order_as_one_access() {
     let ledger = Ledger::start();
     record(&ledger);
     let mut dropped = call("run", "00u1", "Write");
@@ -99,7 +99,7 @@ async fn a_session_shows_its_content_in_order_as_one_recorded_access() {
 }
 
 #[tokio::test]
-async fn without_the_role_a_session_is_shown_without_content_and_without_an_error() {
+async fn session_omits_content_without_the_role() {
     let ledger = Ledger::start();
     let [own, _] = record(&ledger);
     ledger.0.plan().add_client("responder").unwrap();
@@ -122,7 +122,7 @@ async fn without_the_role_a_session_is_shown_without_content_and_without_an_erro
 }
 
 #[test]
-fn a_sub_agents_call_leads_to_the_prompt_that_it_names_and_its_approver_sees_what_is_missing() {
+fn approver_sees_prompt_and_truncation_notice() {
     let ledger = Ledger::start();
     ledger.activate("require_approval", "context.depth > 0");
     let [_, below] = record(&ledger);
@@ -155,7 +155,7 @@ fn a_sub_agents_call_leads_to_the_prompt_that_it_names_and_its_approver_sees_wha
 }
 
 #[test]
-fn the_report_shows_content_only_of_a_file_that_has_it() {
+fn report_shows_content_only_if_file_has_it() {
     let ledger = Ledger::start();
     record(&ledger);
     let report = |option: &str| {

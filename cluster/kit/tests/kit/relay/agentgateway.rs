@@ -95,7 +95,7 @@ async fn check(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn agentgateway_asks_before_a_call_and_tells_of_its_result() {
+async fn agentgateway_authorizes_and_reports_calls() {
     const BEFORE: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckRequest";
     const AFTER: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckResponse";
     let relayed = RelayFixture::ruled("");

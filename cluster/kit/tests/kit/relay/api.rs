@@ -12,7 +12,7 @@ use tokio::{
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_not_ask_is_turned_away_and_hears_why() {
+async fn unauthorized_caller_is_refused_with_reason() {
     let relayed = RelayFixture::ruled("");
     let question = json!({ "session": "run-3", "tool": "search" });
     let cases = [
@@ -73,7 +73,7 @@ async fn who_may_not_ask_is_turned_away_and_hears_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_speaks_for_its_own_agents_and_questions_only() {
+async fn caller_is_limited_to_own_agents_and_requests() {
     let mut relayed = RelayFixture::ruled("");
     let token = relayed.relay.config.with_file_name("other.token");
     fs::write(&token, "another-callers-token").unwrap();
@@ -130,7 +130,7 @@ async fn a_caller_speaks_for_its_own_agents_and_questions_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn questions_approvals_and_outcomes_go_on_in_a_successor() {
+async fn authorization_continues_in_a_successor() {
     let mut relayed = RelayFixture::ruled("");
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);
     let (_, waiting) = relayed.ask("r", "refund").await;

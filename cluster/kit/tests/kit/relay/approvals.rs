@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_binds_the_digest_and_never_covers_incomplete_arguments() {
+async fn approval_binds_digest_of_complete_arguments() {
     let kit = Kit::start();
     kit.activate(&["coding-agents", &kit.write("rules.cedar", RULES)]);
     let relayed = RelayFixture::beside(

@@ -43,7 +43,7 @@ fn shell(command: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operands_stay_out_of_the_log_and_still_bound_an_approval() {
+async fn operands_are_unlogged_but_bind_an_approval() {
     let mut relayed = RelayFixture::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
     let publish = |token: &str| format!("cargo publish --token madeup-{token}");
     let ask = |session: &str, token: &str| json!({ "session": session, "tool": "Bash", "arguments": { "command": publish(token) }, "cwd": PROJECT });
@@ -131,7 +131,7 @@ async fn operands_stay_out_of_the_log_and_still_bound_an_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn skills_other_editors_and_other_directories_are_guarded() {
+async fn skills_editors_and_directories_are_guarded() {
     let relayed = RelayFixture::with_rules(&["coding-agents"], "");
 
     let denial = hook(

@@ -144,7 +144,7 @@ fn cause(entry: &LoggedEvent) -> &[u8] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_level_stores_what_it_says() {
+async fn each_level_stores_its_own_content() {
     let mut relayed = RelayFixture::ruled("content = \"none\"");
     let arguments = |tool: &str| format!("{{\"to\":\"{tool}\"}}");
     let (unstored, prompt, result) = (
@@ -200,7 +200,7 @@ async fn each_level_stores_what_it_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_prompt_is_recorded_once_and_its_calls_name_it_also_after_a_restart() {
+async fn prompt_is_recorded_once_across_restarts() {
     let mut relayed = RelayFixture::without_rules(ALL);
     let request = |session: &str, prompt: Option<&str>| {
         let parent = if session == "main" { "" } else { "main" };
@@ -239,7 +239,7 @@ async fn a_prompt_is_recorded_once_and_its_calls_name_it_also_after_a_restart() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reported_events_and_telemetry_store_their_content() {
+async fn events_and_telemetry_store_their_content() {
     let relayed = RelayFixture::without_rules(ALL);
     let events = json!([
         { "session": "s", "intent_declared": {}, "prompt": "Look it up" },
@@ -298,7 +298,7 @@ async fn reported_events_and_telemetry_store_their_content() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_shows_redacted_arguments_and_binds_the_exact_ones() {
+async fn approval_shows_redacted_binds_exact_arguments() {
     let relayed = RelayFixture::ruled("");
     let command = |password: &str| json!({ "command": format!("mysql -u root -p{password} shop") });
     let ask = async |password: &str| {
@@ -353,7 +353,7 @@ async fn one_call_that_two_relays_see_counts_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn private_values_stay_out_of_the_log_and_every_call_gets_a_verdict() {
+async fn private_values_are_unlogged_calls_decided() {
     let map = tempfile::NamedTempFile::new().unwrap();
     let lookup = "[tool.lookup]\n\
                   verb = \"resource_read\"\n\
@@ -410,7 +410,7 @@ async fn private_values_stay_out_of_the_log_and_every_call_gets_a_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_content_is_cut_and_marked_and_its_event_is_recorded() {
+async fn long_content_is_cut_marked_and_recorded() {
     let relayed = RelayFixture::ruled(ALL);
     let long = "ü".repeat(1 << 20);
     relayed

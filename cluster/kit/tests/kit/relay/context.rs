@@ -48,7 +48,7 @@ fn rules(answer: &Value) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_context_is_set_once_and_every_answer_follows_it() {
+async fn session_context_applies_to_every_request() {
     let mut relayed = declared();
     let none = Value::Null;
     let context = json!({ "subject": "dana@acme.example", "purpose": "invoices", "credential": "tok-1", "prompt": "Sum up the invoices." });
@@ -121,7 +121,7 @@ async fn the_context_is_set_once_and_every_answer_follows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_can_be_limited_to_some_purposes_or_given_one() {
+async fn caller_purposes_can_be_limited_or_assigned() {
     let mut relayed = declared();
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     let ask = async |relayed: &RelayFixture, request: Value| {
@@ -184,7 +184,7 @@ async fn a_caller_can_be_limited_to_some_purposes_or_given_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proposed_purpose_has_room_for_the_period_and_its_command_declares_it() {
+async fn proposed_purpose_is_declared_and_enforced() {
     let (relayed, none) = (office(""), Value::Null);
     let pay = |session: &str, amount: u32| json!({ "session": session, "tool": "pay", "arguments": { "amount": amount } });
     relayed.run(pay("s", 20), &none).await;

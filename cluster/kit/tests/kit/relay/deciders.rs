@@ -26,7 +26,7 @@ fn assert_line(text: &str, parts: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_names_its_approver_everywhere() {
+async fn approval_names_its_approver_everywhere() {
     let relayed = office("");
     let pay =
         |amount: u32| json!({ "session": "s", "tool": "pay", "arguments": { "amount": amount } });
@@ -105,7 +105,7 @@ async fn an_approval_names_its_approver_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_containment_and_its_release_name_their_signers() {
+async fn containment_and_release_name_their_signers() {
     let relayed = office("");
     relayed.kit.sign(
         "rita",

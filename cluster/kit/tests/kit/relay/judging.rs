@@ -43,7 +43,7 @@ async fn hook(relayed: &RelayFixture, agent: &str, mut input: Value) -> Option<S
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reported_accidents_are_stopped_and_ordinary_work_is_not() {
+async fn known_accidents_stop_ordinary_work_runs() {
     let relayed = guarded(&["proofline", "coding-agents"]);
     let mut wrong = Vec::new();
     for (number, case) in lines("commands.jsonl").iter().enumerate() {
@@ -76,7 +76,7 @@ async fn reported_accidents_are_stopped_and_ordinary_work_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_map_cannot_read_does_not_run_under_rules_that_do_not_know_of_it() {
+async fn unreadable_arguments_fail_closed() {
     let relayed = guarded(&["coding-agents", recording("inputs.cedar").to_str().unwrap()]);
     for (number, case) in lines("inputs.jsonl").iter().enumerate() {
         let session = format!("case-{number}");
@@ -111,7 +111,7 @@ async fn what_a_map_cannot_read_does_not_run_under_rules_that_do_not_know_of_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_project_is_fixed_at_the_first_call_and_sub_agents_inherit_it() {
+async fn project_is_fixed_at_first_call_and_inherited() {
     let mut relayed = guarded(&["coding-agents"]);
     let remove = |cwd: &str, agent: &str| json!({ "session_id": "s", "agent_id": agent, "cwd": cwd, "tool_name": "Bash", "tool_input": { "command": "rm -rf data" } });
     assert_eq!(
@@ -142,7 +142,7 @@ async fn the_project_is_fixed_at_the_first_call_and_sub_agents_inherit_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_agents_relative_paths_and_searches_are_stopped() {
+async fn relative_paths_and_searches_are_stopped() {
     let relayed = guarded(&["coding-agents"]);
     for name in [
         "codex-relative-path",
@@ -174,7 +174,7 @@ async fn real_agents_relative_paths_and_searches_are_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_model_reads_what_to_do_instead_and_the_approver_what_is_opened() {
+async fn model_gets_advice_and_approver_gets_scope() {
     let relayed = guarded(&["proofline", "coding-agents"]);
     let shell = |command: &str| json!({ "session_id": "s", "cwd": "/home/dana/shop", "tool_name": "Bash", "tool_input": { "command": command } });
     let both = || shell("git push origin topic && git push --force origin main");
@@ -217,7 +217,7 @@ async fn the_model_reads_what_to_do_instead_and_the_approver_what_is_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_answer_is_complete_about_resources_that_were_cut() {
+async fn cut_resources_make_answers_incomplete() {
     let relayed = guarded(&["proofline"]);
     let files: Vec<_> = (100..200).map(|number| format!("f{number}")).collect();
     let arguments = json!({ "command": format!("tee {}", files.join(" ")) });

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
+async fn oversized_event_is_refused_report_is_cut() {
     let relayed = RelayFixture::without_rules("agent_within_s = 0");
     let long = json!({ "session": "long-1", "annotation": { "key": "note", "value": "x".repeat(61_000) } });
     let (status, refused) = relayed
@@ -120,7 +120,7 @@ async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_many_values_are_refused_in_a_call_and_cut_from_a_result() {
+async fn excess_values_refuse_call_but_cut_result() {
     let (relayed, many) = (RelayFixture::without_rules(""), json!(vec![1; 500_001]));
     let ask = async |id: &str, value: &serde_json::Value| {
         relayed
@@ -164,7 +164,7 @@ async fn too_many_values_are_refused_in_a_call_and_cut_from_a_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
+async fn backlog_is_delivered_up_to_the_quota() {
     let relayed = RelayFixture::beside(
         Kit::start(),
         RelaySettings {
@@ -200,7 +200,7 @@ async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_result_beyond_the_limit_of_a_request_does_not_lose_its_outcome() {
+async fn oversized_result_keeps_its_outcome() {
     let relayed = RelayFixture::without_rules("tools = [\"claude-code\"]");
     let padding = "x".repeat(25 << 20);
     let hook = async |moment: &str, member: &str, value: &str| {

@@ -197,7 +197,7 @@ async fn every_form_of_a_result_counts_as_a_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stateless_session_is_a_trace_or_a_busy_stretch_of_one_person_across_servers() {
+async fn stateless_calls_group_by_trace_or_activity() {
     let mut proxied = Proxied::found().await;
     let traced = outside_cases("conversations").into_iter().map(|case| {
         (
@@ -244,7 +244,7 @@ async fn a_stateless_session_is_a_trace_or_a_busy_stretch_of_one_person_across_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn further_rounds_run_on_one_approval_with_the_same_arguments_and_each_state_once() {
+async fn multi_round_call_needs_one_approval() {
     let proxied = Proxied::found().await;
     let (session, case) = (
         "Proofline-Session: s\r\n",
@@ -353,7 +353,7 @@ async fn further_rounds_run_on_one_approval_with_the_same_arguments_and_each_sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_redirect_is_followed_and_oauth_is_explained() {
+async fn redirect_is_followed_and_oauth_is_explained() {
     let proxied = Proxied::found().await;
     proxied
         .call("moved", "", json!({ "name": "note" }), DONE)

@@ -78,7 +78,7 @@ async fn read_until(stream: &mut TcpStream, expected: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_over_http_stream_through_and_a_denied_tool_is_answered_by_the_proxy() {
+async fn http_proxy_streams_and_answers_denials() {
     let mut relayed = RelayFixture::ruled("");
     let served = ServerState::default();
     let url = serve(served.clone()).await;

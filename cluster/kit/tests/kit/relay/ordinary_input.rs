@@ -10,7 +10,7 @@ const NEVER_MATCHES: &str = "\u{feff}@id(\"typo\") @containment(\"deny\") @sever
     forbid(principal, action in Action::\"intent\", resource) when { context.environment == \"Production\" };\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_is_explained_without_being_recorded_and_mistakes_are_named() {
+async fn explain_records_nothing_and_reports_errors() {
     let relayed = RelayFixture::with_rules(&["coding-agents"], "tools = [\"claude-code\"]");
 
     let explain = |command: &str| {
@@ -78,7 +78,7 @@ async fn a_call_is_explained_without_being_recorded_and_mistakes_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn text_is_shown_as_written_and_errors_name_their_cause() {
+async fn text_is_verbatim_and_errors_name_the_cause() {
     let relayed = RelayFixture::without_rules("tools = [\"claude-code\"]\ncontent = \"all\"");
     let ask = async |session: &str| -> Value {
         let request = json!({ "session": session, "tool": "send_letter", "arguments": { "text": "คืนเงินลูกค้า" }, "timeout_ms": 30_000 });

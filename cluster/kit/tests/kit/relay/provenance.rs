@@ -35,7 +35,7 @@ async fn send(relayed: &RelayFixture, session: &str, to: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_untrusted_target_needs_approval_and_the_approver_sees_where_it_came_from() {
+async fn untrusted_target_needs_approval_shows_origin() {
     let mut relayed = office("");
     assert_eq!(
         send(&relayed, "earlier", "kim@mail.example").await["go"],
@@ -160,7 +160,7 @@ async fn no_note_and_no_sub_agent_launders_a_target() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_erased_vouches_for_nothing() {
+async fn erased_text_vouches_for_nothing() {
     let relayed = office("");
     read_inbox(&relayed, "s").await;
     assert!(relayed.metric("session_memory_bytes", "").await > 0);
@@ -191,7 +191,7 @@ async fn what_is_erased_vouches_for_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_without_memory_vouches_for_nothing() {
+async fn relay_without_memory_vouches_for_nothing() {
     let forgetful = office("memory_max_mib = 0");
     read_inbox(&forgetful, "s").await;
     assert_eq!(
@@ -201,7 +201,7 @@ async fn a_relay_without_memory_vouches_for_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_servers_annotations_give_taint_and_tier_without_a_map() {
+async fn annotations_set_taint_and_tier_without_a_map() {
     let relayed = RelayFixture::without_rules("");
     let rule = |id: &str, when: &str| {
         format!(

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_was_read_before_a_restart_still_judges_later_calls() {
+async fn read_record_still_applies_after_a_restart() {
     let map = in_checkout("client/rules/airline-tools.toml");
     let mut relayed = RelayFixture::with_rules(&["airline"], &format!("tools = [{map:?}]"));
     let call = |tool: &str, arguments: Value| json!({ "id": tool, "session": "s", "subject": "u7", "tool": tool, "arguments": arguments });

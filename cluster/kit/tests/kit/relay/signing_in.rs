@@ -44,7 +44,7 @@ fn configure(relay: &PlannedRelay, lines: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_step_up_is_cleared_by_the_person_and_only_over_the_identity_teams_relay() {
+async fn step_up_needs_the_user_and_identity_relay() {
     let kit = ruled();
     let key = SigningKey::from_bytes(&[7; 32]);
     let team = RelaySettings {

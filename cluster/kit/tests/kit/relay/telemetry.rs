@@ -8,7 +8,7 @@ use serde_json::json;
 use super::RelayFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sub_agent_has_the_session_of_its_hooks_and_a_foreign_agent_is_refused() {
+async fn sub_agent_joins_hook_session_foreign_refused() {
     let mut relayed = RelayFixture::ruled("agent_within_s = 1\n");
     let config = fs::read_to_string(&relayed.relay.config).unwrap();
     fs::write(

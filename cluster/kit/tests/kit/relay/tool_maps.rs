@@ -47,7 +47,7 @@ async fn wait_for_map(relayed: &RelayFixture, index: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_map_voids_no_approval_retry_or_outcome() {
+async fn map_change_voids_no_approval_retry_or_outcome() {
     let relayed = RelayFixture::without_rules("tools = [\"claude-code\", \"log:shop\"]");
     let (status, refused) = relayed.ask_within("early", "lookup", 3_000).await;
     assert!(
@@ -121,7 +121,7 @@ async fn a_change_of_map_voids_no_approval_retry_or_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_hundred_rules_and_all_maps_are_activated_and_cached() {
+async fn large_rule_set_and_maps_activate_and_cache() {
     let mut relayed =
         RelayFixture::without_rules("tools = [\"log:shop\"]\nwhen_away = [\"lookup\"]");
     let noise = |number: u32| blake3::hash(&number.to_be_bytes()).to_hex();

@@ -200,7 +200,7 @@ async fn three_logs_answer_exactly_as_one_would() {
 }
 
 #[tokio::test]
-async fn a_window_takes_only_the_logs_that_it_touches() {
+async fn window_reads_only_overlapping_logs() {
     let kit = ledger(true).await;
     kit.plan().add_client("tenant").unwrap();
     let grant = format!(

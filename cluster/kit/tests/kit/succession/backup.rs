@@ -131,7 +131,7 @@ impl BackupFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_file_is_repaired_to_the_same_bytes_after_any_damage() {
+async fn repair_restores_identical_bytes() {
     let fixture = BackupFixture::of_two_logs().await;
     let intact = fixture.files();
     assert!(intact.len() >= 19, "{:?}", intact.keys());
@@ -156,7 +156,7 @@ async fn every_file_is_repaired_to_the_same_bytes_after_any_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_an_inventory_the_whole_log_is_verified_and_only_the_damaged_bundle_is_fetched() {
+async fn missing_inventory_refetches_only_damage() {
     let fixture = BackupFixture::of_two_logs().await;
     let intact = fixture.files();
     for (file, fetched) in [
@@ -180,7 +180,7 @@ async fn without_an_inventory_the_whole_log_is_verified_and_only_the_damaged_bun
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn runs_take_turns_in_rereading_until_every_file_was_read() {
+async fn rereads_rotate_through_every_file() {
     let fixture = BackupFixture::of_two_logs().await;
     let intact = fixture.files();
     let bundles = ["archive/tile/entries/000", "archive/tile/entries/001"];
@@ -213,7 +213,7 @@ async fn runs_take_turns_in_rereading_until_every_file_was_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_node_what_can_be_derived_is_repaired_and_the_rest_fails_every_run() {
+async fn offline_repair_fixes_only_derivable_files() {
     let mut fixture = BackupFixture::of_two_logs().await;
     let intact = fixture.files();
     fixture.stop_node();
@@ -244,7 +244,7 @@ async fn without_a_node_what_can_be_derived_is_repaired_and_the_rest_fails_every
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rewritten_log_does_not_overwrite_a_damaged_backup() {
+async fn rewritten_log_cannot_overwrite_damaged_backup() {
     let mut kit = Kit::start();
     let (node, copy) = (kit.plan().root.join("node-1"), kit.plan().root.join("copy"));
     kit.stop_node();
@@ -278,7 +278,7 @@ async fn a_rewritten_log_does_not_overwrite_a_damaged_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_erasure_reaches_the_payloads_in_an_old_copy_of_a_backup() {
+async fn erasure_reaches_old_backup_copies() {
     let kit = Kit::start();
     let (mut gateway, root) = (kit.collector("gateway").await, &kit.plan().root);
     let update = || {

@@ -175,7 +175,7 @@ fn with_extension(under: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn yesterdays_copy_restores_with_todays_keys_except_what_was_erased() {
+async fn old_copy_restores_all_but_erased_payloads() {
     let mut backup = PayloadBackup::start().await;
     backup.add("ann").await;
     backup.add("ben").await;
@@ -213,7 +213,7 @@ async fn yesterdays_copy_restores_with_todays_keys_except_what_was_erased() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_destroyed_when_payloads_expire_and_not_because_a_clock_jumps() {
+async fn keys_are_destroyed_on_expiry_not_clock_jump() {
     let mut backup = PayloadBackup::start().await;
     backup.kit.sign_as_registrars(&[
         "payload",
@@ -243,7 +243,7 @@ async fn keys_are_destroyed_when_payloads_expire_and_not_because_a_clock_jumps()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_damage_is_found_by_the_check_counted_by_a_restore_and_repaired_by_the_next_run() {
+async fn damage_is_detected_counted_and_repaired() {
     let mut backup = PayloadBackup::start().await;
     for person in ["ann", "ben"] {
         backup.add(person).await;
@@ -296,7 +296,7 @@ async fn any_damage_is_found_by_the_check_counted_by_a_restore_and_repaired_by_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_erasure_destroys_its_key_although_the_sealed_file_is_damaged() {
+async fn erasure_destroys_key_despite_damaged_file() {
     let mut backup = PayloadBackup::start().await;
     backup.add("ann").await;
     backup.update();

@@ -23,7 +23,7 @@ const FAILED: i32 = 1;
 const UNDECIDED: i32 = 4;
 
 #[tokio::test]
-async fn every_reading_command_follows_a_planned_change_with_the_first_policy() {
+async fn readers_follow_succession_with_first_policy() {
     let kit = Kit::start();
     let mut gateway = collector(&kit, &signer(&kit, "gateway").await);
     gateway
@@ -191,7 +191,7 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
 }
 
 #[tokio::test]
-async fn a_session_is_proven_in_all_its_logs_and_no_part_can_be_left_out() {
+async fn session_proof_covers_all_its_logs() {
     let kit = Kit::start();
     let mut gateway = collector(&kit, &signer(&kit, "gateway").await);
     for (source, session) in (0..).zip(["s", "other", "s"]) {
@@ -295,7 +295,7 @@ async fn a_session_is_proven_in_all_its_logs_and_no_part_can_be_left_out() {
 }
 
 #[tokio::test]
-async fn evidence_of_an_old_log_proves_an_erasure_in_a_later_one() {
+async fn old_log_evidence_proves_a_later_erasure() {
     let kit = Kit::start();
     let given = commit(&kit, &mut kit.collector("gateway").await, b"a prompt", &[0]).await;
     put(&kit, 0, &given).await.unwrap();

@@ -16,7 +16,7 @@ use proofline_proto::{
 use prost::Message as _;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_whose_receipt_moved_away_with_its_log_is_not_signed_again() {
+async fn batch_in_an_archived_log_is_not_re_signed() {
     let mut kit = Kit::start();
     let signer = signer(&kit, "gateway").await;
     let mut gateway = collector(&kit, &signer);
@@ -73,7 +73,7 @@ async fn a_batch_whose_receipt_moved_away_with_its_log_is_not_signed_again() {
 }
 
 #[tokio::test]
-async fn a_program_that_knows_no_successors_gets_its_receipts_and_is_told_what_to_do() {
+async fn old_client_gets_receipts_and_a_hint() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
     let accepted = gateway.sign(vec![event("s")]);
@@ -117,7 +117,7 @@ async fn a_program_that_knows_no_successors_gets_its_receipts_and_is_told_what_t
 }
 
 #[tokio::test]
-async fn a_collector_cannot_report_a_loss_where_none_was() {
+async fn false_loss_report_is_rejected() {
     let kit = Kit::start();
     let mut gateway = collector(&kit, &signer(&kit, "gateway").await);
     kit.end_log();

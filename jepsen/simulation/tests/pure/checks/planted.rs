@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn every_alteration_is_noticed_by_the_predicate_that_is_named_for_it() {
+fn every_mutation_is_caught_by_its_predicate() {
     let mut caught = BTreeSet::new();
     for seed in 1..=10 {
         let SyntheticRun { case, forgery } = made_up(seed);
@@ -136,7 +136,7 @@ fn catch_up_before_the_recovery(case: &mut RecordedRun) {
 }
 
 #[test]
-fn no_alteration_picks_a_target_that_leaves_the_run_valid() {
+fn no_mutation_leaves_the_run_valid() {
     let mut missed = BTreeSet::new();
     for seed in 1..=4 {
         let SyntheticRun { mut case, forgery } = made_up(seed);

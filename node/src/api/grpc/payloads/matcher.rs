@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_excerpt_surrounds_the_match_although_folding_changes_byte_offsets() {
+    fn excerpt_surrounds_match_despite_case_folding() {
         let found = excerpt(
             "needle",
             &format!("{}NEEDLE{}", "İ".repeat(100), "é".repeat(100)),

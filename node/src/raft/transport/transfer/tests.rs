@@ -75,7 +75,7 @@ fn bytes(content: &'static [u8]) -> Result<SnapshotChunk, Status> {
 }
 
 #[tokio::test]
-async fn files_arrive_in_pieces() {
+async fn files_arrive_in_chunks() {
     let world = World::new();
     let parts = vec![
         header_of("000001.sst", b"table"),
@@ -100,7 +100,7 @@ async fn files_arrive_in_pieces() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_not_whole_is_refused_and_leaves_nothing() {
+async fn incomplete_stream_is_refused_and_cleaned_up() {
     let world = World::new();
     let whole = || header_of("000001.sst", b"table");
     let cases = [
@@ -151,7 +151,7 @@ async fn a_stream_that_is_not_whole_is_refused_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_stream_begins_with_its_header() {
+async fn stream_begins_with_its_header() {
     let mut without = stream::iter(vec![bytes(b"table")]);
     assert!(header(&mut without).await.is_err());
     let mut with = stream::iter(vec![part(Part::Header(SnapshotHeader {
@@ -162,7 +162,7 @@ async fn a_stream_begins_with_its_header() {
 }
 
 #[tokio::test]
-async fn what_arrived_whole_before_a_break_need_not_come_again() {
+async fn resumed_transfer_skips_complete_files() {
     let world = World::new();
     let broken = vec![
         header_of("000001.sst", b"one"),
@@ -209,7 +209,7 @@ async fn what_arrived_whole_before_a_break_need_not_come_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transfer_goes_on_for_as_long_as_either_end_makes_progress() {
+async fn transfer_continues_while_making_progress() {
     let began = tokio::time::Instant::now();
     let minutes = || began.elapsed().as_secs() / 60;
     // Two hours of sending, one of checking, then nothing.

@@ -142,14 +142,16 @@ pub(super) async fn admit(
         outcomes.push(write_answer(file, &answer)?);
     }
 
-    let admitted = outcomes
+    // Other requests may be admitted with the node's, or while it is still pending.
+    let of_node = files
         .iter()
-        .find(|outcome| matches!(outcome, AdmissionResult::Admitted { .. }));
+        .position(|file| matches!(file.request.wants, RequestedIdentity::Node { .. }))
+        .and_then(|position| outcomes.get(position));
     if let Some(replacement) = &replacement
         && let Some(AdmissionResult::Admitted {
             answer,
             fingerprint,
-        }) = admitted
+        }) = of_node
     {
         new_node::wait(replacement, answer, fingerprint, connection).await?;
     }

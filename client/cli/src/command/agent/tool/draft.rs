@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_form_of_a_list_gives_its_tools_and_a_broken_one_is_an_error() {
+    fn tool_list_parses_in_every_format() {
         let names = |document: &Value| {
             let mut found = Vec::new();
             collect(document, &mut found).map(|()| {

@@ -59,7 +59,7 @@ fn create_of(plan: &str) -> Result<(v1::Genesis, String)> {
 }
 
 #[test]
-fn a_plan_becomes_a_genesis_that_the_ledger_takes_and_the_policy_of_its_auditors() {
+fn plan_yields_valid_genesis_and_policy() {
     let (genesis, policy) = create_of(&plan()).unwrap();
     assert_eq!(
         (
@@ -76,7 +76,7 @@ fn a_plan_becomes_a_genesis_that_the_ledger_takes_and_the_policy_of_its_auditors
 }
 
 #[test]
-fn a_plan_may_name_any_final_apply_version() {
+fn plan_may_name_any_final_apply_version() {
     let under = |version: u32| create_of(&format!("apply_version = {version}\n{}", plan()));
     assert_eq!(under(1).unwrap().0.apply_version, 1);
     for unknown in [0, APPLY_VERSION_FINAL + 1] {
@@ -89,7 +89,7 @@ fn a_plan_may_name_any_final_apply_version() {
 }
 
 #[test]
-fn a_plan_that_no_ledger_could_live_with_is_refused_before_a_file_is_written() {
+fn invalid_plan_is_refused_before_writing() {
     let wrong = [
         (
             "one registrar",
@@ -120,7 +120,7 @@ fn a_plan_that_no_ledger_could_live_with_is_refused_before_a_file_is_written() {
 }
 
 #[test]
-fn a_genesis_is_never_overwritten() {
+fn genesis_is_never_overwritten() {
     let directory = tempfile::tempdir().unwrap();
     let (from, out) = (
         directory.path().join("genesis.toml"),

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_decides_and_an_outcome_goes_with_its_intent() {
+    fn history_is_marked_by_age_and_intent() {
         let marks = |age: Option<&str>| {
             let intent = || Body::ActionIntent(v1::ActionIntent::default());
             let outcome = Body::ActionOutcome(v1::ActionOutcome {
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_that_would_reject_the_mark_never_gets_it() {
+    fn history_mark_needs_ledger_support() {
         let admit = |support| {
             let (mut marker, mut items) = (
                 HistoryMarker::new(None, support).unwrap(),

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_stops_at_any_byte_is_completed() {
+    fn write_interrupted_at_any_byte_resumes() {
         let directory = tempfile::tempdir_in("/dev/shm").unwrap();
         run(directory.path(), "a", SMALL).unwrap();
         let whole = contents(directory.path());
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_and_damaged_files_stay_as_they_are() {
+    fn foreign_and_damaged_files_are_untouched() {
         let directory = tempfile::tempdir().unwrap();
         run(directory.path(), "a", Rotation { keep: 2, ..SMALL }).unwrap();
         let before = contents(directory.path());

@@ -394,6 +394,13 @@ impl Ingest for FakeLedger {
         Ok(Response::new(Box::pin(receipts)))
     }
 
+    async fn find_events(
+        &self,
+        _: Request<v1::FindEventsRequest>,
+    ) -> Result<Response<v1::FindEventsResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn list_erasures(
         &self,
         _: Request<v1::ListErasuresRequest>,

@@ -17,7 +17,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn an_old_copy_neither_sends_nor_fences_the_original() {
+async fn old_copy_neither_sends_nor_fences() {
     let world = World::new().await;
     let mut original = world.collector().exclusive();
     original.append(events(&["a"])).await.unwrap();
@@ -38,7 +38,7 @@ async fn an_old_copy_neither_sends_nor_fences_the_original() {
 }
 
 #[tokio::test]
-async fn a_clone_that_signed_other_events_at_the_same_position_does_not_sign_them_again() {
+async fn diverged_clone_does_not_re_sign_events() {
     let world = World::new().await;
     let mut original = world.collector().exclusive();
     original.append(events(&["a"])).await.unwrap();
@@ -62,7 +62,7 @@ async fn a_clone_that_signed_other_events_at_the_same_position_does_not_sign_the
 }
 
 #[tokio::test]
-async fn a_claim_makes_an_equal_copy_stale() {
+async fn claim_makes_an_equal_copy_stale() {
     let world = World::new().await;
     let mut original = world.collector().exclusive();
     original.append(events(&["a"])).await.unwrap();

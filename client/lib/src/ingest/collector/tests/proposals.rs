@@ -73,7 +73,7 @@ fn allowed<P: std::fmt::Debug>(proposed: Result<ProposalResult<P>, ProposeError>
 }
 
 #[tokio::test]
-async fn only_what_is_allowed_can_have_an_outcome() {
+async fn only_allowed_intents_can_have_an_outcome() {
     let world = World::new().await;
     world.ledger.decide([
         Verdict::Deny,
@@ -117,7 +117,7 @@ async fn only_what_is_allowed_can_have_an_outcome() {
 }
 
 #[tokio::test]
-async fn what_was_allowed_too_late_is_cancelled_by_this_process_or_the_next() {
+async fn late_allow_is_cancelled_even_after_restart() {
     for ends in [false, true] {
         let world = World::new().await;
         world.ledger.plan([None, Some(InjectedFault::Silent)]);
@@ -140,7 +140,7 @@ async fn what_was_allowed_too_late_is_cancelled_by_this_process_or_the_next() {
 }
 
 #[tokio::test]
-async fn what_the_ledger_did_not_take_in_time_is_never_asked() {
+async fn timed_out_proposal_is_never_resent() {
     let world = World::new().await;
     world.ledger.plan(
         [None]
@@ -158,7 +158,7 @@ async fn what_the_ledger_did_not_take_in_time_is_never_asked() {
 }
 
 #[tokio::test]
-async fn what_was_refused_for_good_blocks_nothing() {
+async fn permanent_refusal_blocks_nothing() {
     for ends in [false, true] {
         let world = World::new().await;
         world.ledger.plan([None, Some(InjectedFault::Refused)]);
@@ -182,7 +182,7 @@ async fn what_was_refused_for_good_blocks_nothing() {
 }
 
 #[tokio::test]
-async fn of_what_was_allowed_before_a_crash_nobody_knows_the_outcome() {
+async fn crash_after_allow_reports_unknown_outcome() {
     let world = World::new().await;
     let mut collector = world.collector();
     drop(allowed(collector.propose(&proposal()).await));
@@ -198,7 +198,7 @@ async fn of_what_was_allowed_before_a_crash_nobody_knows_the_outcome() {
 }
 
 #[tokio::test]
-async fn an_outcome_is_on_the_disk_while_no_node_answers() {
+async fn outcome_is_durable_while_nodes_are_down() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     let permit = allowed(collector.propose(&proposal()).await);
@@ -213,7 +213,7 @@ async fn an_outcome_is_on_the_disk_while_no_node_answers() {
 }
 
 #[tokio::test]
-async fn a_node_that_hangs_costs_a_second() {
+async fn proposal_to_a_hung_node_is_retried() {
     let world = World::new().await;
     world.ledger.plan([None, Some(InjectedFault::Silent)]);
     let mut collector = world.collector();
@@ -230,7 +230,7 @@ async fn a_node_that_hangs_costs_a_second() {
 }
 
 #[tokio::test]
-async fn a_permit_that_is_dropped_leaves_no_intent_without_an_outcome() {
+async fn dropped_permit_still_gets_an_outcome() {
     let world = World::new().await;
     let proposer = world.proposer().unwrap();
     drop(allowed(proposer.propose(&proposal()).await));
@@ -249,7 +249,7 @@ async fn a_permit_that_is_dropped_leaves_no_intent_without_an_outcome() {
 }
 
 #[tokio::test]
-async fn an_approval_lets_the_same_action_through_also_where_a_node_does_not_tell_of_it() {
+async fn approval_works_with_or_without_notification() {
     for told in [
         vec![ApprovalState::Waiting, ApprovalState::Granted],
         Vec::new(),
@@ -279,7 +279,7 @@ async fn an_approval_lets_the_same_action_through_also_where_a_node_does_not_tel
 }
 
 #[tokio::test]
-async fn a_lane_is_left_to_the_process_that_is_to_report() {
+async fn lane_is_released_to_the_reporting_process() {
     let world = World::new().await;
     let proposer = world.proposer().unwrap();
     let permit = allowed(
@@ -348,7 +348,7 @@ async fn running_one(world: &World) -> (Proposer, Permit) {
 }
 
 #[tokio::test]
-async fn concurrent_proposals_and_outcomes_share_a_batch_and_each_gets_its_own_verdict() {
+async fn shared_batch_gives_each_its_own_verdict() {
     let world = World::new().await;
     let (proposer, first) = running_one(&world).await;
     world
@@ -382,7 +382,7 @@ async fn concurrent_proposals_and_outcomes_share_a_batch_and_each_gets_its_own_v
 }
 
 #[tokio::test]
-async fn a_shared_batch_that_times_out_keeps_its_outcome_and_runs_no_call() {
+async fn batch_timeout_keeps_outcome_and_runs_no_call() {
     use OutcomeStatus::{Cancelled, Succeeded};
     // The ledger takes the batch and hangs, or never takes it.
     for (fault, expected) in [
@@ -409,7 +409,7 @@ async fn a_shared_batch_that_times_out_keeps_its_outcome_and_runs_no_call() {
 }
 
 #[tokio::test]
-async fn a_caller_that_leaves_a_shared_batch_is_cancelled_and_the_other_is_not() {
+async fn leaving_a_batch_cancels_only_that_caller() {
     let world = World::new().await;
     let (proposer, first) = running_one(&world).await;
     world.ledger.plan([Some(InjectedFault::Silent)]);
@@ -439,7 +439,7 @@ async fn a_caller_that_leaves_a_shared_batch_is_cancelled_and_the_other_is_not()
 }
 
 #[tokio::test]
-async fn the_events_of_a_batch_beyond_the_quota_are_sent_one_by_one() {
+async fn over_quota_batch_is_sent_event_by_event() {
     let world = World::new().await;
     let (proposer, first) = running_one(&world).await;
     world.ledger.plan([Some(InjectedFault::BeyondQuota)]);

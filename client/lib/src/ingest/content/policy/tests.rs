@@ -51,7 +51,7 @@ fn intent(session: &str, owners: usize) -> v1::Event {
 }
 
 #[tokio::test]
-async fn the_digest_of_arguments_depends_on_the_key_the_session_and_the_secret() {
+async fn digest_depends_on_key_session_and_secret() {
     let (shared, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let bind = |directory: &tempfile::TempDir, session: &str, password: &str| {
         let mut event = intent(session, 0);
@@ -79,7 +79,7 @@ async fn the_digest_of_arguments_depends_on_the_key_the_session_and_the_secret()
 }
 
 #[tokio::test]
-async fn a_secret_that_straddles_the_cut_of_a_result_is_not_stored_in_part() {
+async fn secret_across_the_cut_is_not_partly_stored() {
     let directory = tempfile::tempdir().unwrap();
     let policy = policy(directory.path());
     for padding in RESULT_BYTES_MAX - 80..RESULT_BYTES_MAX {
@@ -99,7 +99,7 @@ async fn a_secret_that_straddles_the_cut_of_a_result_is_not_stored_in_part() {
 }
 
 #[tokio::test]
-async fn a_short_result_is_stored_whole() {
+async fn short_result_is_stored_whole() {
     let directory = tempfile::tempdir().unwrap();
     let result = json!({ "rows": [1, null, { "a": "b" }], "empty": {} });
     assert_eq!(
@@ -109,7 +109,7 @@ async fn a_short_result_is_stored_whole() {
 }
 
 #[tokio::test]
-async fn content_that_an_erasure_could_not_reach_is_dropped() {
+async fn unerasable_content_is_dropped() {
     let directory = tempfile::tempdir().unwrap();
     let commit = |mut event: v1::Event| {
         policy(directory.path())

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_follows_the_link_in_both_directions() {
+    fn batch_size_adapts_to_link_speed() {
         let mut size = BatchSize::default();
         for bytes_per_second in [250_000, 100_000_000, 30_000, 100_000_000] {
             let took = settled(&mut size, bytes_per_second);

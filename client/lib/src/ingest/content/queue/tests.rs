@@ -61,7 +61,7 @@ fn scheduled(queue: &ContentQueue, priority: Priority) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_full_queue_drops_content_but_has_room_for_an_approver() {
+async fn full_queue_still_takes_approval_content() {
     let directory = tempfile::tempdir().unwrap();
     let queue = open(directory.path());
     let reasons = [1, 2, 3].map(|number| {
@@ -78,7 +78,7 @@ async fn a_full_queue_drops_content_but_has_room_for_an_approver() {
 }
 
 #[tokio::test]
-async fn content_without_an_entry_is_destroyed_and_the_rest_is_scheduled() {
+async fn orphan_content_is_destroyed_rest_scheduled() {
     let directory = tempfile::tempdir().unwrap();
     let queue = open(directory.path());
     queue.claim(&[event(queue.push("a", content(1)))], &receipt(5, 0));
@@ -94,7 +94,7 @@ async fn content_without_an_entry_is_destroyed_and_the_rest_is_scheduled() {
 }
 
 #[tokio::test]
-async fn the_quota_counts_what_earlier_processes_used() {
+async fn quota_usage_survives_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let queue = open(directory.path());
     let registration = Some(v1::RegisterCollector {

@@ -21,7 +21,7 @@ fn segments(directory: &Path) -> Vec<std::path::PathBuf> {
 }
 
 #[tokio::test]
-async fn records_and_tags_survive_a_restart_until_they_are_removed() {
+async fn records_and_tags_persist_until_removed() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = open(directory.path());
     let [first, second, third] =
@@ -50,7 +50,7 @@ async fn records_and_tags_survive_a_restart_until_they_are_removed() {
 }
 
 #[tokio::test]
-async fn no_bytes_of_the_files_decrypt_a_removed_record() {
+async fn removed_record_cannot_be_decrypted() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = open(directory.path());
     let secret = store.put(None, b"hunter2".to_vec());
@@ -74,7 +74,7 @@ async fn no_bytes_of_the_files_decrypt_a_removed_record() {
 }
 
 #[test]
-fn damage_at_any_byte_costs_one_record_and_is_counted_once() {
+fn damaged_byte_loses_one_record_counted_once() {
     let texts = ["first", "second", "third"];
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = open(directory.path());
@@ -112,7 +112,7 @@ fn damage_at_any_byte_costs_one_record_and_is_counted_once() {
 }
 
 #[test]
-fn a_segment_of_release_0_3_is_migrated() {
+fn segment_of_release_0_3_is_migrated() {
     let legacy = |id: u64, tag: u64, text: &str| {
         let mut sealed = text.as_bytes().to_vec();
         let key = SealingKey::seal(&mut sealed).unwrap();
@@ -152,7 +152,7 @@ fn a_segment_of_release_0_3_is_migrated() {
 }
 
 #[tokio::test]
-async fn a_segment_is_deleted_with_its_last_record() {
+async fn segment_is_deleted_with_its_last_record() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = open(directory.path());
     let ids: Vec<_> = (0..9).map(|_| store.put(None, vec![7; 1 << 20])).collect();
@@ -171,7 +171,7 @@ async fn a_segment_is_deleted_with_its_last_record() {
 }
 
 #[test]
-fn a_directory_belongs_to_one_store() {
+fn directory_belongs_to_one_store() {
     let directory = tempfile::tempdir().unwrap();
     let _first = open(directory.path());
     assert_eq!(

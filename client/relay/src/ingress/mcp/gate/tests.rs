@@ -85,7 +85,7 @@ fn at(requests: &RequestLog, path: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn only_calls_of_tools_are_asked_for_and_a_denied_one_is_answered() {
+async fn only_tool_calls_are_gated_denials_answered() {
     let (gate, by, told) = relay(INSIDE).await;
     let others = [
         json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list" }),
@@ -134,7 +134,7 @@ async fn only_calls_of_tools_are_asked_for_and_a_denied_one_is_answered() {
 }
 
 #[tokio::test]
-async fn a_call_is_known_by_the_names_that_agents_give_it() {
+async fn call_is_identified_by_agent_given_ids() {
     let (gate, by, told) = relay(INSIDE).await;
     let mut message = call(1, "search");
     message["params"]["_meta"] = json!({ CLAUDE_CALL: "toolu_1", CODEX_SESSION: "thread-1" });
@@ -205,7 +205,7 @@ async fn each_call_has_one_outcome() {
 }
 
 #[tokio::test]
-async fn a_batch_goes_through_whole_or_not_at_all() {
+async fn batch_is_all_or_nothing() {
     let (gate, by, told) = relay(INSIDE).await;
     assert!(
         matches!(decide(&gate, &by, &json!([call(1, "read"), call(2, "write")])).await, GateDecision::Forward(calls) if calls.len() == 2)
@@ -236,7 +236,7 @@ async fn a_batch_goes_through_whole_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn servers_and_tools_are_recorded_once_until_they_change() {
+async fn servers_and_tools_are_recorded_on_change() {
     let (gate, by, told) = relay(INSIDE).await;
     let hear = |result: Value| {
         gate.on_server_message(
@@ -280,7 +280,7 @@ async fn servers_and_tools_are_recorded_once_until_they_change() {
 }
 
 #[tokio::test]
-async fn without_a_relay_that_may_record_it_no_call_goes_through() {
+async fn calls_are_blocked_without_a_usable_relay() {
     let (gate, by, told) = relay(OUTSIDE).await;
     // Bound but not listening, so that no other test gets the port.
     let unused = tokio::net::TcpSocket::new_v4().unwrap();

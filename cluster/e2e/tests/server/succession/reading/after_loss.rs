@@ -41,7 +41,7 @@ async fn continue_from(world: &mut World, place: usize, known: &str) {
 }
 
 #[tokio::test]
-async fn nobody_accepts_a_shorter_history_without_being_told_what_is_lost() {
+async fn shorter_history_needs_a_loss_notice() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0, 1, 2]).await;
@@ -186,7 +186,7 @@ async fn nobody_accepts_a_shorter_history_without_being_told_what_is_lost() {
 }
 
 #[tokio::test]
-async fn a_survivor_with_everything_answers_completely_and_a_log_that_nobody_serves_is_an_error() {
+async fn survivor_answers_fully_unserved_log_fails() {
     let mut world = World::start(1, Tls::Mutual).await;
     world
         .append_through(&mut world.collector("gateway").await, &[0])

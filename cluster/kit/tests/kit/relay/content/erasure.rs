@@ -89,7 +89,7 @@ async fn erasing_the_initiator_leaves_no_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn erasing_an_owner_by_address_erases_the_call_and_its_result() {
+async fn erasing_an_owner_erases_call_and_result() {
     let map = tempfile::NamedTempFile::new().unwrap();
     fs::write(
         map.path(),

@@ -21,7 +21,7 @@ fn drop_reasons(logged: &[LoggedEvent]) -> Vec<Option<DropReason>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_fills_only_its_callers_share_and_what_was_taken_survives_a_restart() {
+async fn flood_fills_only_own_share_survives_restart() {
     let mut relayed = RelayFixture::without_rules(&format!("{ALL}\ncontent_max_mib = 1"));
     let token = relayed.relay.token.with_file_name("quiet.token");
     fs::copy(&relayed.relay.token, &token).unwrap();
@@ -73,7 +73,7 @@ async fn a_flood_fills_only_its_callers_share_and_what_was_taken_survives_a_rest
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beyond_the_quota_calls_get_verdicts_and_approvers_get_their_arguments() {
+async fn verdicts_and_approvals_work_over_quota() {
     let relayed = RelayFixture::beside(
         ruled(),
         RelaySettings {
@@ -107,7 +107,7 @@ async fn beyond_the_quota_calls_get_verdicts_and_approvers_get_their_arguments()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_verdict_does_not_wait_for_the_content_of_earlier_events() {
+async fn verdict_does_not_wait_for_earlier_content() {
     let relayed = RelayFixture::without_rules(ALL);
     let events: Vec<_> =
         (0..1_000).map(|number| json!({ "session": "s", "intent_declared": {}, "prompt": format!("prompt {number}") })).collect();

@@ -258,7 +258,7 @@ fn calls(logged: &[LoggedEvent]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_recording_gives_what_happened_in_every_order() {
+async fn recordings_reconcile_in_every_order() {
     let (mut replays, mut expected) = (Vec::new(), Vec::new());
     for (recording, calls, model_calls) in RECORDINGS {
         for order in ["together", "logs-first", "traces-first", "reversed"]
@@ -358,7 +358,7 @@ async fn every_recording_gives_what_happened_in_every_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evidence_that_a_denied_call_ran_raises_the_alarm() {
+async fn denied_call_that_ran_raises_an_alarm() {
     let push = |event: &str, session: &str, id: Option<&str>, tool: &str| {
         let input = json!({ "command": "git push --force origin main" });
         json!({ "session_id": session, "hook_event_name": event, "tool_name": tool, "tool_input": input, "tool_use_id": id, "tool_response": "" })

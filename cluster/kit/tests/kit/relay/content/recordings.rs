@@ -41,7 +41,7 @@ async fn replay(relayed: &RelayFixture, name: &str, part: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_auditor_reads_the_prompt_and_every_command_of_each_agent() {
+async fn auditor_reads_prompts_and_commands() {
     let relayed = relay_for_coding_agents("");
     for name in ["claude-code-hooks", "codex-hooks", "gemini-cli-hooks"] {
         let hooks = replay(&relayed, name, "hooks").await;

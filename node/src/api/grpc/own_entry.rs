@@ -1,0 +1,102 @@
+//! `Audit.ProveOwnEntry`: a collector proves its own entries without a role, and reads no others.
+
+use proofline_ledger::{EntryIndex, TreeSize, entry};
+use proofline_proto::{
+    Reason,
+    v1::{self, entry_core::Body},
+};
+use tonic::Status;
+
+use super::{LogRouter, OpenLog, status::denied};
+use crate::api::access::{AccessError, Caller, check_collector};
+
+impl OpenLog {
+    pub(super) async fn own_entry(
+        &self,
+        caller: &Caller,
+        index: EntryIndex,
+    ) -> Result<v1::ProveOwnEntryResponse, Status> {
+        if let Some(api) = self.live() {
+            api.wait_for_checkpoint(TreeSize(index.0.saturating_add(1)))
+                .await?;
+        }
+
+        let (proven, checkpoint) = self
+            .read(move |view| {
+                Ok((
+                    view.proven(&mut view.tree(), index)?,
+                    view.published.note.clone(),
+                ))
+            })
+            .await?;
+        self.check_author(caller, index, &proven.entry).await?;
+
+        Ok(v1::ProveOwnEntryResponse {
+            entry: Some(proven),
+            checkpoint,
+        })
+    }
+
+    /// Checks that the caller is the collector that signed an entry, and is not revoked.
+    async fn check_author(
+        &self,
+        caller: &Caller,
+        index: EntryIndex,
+        entry: &[u8],
+    ) -> Result<(), Status> {
+        // The same refusal for every other entry, so that it does not reveal whose an entry is.
+        let not_own = || {
+            denied(
+                Reason::LacksRole,
+                format!("entry {index} is not from a collector with the certificate of {caller}"),
+            )
+        };
+
+        let collector_id = author(entry).ok_or_else(not_own)?;
+        match check_collector(&self.registry(), caller, &collector_id) {
+            Ok(_) => {}
+            Err(error @ AccessError::Store(_)) => return Err(error.into()),
+            Err(
+                AccessError::LacksRole { .. }
+                | AccessError::OtherCollector { .. }
+                | AccessError::UnknownCollector(_),
+            ) => return Err(not_own()),
+        }
+
+        match &self.router {
+            LogRouter::Node(api) => api.active_collector(caller, &collector_id).map(drop),
+            // Only the newest log knows whether the collector has been revoked since.
+            LogRouter::Archive(archive) => {
+                let request = v1::AdmitReaderRequest {
+                    log: self.log,
+                    reader: caller.to_string(),
+                    collector_id,
+                    ..Default::default()
+                };
+                archive.newest.admit(&request).await.map(drop)
+            }
+        }
+    }
+}
+
+/// Returns the collector whose batch or lane opening an entry records.
+fn author(entry: &[u8]) -> Option<String> {
+    let (_, core) = entry::parse(entry)?;
+    match core.body? {
+        Body::Event(event) => Some(event.at?.collector_id),
+        Body::Rejection(rejection) => Some(rejection.at?.collector_id),
+        Body::LaneClosed(closed) => Some(closed.at?.collector_id),
+        Body::LaneOpened(opened) => Some(opened.request?.collector_id),
+        Body::Genesis(_)
+        | Body::Command(_)
+        | Body::Equivocation(_)
+        | Body::Containment(_)
+        | Body::OutletDelivery(_)
+        | Body::StateCommitment(_)
+        | Body::AccessRecorded(_)
+        | Body::ErasureDeferred(_)
+        | Body::LogEnded(_)
+        | Body::InheritedCollector(_)
+        | Body::InheritedPasskey(_) => None,
+    }
+}
