@@ -1,6 +1,6 @@
 """An agent with a declared purpose leaves it, and so does its sub-agent.
 
-Prints what the ledger says to each call.
+Prints the verdict on each call.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""An agent that may be killed at any moment and then goes on where it was.
+"""An agent that may be killed at any moment and then resumes.
 
-It keeps three files: what the relay answered to its questions, which calls ran, and
-which events the relay has.
+It keeps two files: the verdicts that it received, and the calls that ran.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ def note(kind: str, line: str) -> None:
 
 
 def answer(relay: Relay, id: str, tool: str) -> bool:
-    """Ask until there is a yes or a no."""
+    """Retry until the call is allowed or denied."""
     while True:
         try:
             relay.ask(tool, {"id": id}, session=NAME, id=id, timeout_s=5)
@@ -53,8 +52,7 @@ def main() -> None:
             while not relay.report(id, {"status": "succeeded"}):
                 time.sleep(RETRY_S)
         note("answered", f"{id} {'go' if go else 'no'}")
-        # Not before: a call that an earlier life of this agent began is brought to its
-        # end.
+        # Checked last, so that a call that was begun before a restart is finished.
         if (DIRECTORY / "stop").exists():
             return
 

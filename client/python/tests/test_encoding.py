@@ -289,7 +289,7 @@ def test_a_parameter_can_be_excluded_or_encoded(relay):
     assert {
         name: value for name, value in relay.questions[0].items() if "arguments" in name
     } == {"arguments": {"file": "rows"}}
-    with pytest.raises(TypeError, match="'db', which is no parameter"):
+    with pytest.raises(TypeError, match="'db', which is not a parameter"):
         guard(lambda database, file: None)
 
 

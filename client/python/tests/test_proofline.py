@@ -1,4 +1,4 @@
-"""The package against a relay that answers as it is told."""
+"""The package against the mock relay."""
 
 import asyncio
 import dataclasses
@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pytest
 
-from proofline import ApprovalNeeded, Denied, NoAnswer, Relay, guarded, session
+from proofline import ApprovalNeeded, Denied, NoAnswer, guarded, session
 from proofline.testing import Relay as Double
 
 
@@ -74,7 +74,7 @@ def test_what_fails_is_reported_and_raised():
     outcomes = [relay.outcomes[question["id"]] for question in relay.questions]
     assert [it["status"] for it in outcomes] == ["failed", "succeeded", "succeeded"]
     assert outcomes[0]["error_type"] == "KeyError"
-    assert "result" not in outcomes[2], "an address in memory says nothing"
+    assert "result" not in outcomes[2], "a memory address is not a result"
 
 
 def test_an_approval_is_waited_for():
@@ -95,11 +95,14 @@ def test_an_approval_is_waited_for():
 
 
 def test_without_a_relay_nothing_runs_and_recording_does_not_raise():
-    client = Relay("http://127.0.0.1:1")
-    with pytest.raises(NoAnswer, match="does not answer"):
-        client.ask("pay", session="run-1")
-    assert not client.record({"model_call": {}}, session="run-1")
-    assert client.lost() == 1
+    with Double() as relay:
+        client, relay.reachable = relay.client(), False
+        with pytest.raises(NoAnswer, match="is unreachable"):
+            client.ask("pay", session="run-1", timeout_s=0.1)
+        assert not client.record({"model_call": {}}, session="run-1")
+
+        relay.reachable = True
+        assert client.flush(30)
 
 
 def test_events_are_recorded():

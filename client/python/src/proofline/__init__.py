@@ -1,19 +1,8 @@
-"""Ask before a tool runs, and record what an agent does, through a Proofline relay."""
+"""Authorize tool calls, and record what an agent does, through a Proofline relay."""
 
+from ._answer import Answer, ApprovalNeeded, Denied, NoAnswer, NotAllowed, SignInNeeded
 from ._guard import guarded
-from ._relay import (
-    Answer,
-    ApprovalNeeded,
-    Denied,
-    NoAnswer,
-    NotAllowed,
-    Permit,
-    Relay,
-    SignInNeeded,
-    ask,
-    lost,
-    record,
-)
+from ._relay import Permit, Relay, ask, flush, lost, record
 from ._session import carry, session, using_prompt
 
 __all__ = [
@@ -27,6 +16,7 @@ __all__ = [
     "SignInNeeded",
     "ask",
     "carry",
+    "flush",
     "guarded",
     "lost",
     "record",

@@ -50,7 +50,7 @@ class Arguments(dict[str, Any]):
     `defaults` names those that the caller omitted.
 
     An approval also binds `hidden`, which rules do not see: the object of a method, and
-    defaults that are no data. And it binds `preset`, of which they see a preview: the
+    defaults that are not data. And it binds `preset`, of which they see a preview: the
     arguments of a `functools.partial`.
     """
 
@@ -118,11 +118,12 @@ def carried(function: Any) -> Iterator[tuple[str, Any]]:
 
 
 def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
-    """Return the arguments of a function call, with `**kwargs` under their own names."""
+    """Return a call's arguments, with `**kwargs` under their own names."""
     named: dict[str, Any] = {}
     keywords: dict[str, Any] = {}
     defaults: dict[str, Any] = {}
     hidden: dict[str, Any] = {}
+
     for name, parameter in bound.signature.parameters.items():
         if name not in bound.arguments:
             defaults[name] = (
@@ -131,6 +132,7 @@ def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
                 else parameter.default
             )
             continue
+
         value = bound.arguments[name]
         if parameter.kind is inspect.Parameter.VAR_POSITIONAL:
             named[name] = list(value)
@@ -140,12 +142,13 @@ def bound_arguments(bound: inspect.BoundArguments) -> Arguments:
             # hide it.
             if not value.keys().isdisjoint([*named, *defaults, *hidden]):
                 keywords = {name: value}
-                # This tells the call from one with a keyword of that name.
+                # This distinguishes the call from one with a keyword of that name.
                 hidden[f"**{name}"] = True
         elif name in _RECEIVERS:
             hidden[name] = value
         elif not _is_injected(parameter, value):
             named[name] = value
+
     return Arguments({**named, **keywords}, defaults, hidden)
 
 
@@ -182,7 +185,7 @@ def _is_readable_data(default: Any) -> bool:
 
 
 def _is_data(default: Any) -> bool:
-    """`None`, a sentinel or a client object is no value to judge, and its text may
+    """`None`, a sentinel or a client object is not a value to judge, and its text may
     differ in each process.
     """
     if isinstance(default, Mapping):

@@ -1,4 +1,4 @@
-"""A session's context: who acts, for whom, why, and below which other session."""
+"""A session's context: its agent, subject, purpose, credential and parent."""
 
 from __future__ import annotations
 
@@ -67,10 +67,17 @@ class Context:
         }
         return {name: value for name, value in members.items() if value is not None}
 
+    def related_sessions(self) -> frozenset[str]:
+        """Return the ids of this session and of its known ancestors."""
+        return frozenset(
+            id
+            for context in self.lineage()
+            for id in (context.id, context.parent)
+            if id
+        )
+
     def members_after_opening(self) -> dict[str, Any]:
-        """Return the members of an event that must be accepted also if the session
-        began with another parent.
-        """
+        """Return members that are valid even if the session has another parent."""
         return (self if self.outer is None else replace(self, parent=None)).members()
 
     def lineage(self) -> Iterator[Context]:
@@ -114,8 +121,8 @@ class Context:
         for context in reversed(list(self.lineage())):
             due: dict[OpeningKey, dict[str, Any]] = {}
             if context.outer is not None:
-                # Only with its parent's record of the spawn does what a child reads
-                # count for the parent.
+                # A child's reads count for its parent only if the parent has recorded
+                # the spawn.
                 spawn = {
                     "child_session_id": context.id,
                     "child_agent_id": context.agent or "",
@@ -125,8 +132,9 @@ class Context:
                     **context.outer.members_after_opening(),
                     "sub_agent_spawned": spawn,
                 }
-            # A call waits for its own session's events. So with this one, it waits for
-            # all that are queued before it.
+
+            # The relay delays a verdict until its session's events are logged. This
+            # event extends that to all that are queued before it.
             if context.outer is not None or context.prompt:
                 intent = (
                     {"declared_purpose": context.purpose} if context.purpose else {}
@@ -137,6 +145,7 @@ class Context:
                     **prompt,
                     "intent_declared": intent,
                 }
+
             openings = context.openings
             events.update(
                 {
@@ -158,7 +167,8 @@ class Context:
         own = getattr(self, name)
         if own is not None and given.get(name, own) != own:
             raise ValueError(
-                f"the session {self.id!r} has the {name} {own!r}, not {given[name]!r}. {advice}"
+                f"the session {self.id!r} has the {name} {own!r}, "
+                f"not {given[name]!r}. {advice}"
             )
 
 
@@ -168,7 +178,8 @@ def parse_id(name: str, value: object) -> str:
         return value
     if isinstance(value, bool) or not isinstance(value, (int, uuid.UUID)):
         raise TypeError(
-            f"the {name} must be a string, an integer or a UUID, not {type(value).__name__}"
+            f"the {name} must be a string, an integer or a UUID, "
+            f"not {type(value).__name__}"
         )
     return str(value)
 

@@ -93,7 +93,7 @@ class _Digester:
         kind = type(value)
         if kind in (str, bytes, bytearray):
             self._spend(size=len(value))
-            # This tells a surrogate pair from the character that it stands for.
+            # This distinguishes a surrogate pair from the character that it encodes.
             return bytes(
                 value.encode("utf-8", "surrogatepass") if kind is str else value
             )
@@ -125,7 +125,7 @@ class _Digester:
 
 
 def _state(value: Any) -> Any:
-    """Return all that tells an object from another of its class."""
+    """Return the state that distinguishes an object from others of its class."""
     kind = type(value)
     if issubclass(kind, enum.Enum):
         return value._name_, value._value_

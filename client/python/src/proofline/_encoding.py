@@ -15,11 +15,12 @@ from typing import Any
 from ._arguments import Arguments
 from ._digest import digest
 from ._json import encodable
+from ._limits import check_argument
 from ._preview import Preview, label, text
 
 Encoders = Mapping[str, Callable[[Any], Any]]
 
-# The one parameter of a call whose arguments are no dictionary of names.
+# The one parameter of a call whose arguments are not a dictionary.
 WHOLE = "arguments"
 
 # The relay reads other integers as floats, and replaces surrogates.
@@ -62,7 +63,10 @@ class Encoding:
                     rendered[name], digests[name] = _render_preset(
                         name, value, digests[name]
                     )
-            elif _is_plain_json(value):
+                continue
+
+            check_argument(name, value)
+            if _is_plain_json(value):
                 rendered[name] = encodable(value)
             else:
                 rendered[name], digests[name] = _render(value, digest(value))

@@ -4,12 +4,11 @@ its result.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from typing import Any
 
 from ._json import encodable_result
-from ._loop import aside, failed
+from ._loop import authorized, failed, in_thread
 from ._relay import Permit
 
 ITEMS_MAX = 10_000
@@ -73,12 +72,11 @@ def reporting(
 async def reporting_async(
     ask: Callable[[], Permit], start: Callable[[], AsyncGenerator[Any, Any]]
 ) -> AsyncGenerator[Any, Any]:
-    """Like `reporting`.
+    """Like `reporting`, for an asynchronous generator.
 
-    It asks when the first item is awaited, so that asking does not block the event
-    loop.
+    It requests the verdict when the first item is awaited, so as not to block the loop.
     """
-    permit, items = await aside(ask), _Items()
+    permit, items = await authorized(ask), _Items()
     try:
         generator = start()
         step: Callable[[Any], Awaitable[Any]] = generator.asend
@@ -94,7 +92,7 @@ async def reporting_async(
             except BaseException as thrown:
                 step, sent = generator.athrow, thrown
     except StopAsyncIteration:
-        await aside(permit.report, **items.outcome())
+        await in_thread(permit.report, **items.outcome())
     except BaseException as error:
-        await asyncio.shield(aside(permit.report, **items.outcome(error)))
+        await in_thread(permit.report, **items.outcome(error))
         raise

@@ -1,4 +1,4 @@
-"""A decorator that lets a function run only with the ledger's yes."""
+"""A decorator that runs a function only if the ledger allows the call."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ._arguments import CARRIED_PREFIX, bound_arguments, carried
 from ._context import Id
 from ._encoding import Encoding
 from ._generators import reporting, reporting_async
-from ._loop import aside, failed, reported
+from ._loop import authorized, failed, reported
 from ._relay import Permit, Relay, shared
 from ._session import carry, current
 
@@ -26,9 +26,9 @@ def guarded(
     relay: Relay | None = None,
     **options: Any,
 ) -> Callable[[Function], Function]:
-    """Ask before each call of a function, and report what came of it.
+    """Request authorization for each call of a function, and report its outcome.
 
-    Also for `async` functions and generators.
+    It also works on `async` functions and generators.
 
     `session` is the agent's run, or a function that returns it, and so is `prompt`. By
     default they are those of the `proofline.session` around each call. `tool` is the
@@ -44,34 +44,34 @@ def guarded(
             Encoding.of(options.get("exclude", ()), options.get("encode")),
         )
 
-        def asking(
+        def prepare_request(
             args: tuple[Any, ...], kwargs: dict[str, Any]
         ) -> Callable[[], Permit]:
             arguments = bound_arguments(signature.bind(*args, **kwargs))
             arguments.add_carried(function)
             run = session() if callable(session) else session
-            asked = prompt() if callable(prompt) else prompt
+            prompt_text = prompt() if callable(prompt) else prompt
             return functools.partial(
                 (relay or shared()).ask,
                 name,
                 arguments,
                 session=run,
-                prompt=asked,
+                prompt=prompt_text,
                 **options,
             )
 
         def ask_now(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Permit:
-            return asking(args, kwargs)()
+            return prepare_request(args, kwargs)()
 
         @functools.wraps(function)
         async def asynchronous(*args: Any, **kwargs: Any) -> Any:
-            permit = await aside(ask_now, args, kwargs)
+            permit = await authorized(ask_now, args, kwargs)
             return await reported(permit, function(*args, **kwargs))
 
         @functools.wraps(function)
         def asynchronous_generator(*args: Any, **kwargs: Any) -> Any:
             # The call belongs to the session that makes it, whoever iterates later.
-            ask = asking(args, kwargs)
+            ask = prepare_request(args, kwargs)
             start = functools.partial(function, *args, **kwargs)
             return reporting_async(ask if current() is None else carry(ask), start)
 
@@ -83,13 +83,15 @@ def guarded(
             except BaseException as error:
                 permit.report(**failed(error))
                 raise
-            # With these three, the work is still to come.
+
+            # These results are lazy: the outcome is known only when they finish.
             if inspect.isgenerator(result):
                 return reporting(permit, result)
             if inspect.isasyncgen(result):
                 return reporting_async(lambda: permit, lambda: result)
             if inspect.iscoroutine(result):
                 return reported(permit, result)
+
             permit.report("succeeded", result)
             return result
 
@@ -115,5 +117,6 @@ def _check_names(
     for name in (*encoding.exclude, *encoding.encode):
         if name.rpartition(CARRIED_PREFIX)[2] not in known:
             raise TypeError(
-                f"`exclude` or `encode` names {name!r}, which is no parameter of the function"
+                f"`exclude` or `encode` names {name!r}, which is not a parameter of "
+                f"the function. Its parameters are: {', '.join(sorted(known))}"
             )

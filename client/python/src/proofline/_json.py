@@ -23,8 +23,8 @@ def encodable(
     that raises when it is read.
     """
     ancestors: dict[int, Any] = {}
-    # What holds a cycle is written once: there are too many paths through objects that
-    # all refer to each other.
+    # A value that contains a cycle is written once: there are too many paths through
+    # objects that all refer to each other.
     cyclic: dict[int, Any] = {}
 
     def visit(part: Any) -> Any:
@@ -63,9 +63,7 @@ def encodable(
 
 
 def encodable_result(value: Any) -> Any:
-    """The tool has run, so its outcome is reported whatever its result does when it is
-    read.
-    """
+    """Never raises: the tool has run, so its outcome must be reported."""
     try:
         return encodable(value)
     except Exception as error:

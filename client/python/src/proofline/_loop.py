@@ -1,35 +1,66 @@
-"""The relay for programs with an event loop."""
+"""Runs the blocking client from an event loop, and passes cancellation on to it."""
 
 from __future__ import annotations
 
 import asyncio
+import atexit
 import contextvars
-import functools
+import threading
+import time
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future
 from typing import Any, TypeVar
 
+from ._authorization import cancellation
+from ._outbox import FLUSH_TIMEOUT_S
 from ._relay import Permit
 
 Result = TypeVar("Result")
 
+# The threads that are running, each with the function that cancels its work.
+_threads: dict[threading.Thread, Callable[[], None]] = {}
 
-async def aside(
+
+async def in_thread(
     function: Callable[..., Result], /, *args: Any, **kwargs: Any
 ) -> Result:
-    """Run what waits for the relay in a thread of its own: approvals take minutes, and
-    the loop has few threads.
+    """Run a function to its end in a new thread, even if the task is cancelled."""
+    future: Future[Result] = Future()
+    _start(lambda: function(*args, **kwargs), future, lambda: None)
+    return await asyncio.wrap_future(future)
+
+
+async def authorized(ask: Callable[..., Permit], /, *args: Any) -> Permit:
+    """Request a verdict in a new thread.
+
+    If the task is cancelled, the thread makes no further request. If the call is
+    allowed anyway, its outcome is `cancelled`.
     """
-    thread = ThreadPoolExecutor(1, "proofline")
-    call = functools.partial(contextvars.copy_context().run, function, *args, **kwargs)
+    future: Future[Permit] = Future()
+    cancelled = threading.Event()
+
+    def run() -> Permit:
+        cancellation.set(cancelled)
+        return ask(*args)
+
+    def release(done: Future[Permit]) -> None:
+        if done.exception() is None:
+            done.result()._cancel()
+
+    def cancel() -> None:
+        cancelled.set()
+        future.add_done_callback(release)
+
     try:
-        return await asyncio.get_running_loop().run_in_executor(thread, call)
-    finally:
-        thread.shutdown(wait=False)
+        _start(run, future, cancel)
+        return await asyncio.wrap_future(future)
+    except BaseException:
+        cancel()
+        raise
 
 
 def succeeded(result: Any) -> dict[str, Any]:
-    """Return the outcome of a call that gave a result."""
+    """Return the outcome of a call that returned a result."""
     return {"status": "succeeded", "result": result}
 
 
@@ -46,11 +77,46 @@ async def reported(
     on_result: Callable[[Result], dict[str, Any]] = succeeded,
     on_error: Callable[[BaseException], dict[str, Any]] = failed,
 ) -> Result:
-    """Wait for a call that is allowed, and report what came of it."""
+    """Await an allowed call, and report its outcome."""
     try:
         result = await call
     except BaseException as error:
-        await asyncio.shield(aside(permit.report, **on_error(error)))
+        await in_thread(permit.report, **on_error(error))
         raise
-    await aside(permit.report, **on_result(result))
+
+    await in_thread(permit.report, **on_result(result))
     return result
+
+
+def _start(
+    function: Callable[[], Result], future: Future[Result], cancel: Callable[[], None]
+) -> None:
+    """The loop's own pool is too small for this: an approval can take minutes."""
+    context = contextvars.copy_context()
+
+    def run() -> None:
+        try:
+            future.set_result(context.run(function))
+        except BaseException as error:
+            future.set_exception(error)
+        finally:
+            del _threads[thread]
+
+    # A running future cannot be cancelled, so its result always arrives.
+    future.set_running_or_notify_cancel()
+    thread = threading.Thread(target=run, name="proofline", daemon=True)
+    _threads[thread] = cancel
+    thread.start()
+
+
+# This runs before the outbox's own exit handler, which then delivers what it queues.
+@atexit.register
+def _finish_threads() -> None:
+    threads = dict(_threads)
+    for cancel in threads.values():
+        cancel()
+
+    deadline = time.monotonic() + FLUSH_TIMEOUT_S
+    for thread in threads:
+        if thread.is_alive():
+            thread.join(max(0, deadline - time.monotonic()))

@@ -9,8 +9,8 @@ from typing import Any
 
 from agents import AgentHooks
 
-from ._asking import Asking, Call, HandOff, calling_agent
-from ._loop import aside
+from ._adapter import Authorizer, Call, HandOff, calling_agent
+from ._loop import in_thread
 
 
 @dataclass
@@ -25,10 +25,10 @@ _deferred: dict[int, _Deferred] = {}
 
 
 class HandOffHooks(AgentHooks):
-    """Records an agent's hand-offs, and otherwise acts as the hooks that the agent had."""
+    """Records an agent's hand-offs, and delegates to its original hooks."""
 
-    def __init__(self, asking: Asking, own: Any) -> None:
-        self.asking = asking
+    def __init__(self, authorizer: Authorizer, own: Any) -> None:
+        self.authorizer = authorizer
         self._own = AgentHooks() if own is None else own
         for name in dir(AgentHooks):
             if name.startswith("on_") and name != "on_handoff":
@@ -41,11 +41,11 @@ class HandOffHooks(AgentHooks):
 
     async def on_handoff(self, context: Any, agent: Any, source: Any) -> None:
         hand_off = HandOff(source.name, agent.name, calling_agent.get())
-        if self.asking.knows_session():
-            await aside(self.asking.hand_off, hand_off)
+        if self.authorizer.knows_session():
+            await in_thread(self.authorizer.hand_off, hand_off)
         else:
-            # A hook is not told the run's `group_id`, and the program's functions
-            # expect the context of a tool.
+            # Defer it: a hook does not receive the run's `group_id`, and the
+            # application's callbacks expect the context of a tool.
             key = id(context.usage)
             if key not in _deferred:
                 weakref.finalize(context.usage, _deferred.pop, key)
@@ -53,13 +53,13 @@ class HandOffHooks(AgentHooks):
         await self._own.on_handoff(context, agent=agent, source=source)
 
 
-async def record_deferred(asking: Asking, call: Call) -> None:
+async def record_deferred(authorizer: Authorizer, call: Call) -> None:
     """Record the hand-offs that waited for this call.
 
     Parallel calls of the run wait until that is done.
     """
-    deferred = _deferred.get(id(call.told.usage))
+    deferred = _deferred.get(id(call.native.usage))
     if deferred is not None and (deferred.hand_offs or deferred.lock.locked()):
         async with deferred.lock:
             while deferred.hand_offs:
-                await aside(asking.hand_off, deferred.hand_offs.pop(0), call)
+                await in_thread(authorizer.hand_off, deferred.hand_offs.pop(0), call)

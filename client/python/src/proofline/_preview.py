@@ -46,7 +46,7 @@ _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")
 
 
 class Preview:
-    """Previews the objects of one argument, until they have shown `VALUES_MAX` values."""
+    """Previews the objects of one argument, up to `VALUES_MAX` values in all."""
 
     def __init__(self) -> None:
         self._left = VALUES_MAX
@@ -121,7 +121,7 @@ def member(name: str, value: Any) -> Any:
 
 
 def text(value: Any) -> str:
-    """An address in memory differs between equal values."""
+    """Return `str(value)` without memory addresses, which differ for equal values."""
     return _ADDRESS.sub("", str(value))
 
 

@@ -14,7 +14,7 @@ MCP_RESULT_MEMBERS = {"content", "structuredContent", "isError", "resultType", "
 
 
 def parsed(text: Any) -> Any:
-    """Return the object or list that a text has as JSON; anything else stays as it is."""
+    """Parse a text that holds a JSON object or list. Return anything else as it is."""
     value = _loaded(text)
     return (
         value
@@ -24,7 +24,7 @@ def parsed(text: Any) -> Any:
 
 
 def unwrapped(result: Mapping[str, Any]) -> Any:
-    """Return an MCP result's structured content or texts, or all of it if it says more
+    """Return an MCP result's structured content or texts, or all of it if it has more
     than these.
     """
     texts, structured = texts_of(result["content"]), result.get("structuredContent")
@@ -45,9 +45,9 @@ def texts_of(blocks: Any) -> list[str] | None:
 
 
 def repeats(texts: list[str], structured: Any) -> bool:
-    """Return whether texts say the same as structured content.
+    """Return whether the texts only repeat the structured content.
 
-    Servers wrap what is no object as `{"result": ...}`.
+    Servers wrap a value that is not an object as `{"result": ...}`.
     """
     forms = [[structured]]
     if isinstance(structured, dict) and list(structured) == ["result"]:

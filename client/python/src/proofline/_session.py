@@ -18,7 +18,10 @@ from ._context import Context, Credential, Id, parse_id, parse_members
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
-CARRY = "To continue a session in another thread, or after its block, wrap the function in `proofline.carry`"
+CARRY = (
+    "To continue a session in another thread, or after its block, wrap the function "
+    "in `proofline.carry`"
+)
 
 _current: ContextVar[Block | None] = ContextVar("proofline_session", default=None)
 # The prompt of a `using_prompt` that is outside any block.
@@ -58,11 +61,13 @@ def session(  # noqa: PLR0913 - all but the id optional
         parent=parent,
         prompt=prompt,
     )
+
     for name, value in {"id": own_id, **given}.items():
         if not value and name not in ("parent", "prompt"):
             raise ValueError(f"the session's {name} is empty")
     if given.get("parent") == own_id:
         raise ValueError(f"the session {own_id!r} cannot be its own parent")
+
     return Block(lambda: with_default_prompt(_derive(own_id, given)))
 
 
@@ -98,7 +103,8 @@ def carry(function: Function) -> Function:
         )
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError(
-            "a generator runs in the session of its consumer: carry the function that iterates over it"
+            "a generator runs in the session of its consumer: carry the function that "
+            "iterates over it"
         )
 
     @functools.wraps(function)
@@ -160,7 +166,8 @@ def current() -> Context | None:
     if block is not None and block.has_ended:
         # A worker that one run started may be serving another by now.
         raise ValueError(
-            f"this task or thread has outlived the block of the session {block.context.id!r}. {CARRY}"
+            f"this task or thread has outlived the block of the session "
+            f"{block.context.id!r}. {CARRY}"
         )
     return None if block is None else block.context
 
@@ -185,7 +192,7 @@ def resolve(
 ) -> Context:
     """Return the context of a request.
 
-    `id` and `given` are what it names, and `fallback` is a framework's own id.
+    `id` and `given` come from its options. `fallback` is a framework's own id.
     """
     if id is None:
         context = current()
@@ -195,14 +202,17 @@ def resolve(
         # not escape its context.
         if fallback is None or _open:
             raise ValueError(
-                f"this call has no session: make it within `proofline.session`, or give `session`. {CARRY}"
+                f"this call has no session: make it within `proofline.session`, or "
+                f"pass `session`. {CARRY}"
             )
         return Context(parse_id("session", fallback), **given)
+
     id = parse_id("session", id)
     if _innermost() is None:
         with _open_lock:
             blocks = list(_open.get(id, ()))
         return blocks[-1].context.updated(given) if blocks else Context(id, **given)
+
     if (
         "parent" not in given
         and (context := current()) is not None

@@ -60,8 +60,8 @@ class Team:
         return self._context(conversation, agent)
 
     def _context(self, conversation: Context, agent: str) -> Context:
-        # A session has one agent. What telemetry tells of a named agent is in the
-        # session of this name, too.
+        # A session has one agent. Telemetry of a named agent uses the same session
+        # name.
         id, parent = f"{conversation.id}/{agent}", self._parents[agent]
         if parent is not None:
             context = self._context(conversation, parent).child(id, {"agent": agent})

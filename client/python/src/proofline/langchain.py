@@ -1,6 +1,4 @@
-"""Middleware for the agents of LangChain, and for the tool nodes of LangGraph: it asks
-before each tool call.
-"""
+"""Middleware that authorizes the tool calls of LangChain agents and LangGraph nodes."""
 
 from __future__ import annotations
 
@@ -9,11 +7,12 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from ._adapter import Authorizer, Call, calling_agent
+from ._answer import NotAllowed
 from ._arguments import with_schema_defaults
-from ._asking import Asking, Call, calling_agent
 from ._encoding import Encoders, Encoding
-from ._loop import aside, failed, reported
-from ._relay import NotAllowed, Permit, Relay
+from ._loop import authorized, failed, reported
+from ._relay import Permit, Relay
 from ._results import parsed, repeats, texts_of
 
 try:
@@ -27,7 +26,7 @@ except ImportError as missing:
 
 
 class ProoflineMiddleware(AgentMiddleware):
-    """Asks before each tool call, and reports what came of it.
+    """Requests authorization for each tool call, and reports its outcome.
 
     A refused call does not run: the model reads why.
 
@@ -50,7 +49,7 @@ class ProoflineMiddleware(AgentMiddleware):
         exclude: Collection[str] = (),
         encode: Encoders | None = None,
     ) -> None:
-        """Set how to ask.
+        """Configure the middleware.
 
         `session` is by default the enclosing `proofline.session`, or else the graph's
         `thread_id`.
@@ -58,10 +57,10 @@ class ProoflineMiddleware(AgentMiddleware):
         With `name_agents` each call names its agent, by the `name` of `create_agent`:
         the relay's configuration must let the caller name it. Each agent then has a
         session of its own in the thread, `THREAD/NAME`. `server` is by default the name
-        that a tool's MCP server gives itself. The rest is as for `ask`.
+        that a tool's MCP server gives itself. Other options are as for `ask`.
         """
         super().__init__()
-        self._asking = Asking(
+        self._authorizer = Authorizer(
             session,
             subject,
             name_agents,
@@ -81,6 +80,7 @@ class ProoflineMiddleware(AgentMiddleware):
             permit = self._ask(request)
         except NotAllowed as refused:
             return _refusal(request, refused)
+
         try:
             with _running(request) as (observed, on_result):
                 result = handler(observed)
@@ -97,9 +97,10 @@ class ProoflineMiddleware(AgentMiddleware):
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
         try:
-            permit = await aside(self._ask, request)
+            permit = await authorized(self._ask, request)
         except NotAllowed as refused:
             return _refusal(request, refused)
+
         with _running(request) as (observed, on_result):
             return await reported(
                 permit, handler(observed), on_result=on_result, on_error=_on_error
@@ -111,13 +112,13 @@ class ProoflineMiddleware(AgentMiddleware):
         # Only a model class applies its defaults here. A plain schema, as of an MCP
         # server, merely claims them.
         has_model = isinstance(getattr(request.tool, "args_schema", None), type)
-        return self._asking.ask(
+        return self._authorizer.ask(
             Call(
                 tool=call["name"],
                 arguments=with_schema_defaults(
                     call["args"], request.tool.args if has_model else {}
                 ),
-                told=request,
+                native=request,
                 conversation=config.get("configurable", {}).get("thread_id"),
                 agent=_agent(request),
                 call_id=call["id"],
@@ -155,7 +156,7 @@ def _running(
 
 
 def _observed(tool: Any, returned: list[Any]) -> Any:
-    """Return a copy of a tool that notes what it returns: LangChain keeps only the
+    """Return a copy of a tool that captures its result: LangChain keeps only the
     `str()` of a model or a date.
     """
     # A class with its own entry points would change its copy instead of itself.
@@ -196,7 +197,7 @@ def _refusal(request: ToolCallRequest, refused: NotAllowed) -> ToolMessage:
 
 
 def _on_result(returned: list[Any], result: Any) -> dict[str, Any]:
-    """A tool that fails may also give a message that says so."""
+    """Return the outcome. A tool can also fail by returning an error message."""
     if not isinstance(result, ToolMessage):
         return {"status": "succeeded", "result": result}
     content = (
@@ -219,8 +220,8 @@ def _on_result(returned: list[Any], result: Any) -> dict[str, Any]:
 
 
 def _on_error(error: BaseException) -> dict[str, Any]:
-    """A tool may also end by steering the graph: it hands over, or waits for a person
-    and then runs again.
+    """Return the outcome. LangGraph also uses exceptions for control flow: a hand-off,
+    or an interrupt after which the tool runs again.
     """
     if isinstance(error, ParentCommand):
         return {"status": "succeeded"}

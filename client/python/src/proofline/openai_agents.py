@@ -1,12 +1,13 @@
-"""Guards the agents of the OpenAI Agents SDK: each tool call is asked about first.
+"""Authorizes the tool calls of agents in the OpenAI Agents SDK.
 
-A tool input guardrail asks. So the SDK itself keeps a refused call from running, and
-gives the model the reason. What came of a call is seen where the tool runs: behind
-that, the SDK has made a text for the model of every failure.
+A tool input guardrail requests the verdict, so the SDK itself stops a refused call and
+gives the model the reason. The outcome is captured directly around the tool, because
+further out the SDK has turned every failure into text for the model.
 """
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import functools
 import inspect
@@ -14,15 +15,16 @@ import json
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
+from ._adapter import Authorizer, Call, calling_agent
+from ._answer import NotAllowed
 from ._arguments import with_schema_defaults
-from ._asking import Asking, Call, calling_agent
 from ._json import encodable
-from ._loop import aside, reported, succeeded
-from ._relay import NotAllowed, Permit, Relay
+from ._loop import authorized, reported, succeeded
+from ._relay import Permit, Relay
 from ._results import unwrapped
 
 try:
@@ -41,7 +43,8 @@ try:
     from ._openai_handoffs import HandOffHooks, record_deferred
 except ImportError as missing:
     raise ImportError(
-        "proofline.openai_agents needs the OpenAI Agents SDK, 0.28 or later: pip install openai-agents"
+        "proofline.openai_agents needs the OpenAI Agents SDK, 0.28 or later: "
+        "pip install openai-agents"
     ) from missing
 
 Agent = TypeVar("Agent")
@@ -51,11 +54,28 @@ NO_TRACE = "no-op"
 # The parts of tools that run in this process, but without guardrails.
 RUNS_HERE = ("computer", "editor", "executor", "on_invoke_tool")
 
+
+@dataclass
+class _AllowedCall:
+    """A call between its guardrail and its tool, where the SDK awaits hooks."""
+
+    permit: Permit
+    has_started: bool = False
+    is_cancelled: bool = False
+
+    def cancel_unless_started(self, task: asyncio.Task[Any]) -> None:
+        if not self.has_started and (task.cancelled() or task.exception()):
+            self.is_cancelled = True
+            self.permit._cancel()
+
+
 # The call that is about to run. The SDK runs guardrails and tool in one task, other
 # calls in others.
-_allowed: ContextVar[Permit | None] = ContextVar("proofline_allowed", default=None)
+_allowed: ContextVar[_AllowedCall | None] = ContextVar(
+    "proofline_allowed", default=None
+)
 # The options of the guardrails and hand-off functions that this module has installed.
-_installed: WeakKeyDictionary[Any, Asking] = WeakKeyDictionary()
+_installed: WeakKeyDictionary[Any, Authorizer] = WeakKeyDictionary()
 
 
 def guard_agent(  # noqa: PLR0913 - all but the agent optional
@@ -69,33 +89,33 @@ def guard_agent(  # noqa: PLR0913 - all but the agent optional
     timeout_s: float = 3,
     relay: Relay | None = None,
 ) -> Agent:
-    """Ask before each tool call of an agent, and of the agents that it hands over to or
-    has as tools. Returns it.
+    """Guard an agent, and those that it hands off to or uses as tools. Returns it.
 
-    It counts for the tools, MCP servers and handoffs that they have now. Tools that the
-    model's provider runs are not asked about.
+    This covers the tools, MCP servers and hand-offs that they have now. Tools that the
+    model's provider runs are not guarded.
 
     `session` is by default the enclosing `proofline.session`, or else the `group_id` of
     the run's configuration, or its trace. With `name_agents` each call names its agent:
     the relay's configuration must let the caller name it. Each agent then has a session
-    of its own, `SESSION/NAME`. The rest is as for `ask`.
+    of its own, `SESSION/NAME`. Other options are as for `ask`.
 
     Raises ValueError if one of these agents or servers is already guarded with other
     options.
     """
     if not isinstance(agent, AgentBase):
         raise TypeError(
-            f"an agent of the OpenAI Agents SDK is needed, not {type(agent).__name__}"
+            "`guard_agent` takes an agent of the OpenAI Agents SDK, "
+            f"not {type(agent).__name__}"
         )
     _Guard(
-        Asking(session, subject, name_agents, wait_s, timeout_s, relay, prompt)
+        Authorizer(session, subject, name_agents, wait_s, timeout_s, relay, prompt)
     ).follow(agent)
     return agent
 
 
 class _Guard:
-    def __init__(self, asking: Asking) -> None:
-        self._asking = asking
+    def __init__(self, authorizer: Authorizer) -> None:
+        self._authorizer = authorizer
 
     def follow(self, first: Any) -> None:
         """Guard an agent, and every other one that it leads to."""
@@ -110,10 +130,11 @@ class _Guard:
             for other in [*called, *map(_target, agent.handoffs)]:
                 if other is not None and not any(other is known for known in found):
                     found.append(other)
+
         for agent in found:
             tools = [self._tool(tool, agent) for tool in agent.tools]
-            # The SDK takes a new list for a change that other runs of the agent would
-            # trip over.
+            # Keep the list if nothing changed: the SDK treats a new one as a change,
+            # which would break concurrent runs of the agent.
             if any(guarded is not tool for guarded, tool in zip(tools, agent.tools)):
                 agent.tools = tools
             for server in agent.mcp_servers:
@@ -121,20 +142,20 @@ class _Guard:
             for handoff in agent.handoffs:
                 self._handoff(handoff)
             if (
-                self._asking.name_agents
+                self._authorizer.name_agents
                 and agent.handoffs
                 and not isinstance(agent.hooks, HandOffHooks)
             ):
-                agent.hooks = HandOffHooks(self._asking, agent.hooks)
+                agent.hooks = HandOffHooks(self._authorizer, agent.hooks)
 
     def _check(self, agent: Any) -> None:
-        """Refuse an agent that cannot be guarded, or a part of which would ask as
-        another run.
-        """
+        """Refuse an agent that cannot be guarded, or is guarded with other options."""
         if getattr(agent, "capabilities", None):
             raise TypeError(
-                f"{agent.name!r} is a sandbox agent: tools that it gets when it runs cannot be guarded"
+                f"{agent.name!r} is a sandbox agent, whose tools are added at run time "
+                "and cannot be guarded. Use a plain agent with function tools"
             )
+
         parts = [
             *(tool for tool in agent.tools if isinstance(tool, FunctionTool)),
             *agent.mcp_servers,
@@ -146,58 +167,66 @@ class _Guard:
                 for handoff in agent.handoffs
                 if isinstance(handoff, Handoff)
             ),
-            agent.hooks.asking if isinstance(agent.hooks, HandOffHooks) else None,
+            agent.hooks.authorizer if isinstance(agent.hooks, HandOffHooks) else None,
         ]
-        for asking in earlier:
-            if asking is not None and (names := self._asking.differences(asking)):
+        for authorizer in earlier:
+            if authorizer is not None and (
+                names := self._authorizer.differences(authorizer)
+            ):
                 raise ValueError(
-                    f"{agent.name!r}, or a server or hand-off that it shares, is already guarded with another "
-                    f"{' and '.join(names)}. Leave these options out, and run the agent within `proofline.session`"
+                    f"{agent.name!r}, or a server or hand-off that it shares, is "
+                    f"already guarded with another {' and '.join(names)}. Omit these "
+                    "options, and run the agent within `proofline.session`"
                 )
 
     def _tool(self, tool: Any, agent: Any) -> Any:
         if not isinstance(tool, FunctionTool):
             if any(getattr(tool, part, None) is not None for part in RUNS_HERE):
                 raise TypeError(
-                    f"{tool.name!r} of {agent.name!r} cannot be guarded: make it a function tool"
+                    f"{tool.name!r} of {agent.name!r} cannot be guarded: make it a "
+                    "function tool"
                 )
             return tool
         if _guard_of(tool):
             return tool
+
         guarded = copy.copy(tool)
         invoker = guarded.on_invoke_tool
-        # Only a tool that the SDK made of a function is known to apply the defaults of
-        # its schema.
+        # Only a tool that the SDK built from a function is known to apply the defaults
+        # of its schema.
         properties = (
             tool.params_json_schema.get("properties", {})
             if hasattr(invoker, "_invoke_tool_impl")
             else {}
         )
-        guarded.tool_input_guardrails = self._guardrails(tool, None, properties)
+
         if hasattr(invoker, "_invoke_tool_impl"):
-            # Around this, the SDK turns what the tool raises into a text.
+            # Outside this function, the SDK turns the tool's exceptions into text.
             guarded.on_invoke_tool = copy.copy(invoker)
             guarded.on_invoke_tool._invoke_tool_impl = _reporting(
                 invoker._invoke_tool_impl, succeeded
             )
         elif not hasattr(invoker, "__agents_bind_function_tool__"):
             guarded.on_invoke_tool = _reporting(invoker, succeeded)
-        # Another invoker of the SDK's own would hide failures: then the outcome stays
-        # unknown.
+
+        # The SDK's other invokers hide failures, so their outcomes stay unknown.
+        guarded.tool_input_guardrails = self._guardrails(
+            tool, None, properties, is_observed=guarded.on_invoke_tool is not invoker
+        )
         return guarded
 
     def _server(self, server: Any) -> None:
-        """The tools of a server are made anew for each turn, with the guardrails that
-        the server has.
-        """
+        """Guard a server. Each turn rebuilds its tools, with its guardrails."""
         if not _guard_of(server):
-            # A name that is made of an address may hold a password.
+            # A name that is derived from a URL may contain a password.
             name = None if "://" in server.name else server.name
-            server.tool_input_guardrails = self._guardrails(server, name, {})
+            server.tool_input_guardrails = self._guardrails(
+                server, name, {}, is_observed=True
+            )
             server.call_tool = _reporting(server.call_tool, _on_server_result)
 
     def _handoff(self, handoff: Any) -> None:
-        """An agent that is chosen later is guarded when it is handed to."""
+        """Guard a dynamically chosen agent at the time of the hand-off."""
         if _target(handoff) is not None or _options_of(handoff.on_invoke_handoff):
             return
         choose = handoff.on_invoke_handoff
@@ -208,14 +237,21 @@ class _Guard:
             self.follow(chosen)
             return chosen
 
-        _installed[guarded] = self._asking
+        _installed[guarded] = self._authorizer
         handoff.on_invoke_handoff = guarded
 
     def _guardrails(
-        self, of: Any, server: str | None, properties: Mapping[str, Any]
+        self,
+        owner: Any,
+        server: str | None,
+        properties: Mapping[str, Any],
+        *,
+        is_observed: bool,
     ) -> list[Any]:
-        """Return the guardrails of a tool or server, and ours behind them: what they
-        refuse is not asked about.
+        """Return the guardrails of a tool or server, followed by ours.
+
+        A call that they refuse never reaches the relay. `is_observed` says whether
+        `_reporting` wraps the tool.
         """
 
         async def ask(data: ToolInputGuardrailData) -> ToolGuardrailFunctionOutput:
@@ -224,35 +260,41 @@ class _Guard:
                 arguments=with_schema_defaults(
                     _parsed(data.context.tool_arguments or "{}"), properties
                 ),
-                told=data.context,
+                native=data.context,
                 conversation=_conversation(data.context),
                 agent=data.agent.name,
                 call_id=data.context.tool_call_id,
                 server=server or _namespace(data.context),
             )
             _annotate(call, "gen_ai.tool.call.id", call.call_id)
-            await record_deferred(self._asking, call)
+            await record_deferred(self._authorizer, call)
+
             try:
-                _allowed.set(await aside(self._asking.ask, call))
+                permit = await authorized(self._authorizer.ask, call)
             except NotAllowed as refused:
                 _mark_refused(call, refused)
                 return ToolGuardrailFunctionOutput.reject_content(
                     str(refused), asdict(refused.answer)
                 )
+
+            allowed = _AllowedCall(permit)
+            if is_observed and (task := asyncio.current_task()):
+                task.add_done_callback(allowed.cancel_unless_started)
+            _allowed.set(allowed)
             calling_agent.set(call.agent)
             return ToolGuardrailFunctionOutput.allow()
 
-        _installed[ask] = self._asking
+        _installed[ask] = self._authorizer
         return [
-            *(of.tool_input_guardrails or []),
+            *(owner.tool_input_guardrails or []),
             ToolInputGuardrail(ask, name=GUARDRAIL),
         ]
 
 
 def _mark_refused(call: Call, refused: NotAllowed) -> None:
-    """The SDK traces a refused call as one that succeeded.
+    """Mark the span of a refused call as failed.
 
-    To the ledger that is an agent that ignored a denial.
+    The SDK traces it as a success, which the ledger would read as an ignored denial.
     """
     span = get_current_span()
     if span is not None and span.span_data.type == "function":
@@ -279,7 +321,7 @@ def _annotate(call: Call, name: str, value: str | None) -> None:
         span.set_attribute(name, value)
 
 
-def _guard_of(part: Any) -> Asking | None:
+def _guard_of(part: Any) -> Authorizer | None:
     """Return the options with which a tool or server is guarded."""
     found = (
         _options_of(guardrail.guardrail_function)
@@ -288,7 +330,7 @@ def _guard_of(part: Any) -> Asking | None:
     return next(filter(None, found), None)
 
 
-def _options_of(function: Any) -> Asking | None:
+def _options_of(function: Any) -> Authorizer | None:
     return _installed.get(function) if inspect.isfunction(function) else None
 
 
@@ -308,9 +350,7 @@ def _namespace(context: ToolContext[Any]) -> str | None:
 
 
 def _parsed(arguments: str) -> Any:
-    """Return the object or list that a model's arguments have as JSON; any other text
-    stays as it is.
-    """
+    """Parse arguments that are a JSON object or list. Return other text as it is."""
     try:
         value = json.loads(arguments)
     except ValueError:
@@ -330,19 +370,22 @@ def _reporting(
 ) -> Callable[..., Awaitable[Any]]:
     @functools.wraps(run)
     async def reporting(*args: Any, **kwargs: Any) -> Any:
-        permit = _allowed.get()
-        # What else runs within this call is not this call.
+        allowed = _allowed.get()
+        if allowed is None:
+            return await run(*args, **kwargs)
+        if allowed.is_cancelled:
+            raise asyncio.CancelledError
+
+        # A nested call must not use this permit.
         _allowed.set(None)
-        call = run(*args, **kwargs)
-        return await (
-            call if permit is None else reported(permit, call, on_result=on_result)
-        )
+        allowed.has_started = True
+        return await reported(allowed.permit, run(*args, **kwargs), on_result=on_result)
 
     return reporting
 
 
 def _on_server_result(result: Any) -> dict[str, Any]:
-    """A tool of an MCP server fails by a result that says so."""
+    """Return the outcome. An MCP tool reports a failure in its result."""
     envelope = encodable(result)
     return {
         "status": "failed" if envelope.get("isError") else "succeeded",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -13,11 +14,13 @@ from ._relay import Relay as Client
 
 
 class Relay:
-    """Answers questions about a tool as `verdicts` says; every other tool is allowed.
+    """Responds with the verdict that `verdicts` has for a tool, or else allows it.
 
-    `questions`, `outcomes` (by the ids of their questions) and `events` hold what came.
-    A question has the arguments that the caller gave in `arguments`, and the defaults
-    of omitted ones, if there are any, in `defaults`.
+    `questions` holds the authorization requests that it received, `outcomes` the
+    outcomes by request id, and `events` the events. A request has the caller's
+    arguments in `arguments`, and the defaults of any omitted ones in `defaults`.
+
+    While `reachable` is false, it closes each connection without a response.
     """
 
     def __init__(self, verdicts: dict[str, str] | None = None) -> None:
@@ -25,29 +28,36 @@ class Relay:
         self.questions: list[dict[str, Any]] = []
         self.outcomes: dict[str, dict[str, Any]] = {}
         self.events: list[dict[str, Any]] = []
+        self.reachable = True
         double = self
 
         class Handler(BaseHTTPRequestHandler):
+            def handle(self) -> None:
+                # A client that was interrupted disconnects before its response.
+                with contextlib.suppress(ConnectionError):
+                    if double.reachable:
+                        super().handle()
+
             def do_POST(self) -> None:
                 body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 if defaults := json.loads(self.headers.get(DEFAULTS_HEADER, "[]")):
                     body["defaults"] = {
                         name: body["arguments"].pop(name) for name in defaults
                     }
-                self._answer(*double._take(self.path, body))
+                self._respond(*double._take(self.path, body))
 
             def do_GET(self) -> None:
-                self._answer(*double._again(self.path.split("?")[0].rsplit("/", 1)[1]))
+                self._respond(*double._again(self.path.split("?")[0].rsplit("/", 1)[1]))
 
-            def _answer(self, status: int, said: dict[str, Any]) -> None:
-                text = json.dumps(said).encode()
+            def _respond(self, status: int, body: dict[str, Any]) -> None:
+                text = json.dumps(body).encode()
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(text)))
                 self.end_headers()
                 self.wfile.write(text)
 
             def log_message(self, format: str, *args: Any) -> None:
-                """Tests have output of their own."""
+                """Keep the output of tests clean."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.address = f"http://127.0.0.1:{self._server.server_port}"
@@ -74,7 +84,7 @@ class Relay:
             return 404, {
                 "go": False,
                 "error": "unknown_id",
-                "message": "nothing was asked",
+                "message": f"no authorization request has the id {id!r}",
                 "retry": False,
             }
         return 200, self._verdict(id, tools[0])
@@ -89,7 +99,7 @@ class Relay:
         }
 
     def __enter__(self) -> Relay:
-        # It looks that often whether it is to end.
+        # The argument is how often it checks for shutdown, in seconds.
         threading.Thread(
             target=self._server.serve_forever, args=(0.01,), daemon=True
         ).start()

@@ -1,16 +1,19 @@
-"""Agents of the real frameworks, whose models are scripts.
+"""Fixtures for agents of the real frameworks, with scripted models.
 
-Nothing of them leaves the machine.
+The tests can connect only to loopback.
 """
 
+import asyncio
 import os
 import sys
+import threading
 
 import pytest
 
 from proofline.testing import Relay
 
 LOOPBACK = "127.0.0.1"
+TIMEOUT_S = 30
 
 os.environ["LANGSMITH_TRACING"] = "false"
 
@@ -27,3 +30,34 @@ sys.addaudithook(stay_here)
 def relay():
     with Relay({"drop": "deny"}) as relay:
         yield relay
+
+
+@pytest.fixture
+def cancel_while_waiting(relay):
+    """Cancel a run while its call of `pay` polls, and then allow that call."""
+    relay.verdicts["pay"] = "require_approval"
+    respond, cancelled = relay._again, threading.Event()
+
+    async def cancel(run):
+        loop, task = asyncio.get_running_loop(), asyncio.ensure_future(run)
+
+        def poll(id):
+            loop.call_soon_threadsafe(task.cancel)
+            cancelled.wait(TIMEOUT_S)
+            relay.verdicts["pay"] = "allow"
+            return respond(id)
+
+        relay._again = poll
+        with pytest.raises(asyncio.CancelledError):
+            await task
+
+    def outcomes(run):
+        asyncio.run(cancel(run))
+        cancelled.set()
+        for thread in threading.enumerate():
+            if thread.name == "proofline":
+                thread.join(TIMEOUT_S)
+        assert relay.client().flush(TIMEOUT_S)
+        return list(relay.outcomes.values())
+
+    return outcomes

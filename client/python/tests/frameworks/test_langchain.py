@@ -18,7 +18,7 @@ from langgraph.prebuilt import ToolNode
 from langgraph.types import Command, interrupt
 from pydantic import BaseModel
 
-from proofline import Relay, carry, guarded, session
+from proofline import carry, guarded, session
 from proofline.langchain import ProoflineMiddleware
 
 TASK = {"messages": [("user", "Clean up.")]}
@@ -94,7 +94,7 @@ def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, invoke):
     assert relay.outcomes[asked["id"]]["result"] == {"found": 3}
 
 
-def test_without_a_relay_nothing_runs():
+def test_without_a_relay_nothing_runs(relay):
     ran = []
 
     def search(text: str) -> str:
@@ -102,11 +102,12 @@ def test_without_a_relay_nothing_runs():
         ran.append(text)
         return "found"
 
-    ask = ProoflineMiddleware(relay=Relay("http://127.0.0.1:1"))
+    relay.reachable = False
+    ask = ProoflineMiddleware(relay=relay.client(), timeout_s=0.1)
     agent = create_agent(
         script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]
     )
-    assert "does not answer" in last_tool_message(agent.invoke(TASK, THREAD)).content
+    assert "is unreachable" in last_tool_message(agent.invoke(TASK, THREAD)).content
     assert not ran
 
 
@@ -444,3 +445,14 @@ def test_an_argument_can_be_excluded_or_encoded(relay):
         == "old7"
     )
     assert relay.questions[0]["arguments"] == {"text": "OLD"}
+
+
+def test_allow_after_cancellation_is_reported(relay, cancel_while_waiting):
+    def pay() -> str:
+        """Pay."""
+        pytest.fail("the tool ran")
+
+    ask = ProoflineMiddleware(relay=relay.client(), wait_s=600)
+    agent = create_agent(script(("pay", {}, "call-1")), [pay], middleware=[ask])
+
+    assert cancel_while_waiting(called(agent, THREAD)) == [{"status": "cancelled"}]

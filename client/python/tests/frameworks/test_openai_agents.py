@@ -30,10 +30,10 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from proofline import Relay, session
+from proofline import session
 from proofline.openai_agents import guard_agent
 
-# The first one sends all to the model's provider.
+# The default processor exports traces to the model's provider.
 set_trace_processors([])
 
 TALK = RunConfig(group_id="run-1")
@@ -47,8 +47,8 @@ def script(*turns):
     return ScriptedModel([*calls, [assistant_message("Done.")]])
 
 
-def heard(model):
-    """Return what the model was given back for each call."""
+def tool_outputs(model):
+    """Return the tool output that the model received for each call."""
     outputs = [
         item
         for item in model.last_call.input
@@ -92,7 +92,7 @@ def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, run):
     asyncio.run(run(agent))
 
     assert ran == ["old"]
-    assert heard(model)["call-2"] == "drop: deny"
+    assert tool_outputs(model)["call-2"] == "drop: deny"
     asked, denied = relay.questions
     assert (asked["tool"], asked["arguments"], asked["session"]) == (
         "search",
@@ -169,8 +169,8 @@ def test_runs_of_one_agent_keep_their_own_sessions(relay):
     assert asked == {"ada": ("of-ada", "ada"), "bob": ("of-bob", "bob")}
 
 
-def test_without_a_relay_nothing_runs():
-    ran = []
+def test_without_a_relay_nothing_runs(relay):
+    ran, relay.reachable = [], False
 
     @function_tool
     def search(text: str) -> str:
@@ -180,10 +180,11 @@ def test_without_a_relay_nothing_runs():
     model = script(("search", {"text": "old"}, "call-1"))
     agent = guard_agent(
         Agent(name="cleaner", model=model, tools=[search]),
-        relay=Relay("http://127.0.0.1:1"),
+        relay=relay.client(),
+        timeout_s=0.1,
     )
     Runner.run_sync(agent, "Clean up.", run_config=TALK)
-    assert "does not answer" in heard(model)["call-1"]
+    assert "is unreachable" in tool_outputs(model)["call-1"]
     assert not ran
 
 
@@ -203,7 +204,7 @@ def test_a_failure_is_reported_though_the_sdk_makes_a_text_of_it(relay):
     )
     with pytest.raises(Exception, match="broken"):
         Runner.run_sync(agent, "Clean up.", run_config=TALK)
-    assert "error" in heard(model)["call-1"]
+    assert "error" in tool_outputs(model)["call-1"]
     outcomes = [relay.outcomes[question["id"]] for question in relay.questions]
     assert [(it["status"], it["error_type"]) for it in outcomes] == [
         ("failed", "KeyError"),
@@ -324,7 +325,7 @@ def test_the_tools_of_an_mcp_server_are_asked_about(relay):
     Runner.run_sync(guard_agent(agent, relay=relay.client()), "Read.", run_config=TALK)
 
     assert shelf.ran == ["look", "miss", "look"]
-    assert heard(model)["call-3"] == "drop: deny"
+    assert tool_outputs(model)["call-3"] == "drop: deny"
     look, miss, _, count = relay.questions
     assert (look["server"], look["call_id"]) == ("shelf", "call-1")
     assert relay.outcomes[look["id"]]["result"] == {"books": 2}
@@ -494,3 +495,31 @@ def test_an_agent_whose_session_began_without_its_parent_can_still_call(relay):
     relay._take = reject_parents
     hand_off_and_back(relay)
     assert [it["session"] for it in relay.questions] == ["run-1/helper", "run-1/lead"]
+
+
+def paying_agent(relay, hooks=None):
+    @function_tool
+    def pay() -> str:
+        pytest.fail("the tool ran")
+
+    model = script(("pay", {}, "call-1"))
+    agent = Agent(name="payer", model=model, tools=[pay], hooks=hooks)
+    return guard_agent(agent, relay=relay.client(), wait_s=600)
+
+
+def test_allow_after_cancellation_is_reported(relay, cancel_while_waiting):
+    run = Runner.run(paying_agent(relay), "Pay.", run_config=TALK)
+
+    assert cancel_while_waiting(run) == [{"status": "cancelled"}]
+
+
+def test_allowed_call_that_a_hook_stops_is_reported(relay):
+    class Failing(AgentHooks):
+        async def on_tool_start(self, *_):
+            raise RuntimeError("broken")
+
+    with pytest.raises(Exception, match="broken"):
+        asyncio.run(Runner.run(paying_agent(relay, Failing()), "Pay.", run_config=TALK))
+
+    assert relay.client().flush(30)
+    assert list(relay.outcomes.values()) == [{"status": "cancelled"}]

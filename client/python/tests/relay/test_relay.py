@@ -3,6 +3,8 @@
 PROOFLINE_PROGRAMS names the directory with the programs.
 """
 
+import asyncio
+import contextlib
 import datetime
 import decimal
 import json
@@ -12,11 +14,12 @@ import sys
 import threading
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from proofline import ApprovalNeeded, Denied, Relay, guarded
+from proofline import ApprovalNeeded, Denied, NoAnswer, Relay, guarded
 
 HERE = Path(__file__).parent
 TIMEOUT_S = 30
@@ -198,3 +201,74 @@ def test_the_story_is_held_to_its_purpose():
     assert "D04-child-outside-purpose" in printed["fetch_records"]
     for tool in ("sql_query", "upload", "delete_user"):
         assert "ASI01-outside-purpose" in printed[tool]
+
+
+def grant_pending(cluster, session):
+    def pending():
+        listed = json.loads(run("proofline", "approval", "list", "-o", "json"))
+        return [it for it in listed["approvals"] if it["session_id"] == session]
+
+    index = wait_for(pending)[0]["intent_index"]
+    signer = f"--signer=rita={cluster}/keys/rita.key.pem"
+    run("proofline", "approval", "grant", index, "--reason", "a test", signer)
+
+
+@contextlib.contextmanager
+def stopped(cluster):
+    run("proofline-cluster", "down", "--dir", cluster)
+    try:
+        yield
+    finally:
+        run("proofline-cluster", "up", "--dir", cluster, "--nodes", "1")
+
+
+def test_outcome_survives_a_restart_and_precedes_the_next_verdict(cluster, session):
+    relay = Relay()
+    permit = relay.ask("read_inbox", {}, session=session, timeout_s=TIMEOUT_S)
+
+    with stopped(cluster):
+        assert not permit.report("succeeded", {"subject": "Hello"})
+
+    with pytest.raises(Denied, match="no-egress-after-read"):
+        relay.ask("send_mail", {}, session=session, timeout_s=TIMEOUT_S)
+    assert (wait_for(lambda: outcomes(session)), relay.lost()) == (["succeeded"], 0)
+
+
+def test_wait_survives_a_restart(cluster, session):
+    pay = guarded(tool="held_pay", session=session, timeout_s=TIMEOUT_S, wait_s=120)
+
+    with ThreadPoolExecutor(1) as pool:
+        paid = pool.submit(pay(lambda: "paid"))
+        wait_for(lambda: session in run("proofline", "approval", "list", "-o", "json"))
+        with stopped(cluster):
+            assert not paid.done()
+
+        grant_pending(cluster, session)
+        assert paid.result(TIMEOUT_S) == "paid"
+
+
+def test_cancelled_wait_leaves_its_approval_for_a_retry(cluster, session):
+    async def held_pay():
+        return "paid"
+
+    async def cancel(call):
+        task = asyncio.ensure_future(call)
+        await asyncio.to_thread(
+            wait_for,
+            lambda: session in run("proofline", "approval", "list", "-o", "json"),
+        )
+        task.cancel()
+
+    options = {"session": session, "timeout_s": TIMEOUT_S}
+    asyncio.run(cancel(guarded(wait_s=120, **options)(held_pay)()))
+    grant_pending(cluster, session)
+
+    assert asyncio.run(guarded(**options)(held_pay)()) == "paid"
+
+
+def test_client_and_relay_agree_on_the_nesting_limit(guard):
+    save, deepest = guard("save", lambda rows: None), json.loads("[" * 125 + "]" * 125)
+
+    save(deepest)
+    with pytest.raises(NoAnswer, match="`rows` is nested too deeply"):
+        save([deepest])

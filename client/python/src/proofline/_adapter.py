@@ -1,4 +1,4 @@
-"""Where the tool calls of a framework's agents belong in the ledger."""
+"""What the framework adapters share: they map each tool call to its session."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from dataclasses import dataclass, field, replace
 from types import FunctionType
 from typing import Any
 
+from ._answer import NoAnswer
+from ._authorization import Request
 from ._context import Context, parse_members
 from ._encoding import Encoding
-from ._relay import NoAnswer, Permit, Relay, Request, shared
+from ._relay import Permit, Relay, shared
 from ._session import current, resolve, with_default_prompt
 from ._team import Team
 
@@ -35,14 +37,14 @@ class HandOff:
 
 @dataclass(frozen=True)
 class Call:
-    """A tool call as a framework tells of it.
+    """A tool call in a framework.
 
-    `told` is the framework's own object, for functions of the program.
+    `native` is the framework's own object, which the application's callbacks receive.
     """
 
     tool: str
     arguments: Any
-    told: Any
+    native: Any
     conversation: str | None = None
     agent: str | None = None
     call_id: str | None = None
@@ -50,8 +52,8 @@ class Call:
 
 
 @dataclass(frozen=True)
-class Asking:
-    """Asks about the tool calls of a framework's agents."""
+class Authorizer:
+    """Requests verdicts for the tool calls of a framework's agents."""
 
     session: str | Callable[[Any], str] | None = None
     subject: str | Callable[[Any], str] | None = None
@@ -63,7 +65,7 @@ class Asking:
     encoding: Encoding = field(default_factory=Encoding)
 
     def ask(self, call: Call) -> Permit:
-        """Ask about a call, as `Relay.ask` does."""
+        """Request a verdict, as `Relay.ask` does."""
         relay, context = self.relay or shared(), self._conversation(call)
         request = Request(
             call.tool,
@@ -74,13 +76,15 @@ class Asking:
             self.timeout_s,
             encoding=self.encoding,
         )
-        # A function may return a text that an agent wrote, so its prompt is not that of
-        # the whole conversation.
+
+        # A callback may return text that an agent wrote, so its prompt applies to this
+        # call only.
         own = parse_members(
-            prompt=self.prompt(call.told) if callable(self.prompt) else None
+            prompt=self.prompt(call.native) if callable(self.prompt) else None
         )
         if not (self.name_agents and call.agent):
             return relay._authorize(with_default_prompt(context.updated(own)), request)
+
         team = Team.of(relay, context.id)
         context = with_default_prompt(
             team.join(context, call.agent, calling_agent.get()).updated(own)
@@ -94,6 +98,7 @@ class Asking:
                 or "session_mismatch" not in refused.answer.message
             ):
                 raise
+
         # Telemetry or another process began this session, and a parent cannot be named
         # later. The spawn links the two.
         permit = relay._authorize(replace(context, parent=None, prompt=None), request)
@@ -117,6 +122,7 @@ class Asking:
         team = Team.of(relay, conversation.id)
         source = team.join(conversation, hand_off.source, hand_off.caller)
         target = team.join(conversation, hand_off.target, hand_off.source)
+
         body = {
             "to": {"kind": "agent", "subject": hand_off.target},
             "to_session_id": target.id,
@@ -128,7 +134,7 @@ class Asking:
             deepest, {**source.members_after_opening(), "handed_off": body}
         )
 
-    def differences(self, other: Asking) -> list[str]:
+    def differences(self, other: Authorizer) -> list[str]:
         """Return the options by which two guards would record a call differently."""
         names = ("session", "subject", "prompt", "name_agents")
         found = [
@@ -136,10 +142,7 @@ class Asking:
             for name in names
             if not _is_same(getattr(self, name), getattr(other, name))
         ]
-        relays = {
-            relay and (relay._address, relay._token)
-            for relay in (self.relay, other.relay)
-        }
+        relays = {relay and relay._endpoint for relay in (self.relay, other.relay)}
         return found if len(relays) == 1 else [*found, "relay"]
 
     def _conversation(self, call: Call) -> Context:
@@ -153,13 +156,13 @@ class Asking:
 
 
 def _of(given: str | Callable[[Any], str] | None, call: Call) -> str | None:
-    return given(call.told) if callable(given) else given
+    return given(call.native) if callable(given) else given
 
 
 def _is_same(one: Any, other: Any) -> bool:
-    """A `lambda` is a new object each time that its line runs.
+    """Compare two options, and functions by their code and captured values.
 
-    It does the same if it has captured the same values.
+    A `lambda` is a new object each time that its line runs.
     """
     if not (isinstance(one, FunctionType) and isinstance(other, FunctionType)):
         return bool(one == other)
