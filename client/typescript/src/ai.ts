@@ -1,9 +1,9 @@
-/** Guards the tools of the Vercel AI SDK: each call is asked about first. */
+/** Authorizes the tool calls of the Vercel AI SDK. */
 
 import { failure, type Permit } from "./permit.js";
 import { shared, type AskOptions, type Relay } from "./relay.js";
 
-/** What the SDK tells a tool of the call. */
+/** The call options that the SDK passes to a tool. */
 export interface ToolCall {
   readonly toolCallId: string;
   readonly abortSignal?: AbortSignal | undefined;
@@ -12,8 +12,8 @@ export interface ToolCall {
 }
 
 /**
- * As for `ask`. `session`, `subject` and `prompt` may also be functions of what
- * the SDK tells a tool of the call.
+ * As for `ask`. `session`, `subject` and `prompt` may also be functions of the
+ * SDK's call options.
  */
 export interface GuardToolsOptions extends Omit<
   AskOptions,
@@ -31,7 +31,7 @@ export interface GuardToolsOptions extends Omit<
   readonly relay?: Relay | undefined;
 }
 
-/** What `@ai-sdk/mcp` calls a client that the program has not named. */
+/** The default name of a client of `@ai-sdk/mcp`. */
 const UNNAMED_CLIENT = "ai-sdk-mcp-client";
 
 const warned = new Set<string>();
@@ -42,11 +42,11 @@ interface Executable {
 }
 
 /**
- * Returns the same tools, which ask before they run and report what came of it.
- * A call that is refused does not run: the model reads why, as the tool's
- * error.
+ * Returns copies of the tools that request authorization for each call, and
+ * report its outcome. A refused call does not run: the model gets the reason as
+ * the tool's error.
  *
- * Tools without `execute` run elsewhere, and are not asked about.
+ * Tools without `execute` run elsewhere, and are not guarded.
  */
 export function guardTools<Tools extends Readonly<Record<string, object>>>(
   tools: Tools,
@@ -57,20 +57,21 @@ export function guardTools<Tools extends Readonly<Record<string, object>>>(
   );
   if (unknown !== undefined)
     throw new TypeError(
-      `\`streaming\` names "${unknown}", which is none of the tools`,
+      `\`streaming\` names "${unknown}", which is not one of the tools: ${Object.keys(tools).join(", ")}`,
     );
+
   const guarded = Object.entries(tools).map(
     ([name, tool]): [string, object] => [
       name,
       isExecutable(tool)
-        ? { ...tool, execute: asking(name, tool, options) }
+        ? { ...tool, execute: guardedExecute(name, tool, options) }
         : tool,
     ],
   );
   return Object.fromEntries(guarded) as Tools;
 }
 
-function asking(
+function guardedExecute(
   name: string,
   tool: Executable,
   { session, subject, prompt, streaming, relay, ...options }: GuardToolsOptions,
@@ -86,8 +87,9 @@ function asking(
       call_id: call.toolCallId,
       signal: call.abortSignal,
     });
-  // The SDK looks at what it gets at once: a stream of results cannot come out
-  // of a promise.
+
+  // The SDK checks the return value synchronously, so a promise cannot resolve
+  // to a stream of results.
   if (
     streaming?.includes(name) ||
     Object.prototype.toString.call(tool.execute) ===
@@ -104,20 +106,20 @@ function asking(
 }
 
 /**
- * The SDK does not tell a tool's MCP server, only the name that the program
- * gave its client.
+ * The SDK does not expose a tool's MCP server, only the name that the
+ * application gave its client.
  */
 function serverOf(name: string, { metadata }: Executable): string | undefined {
   const client = metadata?.clientName;
   if (client !== UNNAMED_CLIENT)
     return typeof client === "string" ? client : undefined;
   warnOnce(
-    `the MCP server of the tool "${name}" has no name, so its rules do not apply: give \`server\`, or its client a \`clientName\``,
+    `the MCP server of the tool "${name}" has no name, so its rules do not apply: set the option \`server\`, or the \`clientName\` of its client`,
   );
   return undefined;
 }
 
-/** Passes results on as they come; the last one is the tool's. */
+/** Yields each result, and reports the last one as the tool's. */
 async function* reported(permit: Permit, start: () => unknown): AsyncGenerator {
   let result: unknown;
   try {
@@ -128,7 +130,7 @@ async function* reported(permit: Permit, start: () => unknown): AsyncGenerator {
     await permit.report(...failure(error));
     throw error;
   } finally {
-    // Only where nobody wanted the rest.
+    // This counts only if the consumer stopped early: the first report wins.
     await permit.report("cancelled");
   }
 }

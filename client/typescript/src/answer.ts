@@ -1,9 +1,11 @@
-/** What the relay says to a question, and the errors that it becomes. */
+/**
+ * The relay's response to an authorization request, and the matching errors.
+ */
 
-/** A JSON object of the relay. */
-export type Said = Readonly<Record<string, unknown>>;
+/** The body of a response. */
+export type JsonObject = Readonly<Record<string, unknown>>;
 
-/** The relay's answer to a question. */
+/** The response to an authorization request. */
 export interface Answer {
   readonly id: string;
   readonly go: boolean;
@@ -16,7 +18,7 @@ export interface Answer {
   readonly explanation?: string;
 }
 
-/** The call must not run. `message` says why, in words for an agent. */
+/** The call must not run. `message` gives the reason, in a form for a model. */
 export class NotAllowed extends Error {
   override readonly name: string = "NotAllowed";
 
@@ -31,7 +33,7 @@ export class NotAllowed extends Error {
     );
   }
 
-  /** The rules that spoke against the call. */
+  /** The rules that stopped the call. */
   get why(): readonly string[] {
     return this.answer.rules;
   }
@@ -42,21 +44,19 @@ export class Denied extends NotAllowed {
   override readonly name = "Denied";
 }
 
-/** This exact call needs an approval first; then retry. */
+/** This exact call needs an approval. Retry once it is granted. */
 export class ApprovalNeeded extends NotAllowed {
   override readonly name = "ApprovalNeeded";
 }
 
-/**
- * The person has to sign in again first, at `answer.sign_in`; then ask again.
- */
+/** The user must sign in again at `answer.sign_in`. Retry after that. */
 export class SignInNeeded extends NotAllowed {
   override readonly name = "SignInNeeded";
 }
 
 /**
- * There is no verdict: the relay or the ledger is away, or the question was
- * wrong.
+ * There is no verdict: the relay or the ledger is unreachable, or the request
+ * is invalid.
  */
 export class NoAnswer extends NotAllowed {
   override readonly name = "NoAnswer";
@@ -68,19 +68,19 @@ const REFUSALS: Readonly<Record<string, new (answer: Answer) => NotAllowed>> = {
   step_up: SignInNeeded,
 };
 
-export function answerOf(id: string, said: Said): Answer {
-  const why = Array.isArray(said["why"]) ? (said["why"] as Said[]) : [];
+export function answerOf(id: string, body: JsonObject): Answer {
+  const why = Array.isArray(body["why"]) ? (body["why"] as JsonObject[]) : [];
   return {
     id,
-    // Only a plain true lets a call run.
-    go: said["go"] === true,
-    verdict: text(said["verdict"] ?? said["error"]) ?? "",
-    message: text(said["message"]) ?? "",
+    // Only the JSON value `true` lets a call run.
+    go: body["go"] === true,
+    verdict: text(body["verdict"] ?? body["error"]) ?? "",
+    message: text(body["message"]) ?? "",
     rules: why.map((finding) => text(finding["rule"]) ?? ""),
-    index: text(said["index"]),
-    sign_in: text(said["sign_in"]),
-    ...(typeof said["explanation"] === "string"
-      ? { explanation: said["explanation"] }
+    index: text(body["index"]),
+    sign_in: text(body["sign_in"]),
+    ...(typeof body["explanation"] === "string"
+      ? { explanation: body["explanation"] }
       : {}),
   };
 }

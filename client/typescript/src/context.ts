@@ -1,6 +1,4 @@
-/**
- * A session's context: who acts, for whom, why, and below which other session.
- */
+/** A session's context: its agent, subject, purpose, credential and parent. */
 
 import { randomUUID } from "node:crypto";
 
@@ -73,6 +71,15 @@ export class Context {
     };
   }
 
+  /** Returns the ids of this session and of its known ancestors. */
+  relatedSessions(): string[] {
+    const { parent } = this.#values;
+    return [
+      this.id,
+      ...(this.outer?.relatedSessions() ?? (parent ? [parent] : [])),
+    ];
+  }
+
   /** Returns the context of this session or of an ancestor, by its id. */
   find(id: string): Context | undefined {
     return id === this.id ? this : this.outer?.find(id);
@@ -137,10 +144,11 @@ export class Context {
       this.openings.ids.set(text, id);
       events.set(key, { id, ...event });
     };
+
     const { agent, purpose, prompt } = this.#values;
     if (this.outer) {
-      // Only with its parent's record of the spawn does what a child reads
-      // count for the parent.
+      // A child's reads count for its parent only if the parent has recorded the
+      // spawn.
       const sub_agent_spawned = {
         child_session_id: this.id,
         child_agent_id: agent ?? "",
@@ -150,8 +158,9 @@ export class Context {
         { ...this.outer.members(), sub_agent_spawned },
       );
     }
-    // A call waits for its own session's events. So with this one, it waits for
-    // all that are queued before it.
+
+    // The relay delays a verdict until its session's events are logged. This
+    // event extends that to all that are queued before it.
     if (this.outer || prompt) {
       add(this.promptKey(relay), {
         ...this.members(),

@@ -88,7 +88,7 @@ class Digester {
 
   #addObject(value: object): void {
     if (types.isProxy(value))
-      throw new TypeError("a proxy may answer differently each time");
+      throw new TypeError("a proxy may return a different value each time");
 
     // Before anything is read, so that a long list is refused at once.
     const items = Array.isArray(value) ? value.length : 0;
@@ -111,7 +111,7 @@ class Digester {
     for (const key of keys) {
       const property = Object.getOwnPropertyDescriptor(value, key);
       if (property === undefined || !("value" in property))
-        throw new TypeError("a getter may answer differently each time");
+        throw new TypeError("a getter may return a different value each time");
       this.#pending += property.enumerable ? "+" : "-";
       this.#add(key);
       this.#add(property.value);
@@ -128,7 +128,9 @@ class Digester {
 
 function primitive(value: unknown): string {
   if (typeof value === "function")
-    throw new TypeError("what a function has captured cannot be read");
+    throw new TypeError(
+      "the variables that a function has captured cannot be read",
+    );
   if (typeof value === "symbol") {
     const key = Symbol.keyFor(value);
     if (key === undefined)

@@ -7,6 +7,17 @@ import { createHash, randomUUID } from "node:crypto";
 import { types } from "node:util";
 
 import { builtInClass, digest, isWellFormed, type Limits } from "./digest.js";
+import {
+  BYTES_MAX,
+  DEPTH_MAX,
+  measure,
+  tooManyBytes,
+  toJson,
+  tooDeep,
+  tooManyValues,
+  VALUES_MAX,
+  type Part,
+} from "./limits.js";
 import { label, preview, previewForm } from "./preview.js";
 
 /**
@@ -22,7 +33,7 @@ export interface EncodingOptions {
    * not bind them.
    */
   readonly exclude?: readonly string[] | undefined;
-  /** The functions whose results stand for parameters. */
+  /** The functions whose results are sent in place of parameters. */
   readonly encode?:
     Readonly<Record<string, (value: never) => unknown>> | undefined;
 }
@@ -47,7 +58,7 @@ interface EncodedParameter {
 }
 
 const FIRST = "$0";
-const RENDERED_VALUES_MAX = 1_000_000;
+
 const RENDERED_BYTES_MAX = 65_536;
 /**
  * `rows.map` passes the whole list to each call, so the work for one further
@@ -64,7 +75,9 @@ export class EncodedArguments {
 
   constructor(given: unknown, options: EncodingOptions) {
     if (typeof options.exclude === "string")
-      throw new TypeError("`exclude` takes a list of names");
+      throw new TypeError(
+        '`exclude` takes a list of names, such as ["db"], not a string',
+      );
 
     const values = given instanceof ParameterList ? given.values : [given];
     const positional = select(
@@ -132,6 +145,11 @@ export class EncodedArguments {
       .map(({ name }) => name);
   }
 
+  /** Returns the parameters as they are sent, for errors that name one. */
+  parts(): Part[] {
+    return this.#parameters.map(({ name, shown }) => [described(name), shown]);
+  }
+
   /** Returns the members of an authorization request. */
   members(): object {
     return {
@@ -171,6 +189,40 @@ export class EncodedArguments {
     };
     return [...new Set([...missingIn(this, later), ...missingIn(later, this)])];
   }
+}
+
+/**
+ * Returns a tool's result as JSON, or `undefined` if it has no JSON form, like a
+ * function or a bare `bigint`. It never throws: the call has run, so no result
+ * may keep its status from being recorded. The relay truncates a large one.
+ */
+export function encodeResult(result: unknown): string | undefined {
+  if (typeof result === "bigint") return undefined;
+
+  let json: string | undefined;
+  try {
+    json = toJson(result);
+  } catch {
+    json = renderedJson(result);
+  }
+
+  // The relay cannot parse this depth, but it can still search the text.
+  return json !== undefined && measure(json).depth >= DEPTH_MAX
+    ? JSON.stringify(json)
+    : json;
+}
+
+/** Returns the readable parts of a value that `toJson` cannot encode. */
+function renderedJson(value: unknown): string | undefined {
+  try {
+    return toJson(render("result", value)[0]);
+  } catch {
+    return JSON.stringify(label(value));
+  }
+}
+
+function described(name: string): string {
+  return `the argument \`${name}\``;
 }
 
 function select(
@@ -293,15 +345,18 @@ function render(
   value: unknown,
 ): [shown: unknown, isReadable: boolean] {
   const ancestors = new Set<unknown>();
-  // What holds a cycle is shown once: there are too many paths through objects
-  // that all refer to each other.
+  // A value that contains a cycle is shown once: there are too many paths
+  // through objects that all refer to each other.
   const cyclic = new Set<unknown>();
   let count = 0;
+  let depth = 0;
+  let characters = 0;
   let isReadable = true;
 
   const visit = (holder: object, key: string): unknown => {
     count += 1;
-    if (count > RENDERED_VALUES_MAX) return undefined;
+    depth = Math.max(depth, ancestors.size);
+    if (count > VALUES_MAX || depth > DEPTH_MAX) return undefined;
 
     let part: unknown;
     try {
@@ -317,13 +372,14 @@ function render(
 
   const copy = (part: unknown, key: string): unknown => {
     const plain = convert(part, key);
+    if (typeof plain === "string") characters += plain.length;
     if (typeof plain !== "object" || plain === null) return plain;
 
     ancestors.add(part);
     try {
       if (Array.isArray(plain))
         return Array.from(
-          { length: Math.min(plain.length, RENDERED_VALUES_MAX) },
+          { length: Math.min(plain.length, VALUES_MAX) },
           (_, index) => visit(plain, String(index)),
         );
       return Object.fromEntries(
@@ -337,15 +393,13 @@ function render(
   const shown = visit({ [name]: value }, name);
   // A label in its place would hide from the rules what they are meant to
   // judge.
-  if (count > RENDERED_VALUES_MAX) {
-    throw new RangeError(
-      `\`${name}\` has more than ${String(RENDERED_VALUES_MAX)} values. Name it in the option \`exclude\` or \`encode\``,
-    );
-  }
+  if (characters > BYTES_MAX) throw tooManyBytes(described(name), characters);
+  if (count > VALUES_MAX) throw tooManyValues(described(name));
+  if (depth > DEPTH_MAX) throw tooDeep(described(name));
   return [shown, isReadable];
 }
 
-/** Returns what stands for a value in JSON, one level deep. */
+/** Returns the JSON form of a value, one level deep. */
 function convert(given: unknown, key: string): unknown {
   // Before `toJSON`, which makes a list of a Buffer's bytes.
   if (

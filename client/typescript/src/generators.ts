@@ -19,7 +19,7 @@ export function isGenerator(value: unknown): value is AnyGenerator {
 
 /**
  * Returns the generator, which now reports its end. An asynchronous one waits
- * for that report; a synchronous one cannot.
+ * for that report. A synchronous one cannot, but the session's next verdict does.
  */
 export function reporting<Given extends AnyGenerator>(
   permit: Permit,
@@ -31,10 +31,12 @@ export function reporting<Given extends AnyGenerator>(
     result,
     ...(count > ITEMS_MAX && { records: count }),
   });
+
   const onError = async (error: unknown): Promise<boolean> => {
     const [status, more] = failure(error);
     return permit.report(status, { ...more, ...outcome() });
   };
+
   const onStep = async (
     method: string,
     { done, value }: IteratorResult<unknown, unknown>,
@@ -48,6 +50,7 @@ export function reporting<Given extends AnyGenerator>(
     count += 1;
     return count <= ITEMS_MAX && result.push(value);
   };
+
   for (const method of ["next", "return", "throw"] as const) {
     const step = (generator[method] as (sent: unknown) => unknown).bind(
       generator,
@@ -72,6 +75,7 @@ export function reporting<Given extends AnyGenerator>(
         throw error;
       }
     };
+
     Object.defineProperty(generator, method, {
       value: Symbol.asyncIterator in generator ? asynchronous : synchronous,
       configurable: true,

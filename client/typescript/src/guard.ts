@@ -1,4 +1,4 @@
-/** A function that runs only with the ledger's yes. */
+/** Wraps a function, so that it runs only if the ledger allows the call. */
 
 import { ParameterList } from "./encoding.js";
 import { isGenerator, reporting } from "./generators.js";
@@ -19,11 +19,11 @@ export interface GuardOptions extends Omit<
 }
 
 /**
- * Asks before each call of a function, and reports what came of it. Its first
- * parameter is usually an object with the tool's arguments. Further ones are
- * previewed as `$1`, `$2` and so on.
+ * Requests authorization for each call of a function, and reports its outcome.
+ * Its first parameter is usually an object with the tool's arguments. Further
+ * ones are previewed as `$1`, `$2` and so on.
  *
- * The tool is named, because bundlers rename functions.
+ * The tool's name is required, because bundlers rename functions.
  */
 export function guarded<Given extends unknown[], Result>(
   tool: string,
@@ -32,12 +32,13 @@ export function guarded<Given extends unknown[], Result>(
 ): (...given: Given) => Promise<Result> {
   return async (...given) => {
     const run = typeof session === "function" ? session() : session;
-    const asked = typeof prompt === "function" ? prompt() : prompt;
+    const promptText = typeof prompt === "function" ? prompt() : prompt;
     const permit = await (relay ?? shared()).ask(
       tool,
       new ParameterList(given),
-      { ...options, session: run, prompt: asked },
+      { ...options, session: run, prompt: promptText },
     );
+
     let result: Result;
     try {
       result = await call(...given);
@@ -45,6 +46,7 @@ export function guarded<Given extends unknown[], Result>(
       await permit.report(...failure(error));
       throw error;
     }
+
     if (isGenerator(result)) return reporting(permit, result);
     await permit.report("succeeded", { result });
     return result;

@@ -1,5 +1,5 @@
 /**
- * Ask before a tool runs, and record what an agent does, through a Proofline
+ * Authorize tool calls, and record what an agent does, through a Proofline
  * relay.
  */
 
@@ -17,6 +17,7 @@ export { guarded, type GuardOptions } from "./guard.js";
 export { Permit, type Outcome, type Status } from "./permit.js";
 export {
   ask,
+  flush,
   lost,
   record,
   Relay,

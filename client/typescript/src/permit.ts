@@ -1,12 +1,11 @@
-/** A call that may run. */
+/** Permission to run a call, and the report of its outcome. */
 
 import type { Answer } from "./answer.js";
-import { toJson } from "./transport.js";
 
 export type Status =
   "succeeded" | "failed" | "cancelled" | "timed_out" | "unknown";
 
-/** What came of a call, in the words of the relay's API. */
+/** The outcome of a call, named as in the relay's API. */
 export interface Outcome {
   readonly status: Status;
   readonly error_type?: string;
@@ -18,14 +17,14 @@ export interface Outcome {
   readonly result?: unknown;
 }
 
-/** Takes outcomes: a relay. */
+/** Accepts outcomes, as a relay's client does. */
 export interface Reporter {
   report(id: string, outcome: Outcome): Promise<boolean>;
 }
 
 /**
- * A call that may run, once. Give the call to `run`, or say by `report` what
- * came of it; without an outcome it becomes `unknown`.
+ * Permission to run a call once. Pass the call to `run`, or call `report` after
+ * it. Otherwise its outcome becomes `unknown`.
  */
 export class Permit {
   readonly #began = performance.now();
@@ -36,7 +35,7 @@ export class Permit {
     readonly answer: Answer,
   ) {}
 
-  /** Runs the call, and reports what came of it. */
+  /** Runs the call, and reports its outcome. */
   async run<Result>(call: () => Result | PromiseLike<Result>): Promise<Result> {
     let result: Result;
     try {
@@ -50,8 +49,7 @@ export class Permit {
   }
 
   /**
-   * Says what came of the call. The first report counts. Returns whether the
-   * relay has it.
+   * Reports the call's outcome, as `Relay.report` does. The first report counts.
    */
   async report(
     status: Status = "succeeded",
@@ -59,17 +57,18 @@ export class Permit {
   ): Promise<boolean> {
     if (this.#isReported) return false;
     this.#isReported = true;
+
     const duration_ms = Math.round(performance.now() - this.#began);
     return this.relay.report(this.answer.id, {
       status,
       duration_ms,
       ...more,
-      ...(isJson(result) && { result }),
+      ...(result !== undefined && result !== null && { result }),
     });
   }
 }
 
-/** Returns what to report of a call that threw. */
+/** Returns the outcome of a call that threw. */
 export function failure(error: unknown): [Status, { error_type: string }] {
   const error_type = error instanceof Error ? error.name : typeof error;
   const status = {
@@ -80,18 +79,4 @@ export function failure(error: unknown): [Status, { error_type: string }] {
     error_type in status ? status[error_type as keyof typeof status] : "failed",
     { error_type },
   ];
-}
-
-/**
- * A bare `bigint` is no JSON value, and is not sent. Inside an object or a list
- * it becomes a string.
- */
-function isJson(value: unknown): boolean {
-  try {
-    return (
-      value !== null && typeof value !== "bigint" && toJson(value) !== undefined
-    );
-  } catch {
-    return false;
-  }
 }

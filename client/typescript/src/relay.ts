@@ -1,34 +1,31 @@
-/** The relay's JSON API. */
+/** The client of a relay. */
 
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 
-import {
-  answerOf,
-  hasVerdict,
-  NoAnswer,
-  refusalOf,
-  type Answer,
-  type Said,
-} from "./answer.js";
+import { refusalOf, type Answer } from "./answer.js";
+import { Authorization } from "./authorization.js";
 import type { Context, Credential } from "./context.js";
-import { EncodedArguments, type EncodingOptions } from "./encoding.js";
+import { encodeResult, type EncodingOptions } from "./encoding.js";
+import { encodeBody, InputError, partsOf, toJson } from "./limits.js";
+import {
+  everything,
+  FLUSH_TIMEOUT_S,
+  outbox,
+  warnLost,
+  type Message,
+} from "./outbox.js";
 import { Permit, type Outcome } from "./permit.js";
 import { defaultPrompt, resolve } from "./session.js";
-import { send } from "./transport.js";
+import { Endpoint } from "./transport.js";
 
 const ADDRESS = "http://127.0.0.1:7460";
-// The relay answers within the time that it is given; beyond that it hangs.
-const GRACE_S = 2;
 const TIMEOUT_S = 3;
-const RETRIES = 3;
-const WAIT_MAX_S = 60;
 /**
- * How a relay before release 0.4 refuses the members of a request that it does
- * not know.
+ * A client remembers the sessions of this many calls. A queued outcome of an
+ * older call delays the verdicts of every session.
  */
-const UNKNOWN_MEMBER = /unknown field `arguments_(digest|incomplete)`/;
+const CALLS_MAX = 10_000;
 
 /**
  * A request's session and its context, by the names of the relay's API.
@@ -39,18 +36,18 @@ interface ContextOptions {
   readonly session?: string | undefined;
   readonly parent_session?: string | undefined;
   readonly agent?: string | undefined;
-  /** Whom the agent acts for. */
+  /** The person for whom the agent acts. */
   readonly subject?: string | undefined;
   readonly purpose?: string | undefined;
   readonly credential?: Credential | undefined;
 }
 
-/** Who asks, and how long to wait. The names are those of the relay's API. */
+/** The options of an authorization request, named as in the relay's API. */
 export interface AskOptions extends ContextOptions, EncodingOptions {
   /** The MCP server that has the tool. */
   readonly server?: string | undefined;
   /**
-   * The id that the agent gave the call: hooks and telemetry name the same one.
+   * The agent's own id for the call, which hooks and telemetry also report.
    */
   readonly call_id?: string | undefined;
   /**
@@ -58,15 +55,19 @@ export interface AskOptions extends ContextOptions, EncodingOptions {
    * `withPrompt`. A relay of release 0.2 refuses a call that has one.
    */
   readonly prompt?: string | undefined;
-  /** How long to wait for an approval that is needed. */
+  /** How long to wait for an approval, also through a restart of the relay. */
   readonly wait_s?: number | undefined;
+  /** How long to retry for a verdict. Default: 3. */
   readonly timeout_s?: number | undefined;
   readonly id?: string | undefined;
-  /** Breaks off the question. */
+  /**
+   * Cancels the request. If the call is allowed anyway, its outcome is
+   * `cancelled`.
+   */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Where an event belongs, in the words of the relay's API. */
+/** The options of an event, named as in the relay's API. */
 export interface RecordOptions extends ContextOptions {
   readonly observed?: string | undefined;
   readonly payloads?: readonly object[] | undefined;
@@ -74,23 +75,27 @@ export interface RecordOptions extends ContextOptions {
 }
 
 /**
- * A relay. `address` is `http://HOST:PORT` or `unix:PATH`; what is not given
- * comes from the environment.
+ * A client of a relay. `address` is `http://HOST:PORT` or `unix:PATH`. Both
+ * parameters default to the environment's settings.
  */
 export class Relay {
-  readonly #address: string;
-  readonly #token: string | undefined;
+  readonly #endpoint: Endpoint;
+  readonly #sessionsByCall = new Map<string, readonly string[]>();
   #lost = 0;
 
   constructor(address?: string, token?: string) {
-    this.#address = address ?? process.env["PROOFLINE_RELAY"] ?? ADDRESS;
-    this.#token = token ?? tokenOfEnvironment();
+    this.#endpoint = new Endpoint(
+      address ?? process.env["PROOFLINE_RELAY"] ?? ADDRESS,
+      token ?? tokenOfEnvironment(),
+    );
   }
 
   /**
-   * Asks whether a tool may be called. Resolves only with a yes.
+   * Requests authorization for a tool call, and resolves to a permit if it is
+   * allowed.
    *
    * Rejects with NotAllowed: Denied, ApprovalNeeded, SignInNeeded or NoAnswer.
+   * After an abort, it rejects with the signal's reason.
    */
   async ask(
     tool: string,
@@ -107,216 +112,174 @@ export class Relay {
       encode,
       ...others
     } = options;
-    const encoded = new EncodedArguments(given, { exclude, encode });
-    const [context, members] = withContext(others, prompt);
-    const timeout_ms = Math.max(1, Math.round(timeout_s * 1000));
-    const question = {
-      ...members,
-      ...(context.prompt && { prompt: context.prompt }),
-      id,
-      tool,
-      timeout_ms,
-    };
-    // A session without a parent needs no event first: the request has its
-    // prompt.
-    const problem = context.outer && (await this.#record(context, [], signal));
-    if (problem) {
-      const failed = answerOf(id, {
-        error: problem["error"],
-        message: problem["message"],
-      });
-      throw new NoAnswer({
-        ...failed,
-        message: `the start of the session "${context.id}" was not recorded: ${failed.message}`,
-      });
-    }
+    signal?.throwIfAborted();
 
-    let answer = await this.#answer(
+    const [context, members] = withContext(others, prompt);
+    this.#remember(id, context);
+    const authorization = new Authorization(this.#endpoint, {
       id,
-      "POST",
-      "/v1/ask",
-      { ...question, ...encoded.members() },
+      context,
+      members: {
+        ...members,
+        ...(context.prompt && { prompt: context.prompt }),
+        tool,
+      },
+      arguments: given,
+      encoding: { exclude, encode },
+      wait_s,
       timeout_s,
       signal,
-    );
-    if (answer.verdict === "invalid" && UNKNOWN_MEMBER.test(answer.message)) {
-      answer = await this.#answer(
-        id,
-        "POST",
-        "/v1/ask",
-        { ...question, arguments: encoded.forOlderRelay() },
-        timeout_s,
-        signal,
-      );
-    }
-    if (hasVerdict(answer))
-      context.noteAccepted([context.promptKey(this.#address)]);
+    });
 
-    const isHeld = answer.verdict === "require_approval";
-    if (isHeld && encoded.incomplete.length > 0) {
-      const message =
-        `${answer.rules.join(", ") || "the ledger"} requires an approval, which cannot cover this call: the value of ` +
-        `${listed(encoded.incomplete)} cannot be encoded. Name it in the option \`exclude\`, or give the option \`encode\` a function for it`;
-      throw refusalOf({ ...answer, message });
+    const running = authorization.run();
+    let answer: Answer;
+    try {
+      answer = await abortable(running, signal);
+    } catch (error) {
+      void this.#cancel(id, authorization, running);
+      throw error;
     }
 
-    const until = performance.now() + wait_s * 1000;
-    for (;;) {
-      const left_s = (until - performance.now()) / 1000;
-      if (answer.verdict !== "require_approval" || left_s <= 0) break;
-      const wait = Math.max(1, Math.min(Math.round(left_s), WAIT_MAX_S));
-      answer = await this.#answer(
-        id,
-        "GET",
-        `/v1/ask/${id}?wait_s=${String(wait)}`,
-        undefined,
-        wait + timeout_s,
-        signal,
-      );
-    }
-    if (!answer.go) throw refusalOf(answer);
-
-    const changed = isHeld
-      ? encoded.changedIn(new EncodedArguments(given, { exclude, encode }))
-      : [];
-    if (changed.length > 0) {
+    if (authorization.changed.length > 0)
       await this.report(id, { status: "cancelled" });
-      const message = `the value of ${listed(changed)} changed while the call waited for its approval: ask again`;
-      throw refusalOf({
-        ...answer,
-        go: false,
-        verdict: "require_approval",
-        message,
-      });
-    }
+    if (!answer.go) throw refusalOf(answer);
     return new Permit(this, answer);
   }
 
   /**
-   * Records what happened: one body of the contract's event, such as
-   * `{ model_call: {...} }`.
+   * Records an event: one body of the contract, such as `{ model_call: {...} }`.
    *
-   * Never rejects because of the relay. Resolves to whether the relay has it;
-   * `lost` counts the events that it has not.
+   * Never rejects because of the relay. Resolves to whether the relay has the
+   * event now. If the relay is unreachable, the event is retried in the
+   * background, so do not record it again.
    */
   async record(
     event: object,
     { id = randomUUID(), ...options }: RecordOptions = {},
   ): Promise<boolean> {
     const [context, members] = withContext(options);
-    const isTaken =
-      (await this.#record(context, [{ ...members, id, ...event }])) ===
-      undefined;
-    if (!isTaken) this.#lost += 1;
-    return isTaken;
+    const description = `an event of the session "${context.id}"`;
+    const openings = context.pendingOpenings(this.#endpoint.address);
+    const earlier = [...openings.values()];
+    const own = { ...members, id, ...event };
+
+    let body: string;
+    try {
+      body = encodeBody({ events: [...earlier, own] }, [
+        ...partsOf(own),
+        ["the session's prompt", earlier],
+      ]);
+    } catch (error) {
+      if (!(error instanceof InputError)) throw error;
+      warnLost(description, `${error.message}. Change or omit that value`);
+      this.#countLost();
+      return false;
+    }
+
+    return outbox.submit({
+      endpoint: this.#endpoint,
+      kind: "event",
+      path: "/v1/events",
+      body,
+      description,
+      sessions: context.relatedSessions(),
+      onLost: this.#countLost,
+      onDelivered: () => {
+        context.noteAccepted(openings.keys());
+      },
+    });
   }
 
-  /** Events that the relay did not take. */
+  /**
+   * Reports the outcome of a call, also of a refused one that ran anyway.
+   * Resolves to whether the relay has it now. If the relay is unreachable, the
+   * outcome is retried in the background.
+   */
+  async report(id: string, outcome: Outcome): Promise<boolean> {
+    return outbox.submit(this.#outcome(id, outcome));
+  }
+
+  /**
+   * Retries the outcomes and events that are queued for this relay. Resolves to
+   * whether none is left. After the timeout, the rest stays queued.
+   */
+  async flush(timeout_s = FLUSH_TIMEOUT_S): Promise<boolean> {
+    return outbox.flush(
+      ({ endpoint }) => endpoint.equals(this.#endpoint),
+      timeout_s,
+    );
+  }
+
+  /** How many outcomes and events this client has given up on. */
   get lost(): number {
     return this.#lost;
   }
 
-  /**
-   * Says what came of a call, also of a refused one that ran anyway. Resolves
-   * to whether the relay has it.
-   */
-  async report(id: string, outcome: Outcome): Promise<boolean> {
-    return (await this.#retry(`/v1/ask/${id}/outcome`, outcome)) === undefined;
-  }
-
-  /**
-   * Sends events after the session's pending opening events. Resolves to the
-   * relay's error, if there is one.
-   */
-  async #record(
-    context: Context,
-    events: object[],
-    signal?: AbortSignal,
-  ): Promise<Said | undefined> {
-    const openings = context.pendingOpenings(this.#address);
-    if (openings.size + events.length === 0) return undefined;
-    const problem = await this.#retry(
-      "/v1/events",
-      { events: [...openings.values(), ...events] },
-      signal,
-    );
-    if (problem === undefined) context.noteAccepted(openings.keys());
-    return problem;
-  }
-
-  async #answer(
+  /** Ends a call that will not run, whatever its last attempt returns. */
+  async #cancel(
     id: string,
-    method: "GET" | "POST",
-    path: string,
-    body: object | undefined,
-    timeout_s: number,
-    signal: AbortSignal | undefined,
-  ): Promise<Answer> {
-    let said: Said;
-    try {
-      [, said] = await this.#send(method, path, body, timeout_s, signal);
-    } catch (error) {
-      signal?.throwIfAborted();
-      said = this.#unreachable(error);
-    }
-    return answerOf(id, said);
+    authorization: Authorization,
+    running: Promise<Answer>,
+  ): Promise<void> {
+    const answer = await running.catch(() => undefined);
+    if (!authorization.mayBeAllowed) return;
+
+    await outbox.submit({
+      ...this.#outcome(id, { status: "cancelled" }),
+      isSpeculative: answer?.go !== true,
+    });
   }
 
-  #unreachable(error: unknown): Said {
+  #outcome(id: string, { result, ...members }: Outcome): Message {
+    // The result is spliced in as text, because it may be large.
+    const json = toJson(members) ?? "{}";
+    const encoded = encodeResult(result);
+
     return {
-      error: "relay_away",
-      message: `the relay at ${this.#address} does not answer: ${String(error)}`,
+      endpoint: this.#endpoint,
+      kind: "outcome",
+      path: `/v1/ask/${id}/outcome`,
+      body:
+        encoded === undefined
+          ? json
+          : `${json.slice(0, -1)},"result":${encoded}}`,
+      description: `the outcome of the call "${id}"`,
+      sessions: this.#sessionsByCall.get(id) ?? [],
+      onLost: this.#countLost,
     };
   }
 
-  /**
-   * Sends the same again where that may help: an id is taken once. Resolves to
-   * the last error, unless the relay accepted it.
-   */
-  async #retry(
-    path: string,
-    body: object,
-    signal?: AbortSignal,
-  ): Promise<Said | undefined> {
-    let problem: Said = {};
-    for (let attempt = 0; attempt < RETRIES; attempt += 1) {
-      if (attempt > 0) await sleep(100 * 2 ** attempt);
-      try {
-        const [status, said] = await this.#send(
-          "POST",
-          path,
-          body,
-          TIMEOUT_S,
-          signal,
-        );
-        if (status >= 200 && status < 300) return undefined;
-        problem = said;
-        if (said["retry"] !== true) break;
-      } catch (error) {
-        signal?.throwIfAborted();
-        problem = this.#unreachable(error);
-      }
-    }
-    return problem;
+  #remember(id: string, context: Context): void {
+    this.#sessionsByCall.set(id, context.relatedSessions());
+
+    const [oldest = id] = this.#sessionsByCall.keys();
+    if (this.#sessionsByCall.size > CALLS_MAX)
+      this.#sessionsByCall.delete(oldest);
   }
 
-  async #send(
-    method: "GET" | "POST",
-    path: string,
-    body: object | undefined,
-    timeout_s: number,
-    signal?: AbortSignal,
-  ): ReturnType<typeof send> {
-    return send({
-      address: this.#address,
-      token: this.#token,
-      method,
-      path,
-      body,
-      timeout_s: timeout_s + GRACE_S,
-      signal,
-    });
+  readonly #countLost = (): void => {
+    this.#lost += 1;
+  };
+}
+
+/** Settles as `work` does, but rejects as soon as the signal is aborted. */
+async function abortable<Result>(
+  work: Promise<Result>,
+  signal: AbortSignal | undefined,
+): Promise<Result> {
+  if (!signal) return work;
+
+  let onAbort = (): void => undefined;
+  const aborted = new Promise<void>((resolve) => (onAbort = resolve));
+  signal.addEventListener("abort", onAbort);
+  try {
+    await Promise.race([aborted, work.catch(() => undefined)]);
+  } finally {
+    signal.removeEventListener("abort", onAbort);
   }
+
+  signal.throwIfAborted();
+  return work;
 }
 
 /** Returns a request's context, and its members with those of the context. */
@@ -344,10 +307,6 @@ function withContext(
   return [context, { ...others, ...context.members() }];
 }
 
-function listed(names: readonly string[]): string {
-  return names.map((name) => `\`${name}\``).join(" and ");
-}
-
 function tokenOfEnvironment(): string | undefined {
   const file = process.env["PROOFLINE_TOKEN_FILE"];
   return (
@@ -356,14 +315,14 @@ function tokenOfEnvironment(): string | undefined {
   );
 }
 
-let ofEnvironment: Relay | undefined;
+let defaultClient: Relay | undefined;
 
-/** Returns the relay that the environment names. */
+/** Returns the default client, which the environment configures. */
 export function shared(): Relay {
-  return (ofEnvironment ??= new Relay());
+  return (defaultClient ??= new Relay());
 }
 
-/** As `Relay.ask`, at the relay that the environment names. */
+/** Calls `Relay.ask` on the default client. */
 export async function ask(
   tool: string,
   given: unknown,
@@ -372,7 +331,7 @@ export async function ask(
   return shared().ask(tool, given, options);
 }
 
-/** As `Relay.record`, at the relay that the environment names. */
+/** Calls `Relay.record` on the default client. */
 export async function record(
   event: object,
   options: RecordOptions = {},
@@ -380,7 +339,12 @@ export async function record(
   return shared().record(event, options);
 }
 
-/** Events that the relay did not take. */
+/** Like `Relay.flush`, for every client in this process. */
+export async function flush(timeout_s = FLUSH_TIMEOUT_S): Promise<boolean> {
+  return outbox.flush(everything, timeout_s);
+}
+
+/** Returns how many outcomes and events the default client has given up on. */
 export function lost(): number {
   return shared().lost;
 }

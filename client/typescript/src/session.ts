@@ -33,6 +33,7 @@ export function session<Result>(
   }
   if (options.parent === id)
     throw new TypeError(`the session "${id}" cannot be its own parent`);
+
   return current.run(
     derive(id, { ...options, prompt: options.prompt ?? defaultPrompt() }),
     run,
@@ -75,7 +76,7 @@ export function carry<Given extends unknown[], Result>(
   };
 }
 
-/** Returns the context of a request. `id` and `given` are what it names. */
+/** Returns the context of a request. `id` and `given` are its options. */
 export function resolve(
   id: string | undefined,
   given: SessionOptions,
@@ -84,12 +85,12 @@ export function resolve(
   if (id === undefined) {
     if (enclosing) return enclosing.updated(given);
     throw new TypeError(
-      "this call has no session: make it within `session`, wrap its function in `carry`, or give the option `session`",
+      "this call has no session: make it within `session`, wrap its function in `carry`, or set the option `session`",
     );
   }
   if (enclosing && given.parent === undefined && !enclosing.find(id)) {
     throw new TypeError(
-      `this call names the session "${id}" within "${enclosing.id}": leave the option out, or open a nested session`,
+      `this call names the session "${id}" within "${enclosing.id}": omit the option, or open a nested session`,
     );
   }
   return derive(id, given);

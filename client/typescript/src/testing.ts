@@ -16,7 +16,7 @@ import type { Credential } from "./context.js";
 import type { Outcome } from "./permit.js";
 import { Relay as Client } from "./relay.js";
 
-/** A question as it came. */
+/** An authorization request, as it was received. */
 export interface Question {
   readonly id: string;
   readonly session: string;
@@ -35,34 +35,39 @@ export interface Question {
   readonly timeout_ms: number;
 }
 
-/** An event as it came. */
+/** An event, as it was received. */
 export type Event = Readonly<Record<string, unknown>> & {
   readonly id: string;
   readonly session: string;
 };
 
 /**
- * Answers questions about a tool as `verdicts` says; every other tool is
- * allowed.
+ * Responds with the verdict that `verdicts` has for a tool, or else allows it.
  *
- * `questions`, `outcomes` (by the ids of their questions) and `events` hold
- * what came.
+ * `questions` holds the authorization requests that it received, `outcomes` the
+ * outcomes by request id, and `events` the events.
  */
 export class Relay {
   readonly questions: Question[] = [];
   readonly outcomes = new Map<string, Outcome>();
   readonly events: Event[] = [];
+  /** While this is false, it closes each connection without a response. */
+  reachable = true;
   readonly #server: Server;
 
   private constructor(readonly verdicts: Record<string, string>) {
     this.#server = createServer((request, response) => {
-      this.#answer(request, response).catch((error: unknown) =>
+      if (!this.reachable) {
+        response.destroy();
+        return;
+      }
+      this.#respond(request, response).catch((error: unknown) =>
         response.destroy(error as Error),
       );
     });
   }
 
-  /** Starts a relay at a port of its own, on loopback. */
+  /** Starts a relay on a free port of the loopback interface. */
   static async start(verdicts: Record<string, string> = {}): Promise<Relay> {
     const relay = new Relay(verdicts);
     await new Promise<void>((resolve, reject) => {
@@ -84,21 +89,21 @@ export class Relay {
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
-  async #answer(
+  async #respond(
     request: IncomingMessage,
     response: ServerResponse,
   ): Promise<void> {
     const [path = ""] = (request.url ?? "").split("?");
-    const [status, said] =
+    const [status, body] =
       request.method === "GET"
-        ? this.#again(path)
-        : this.#take(path, await json(request));
+        ? this.#poll(path)
+        : this.#accept(path, await json(request));
     response
       .writeHead(status, { "Content-Type": "application/json" })
-      .end(JSON.stringify(said));
+      .end(JSON.stringify(body));
   }
 
-  #take(path: string, body: unknown): [status: number, said: object] {
+  #accept(path: string, body: unknown): [status: number, body: object] {
     if (path === "/v1/ask") {
       const question = body as Question;
       this.questions.push(question);
@@ -114,7 +119,7 @@ export class Relay {
     return [202, { id }];
   }
 
-  #again(path: string): [status: number, said: object] {
+  #poll(path: string): [status: number, body: object] {
     const question = this.questions.find((question) =>
       path.endsWith(`/${question.id}`),
     );
@@ -124,7 +129,7 @@ export class Relay {
       {
         go: false,
         error: "unknown_id",
-        message: "nothing was asked",
+        message: `no authorization request matches ${path}`,
         retry: false,
       },
     ];

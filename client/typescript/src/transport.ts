@@ -1,4 +1,4 @@
-/** One request to the relay, over loopback or a Unix socket. */
+/** HTTP requests to a relay: one connection each, over TCP or a Unix socket. */
 
 import {
   request as overHttp,
@@ -9,81 +9,176 @@ import {
 import { request as overHttps } from "node:https";
 import { text } from "node:stream/consumers";
 
-import type { Said } from "./answer.js";
+import type { JsonObject } from "./answer.js";
 
+/** Added to the time that the relay may take, before a request times out. */
+export const GRACE_S = 2;
+/** The error code of a request that got no valid response. */
+const UNREACHABLE = "relay_away";
 const UNIX = "unix:";
+const TIMER_MAX_MS = 2 ** 31 - 1;
 
-/** A request. `address` is `http://HOST:PORT` or `unix:PATH`. */
-export interface Request {
-  readonly address: string;
-  readonly token: string | undefined;
-  readonly method: "GET" | "POST";
-  readonly path: string;
-  readonly body?: unknown;
-  readonly timeout_s: number;
-  readonly signal?: AbortSignal | undefined;
-}
+/** A relay's response, or an error in the same form if there was none. */
+export class Response {
+  constructor(
+    readonly status: number,
+    readonly body: JsonObject,
+  ) {}
 
-/** Sends a request, and returns the status and the object that came back. */
-export async function send(of: Request): Promise<[status: number, said: Said]> {
-  const body = of.body === undefined ? undefined : toJson(of.body);
-  const request = open(of);
-  const limit = setTimeout(() => {
-    request.destroy(new Error(`nothing came within ${String(of.timeout_s)} s`));
-  }, of.timeout_s * 1000);
-  try {
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      request.on("response", resolve);
-      request.on("error", reject);
-      request.end(body);
+  static failure(
+    error: string,
+    message: string,
+    { retry }: { retry: boolean },
+  ): Response {
+    return new Response(0, { error, message, retry });
+  }
+
+  get isOk(): boolean {
+    return this.status >= 200 && this.status < 300;
+  }
+
+  get isRetryable(): boolean {
+    return !this.isOk && this.body["retry"] === true;
+  }
+
+  get error(): string {
+    const { error } = this.body;
+    return typeof error === "string" ? error : "";
+  }
+
+  get message(): string {
+    const { message } = this.body;
+    return typeof message === "string"
+      ? message
+      : `HTTP status ${String(this.status)}`;
+  }
+
+  /** Returns this error with a prefix that says what it prevented. */
+  explained(prefix: string): Response {
+    return Response.failure(this.error, `${prefix}: ${this.message}`, {
+      retry: this.isRetryable,
     });
-    const said: unknown = JSON.parse((await text(response)) || "{}");
-    if (typeof said !== "object" || said === null || Array.isArray(said)) {
-      throw new Error("no answer of a relay");
-    }
-    return [response.statusCode ?? 0, said as Said];
-  } finally {
-    clearTimeout(limit);
   }
 }
 
 /**
- * Like `JSON.stringify`, which refuses a `bigint` and drops what is in a `Map`
- * or a `Set`.
+ * A relay's address, `http://HOST:PORT` or `unix:PATH`, and the caller's token.
  */
-export function toJson(value: unknown): string | undefined {
-  return JSON.stringify(value, (_, item: unknown): unknown => {
-    if (typeof item === "bigint") return item.toString();
-    if (item instanceof Map) return Object.fromEntries(item);
-    return item instanceof Set ? [...item] : item;
-  });
+export class Endpoint {
+  readonly #token: string | undefined;
+
+  constructor(
+    readonly address: string,
+    token: string | undefined,
+  ) {
+    this.#token = token;
+  }
+
+  equals(other: Endpoint): boolean {
+    return this.address === other.address && this.#token === other.#token;
+  }
+
+  /** Makes one request: a POST, or a GET if there is no body. Never rejects. */
+  async send(
+    path: string,
+    body: string | undefined,
+    timeout_s: number,
+  ): Promise<Response> {
+    let request: ClientRequest;
+    try {
+      request = this.#open(body === undefined ? "GET" : "POST", path);
+    } catch (error) {
+      const message = `${messageOf(error)}. Check PROOFLINE_RELAY and PROOFLINE_TOKEN`;
+      return Response.failure(UNREACHABLE, message, { retry: false });
+    }
+
+    const timer = setTimeout(
+      () => {
+        request.destroy(new Error(`timed out after ${String(timeout_s)} s`));
+      },
+      Math.min(timeout_s * 1000, TIMER_MAX_MS),
+    );
+
+    try {
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        request.on("response", resolve).on("error", reject).end(body);
+      });
+      return this.#parse(response.statusCode ?? 0, await text(response));
+    } catch (error) {
+      const message = `the relay at ${this.address} is unreachable (${messageOf(error)}). Check that it is running`;
+      return Response.failure(UNREACHABLE, message, { retry: true });
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  #parse(status: number, json: string): Response {
+    const empty = new Response(status, {});
+    if (json === "" && empty.isOk) return empty;
+
+    const body = parseObject(json);
+    if (body) return new Response(status, body);
+
+    // A proxy responds like this while the relay behind it restarts.
+    const message =
+      `the response of ${this.address} (HTTP status ${String(status)}) is not a JSON object. ` +
+      "Check that a relay listens at that address";
+    return Response.failure(UNREACHABLE, message, { retry: status >= 500 });
+  }
+
+  #open(method: string, path: string): ClientRequest {
+    const { address } = this;
+    const options: RequestOptions = {
+      method,
+      agent: false,
+      headers: {
+        "Content-Type": "application/json",
+        ...(this.#token && { Authorization: `Bearer ${this.#token}` }),
+      },
+    };
+    if (address.startsWith(UNIX))
+      return overHttp({
+        ...options,
+        socketPath: address.slice(UNIX.length),
+        path,
+      });
+
+    const url = URL.canParse(path, address)
+      ? new URL(path, address)
+      : undefined;
+    if (url?.protocol === "https:") return overHttps(url, options);
+    if (url?.protocol === "http:") return overHttp(url, options);
+    throw new Error(
+      `the relay address "${address}" is neither http://HOST:PORT nor unix:PATH`,
+    );
+  }
 }
 
-function open({
-  address,
-  token,
-  method,
-  path,
-  signal,
-}: Request): ClientRequest {
-  const options: RequestOptions = {
-    method,
-    agent: false,
-    headers: {
-      "Content-Type": "application/json",
-      ...(token && { Authorization: `Bearer ${token}` }),
-    },
-    ...(signal && { signal }),
-  };
-  if (address.startsWith(UNIX)) {
-    return overHttp({
-      ...options,
-      socketPath: address.slice(UNIX.length),
-      path,
-    });
+/** Returns the delay after a number of earlier delays, in milliseconds. */
+export function backoffMs(retries: number): number {
+  return Math.min(50 * 2 ** retries, 1000);
+}
+
+/**
+ * Returns the time that is `seconds` from now, as `performance.now` counts it.
+ */
+export function deadlineIn(seconds: number): number {
+  return performance.now() + seconds * 1000;
+}
+
+/** Returns the first line of an error's message. */
+export function messageOf(error: unknown): string {
+  const message = (error instanceof Error && error.message) || String(error);
+  return message.split("\n", 1).join("");
+}
+
+function parseObject(json: string): JsonObject | undefined {
+  try {
+    const value: unknown = JSON.parse(json);
+    const isObject =
+      typeof value === "object" && value !== null && !Array.isArray(value);
+    return isObject ? (value as JsonObject) : undefined;
+  } catch {
+    return undefined;
   }
-  const url = URL.canParse(path, address) ? new URL(path, address) : undefined;
-  if (url?.protocol === "https:") return overHttps(url, options);
-  if (url?.protocol === "http:") return overHttp(url, options);
-  throw new Error(`"${address}" is neither http://HOST:PORT nor unix:PATH`);
 }

@@ -14,7 +14,7 @@ import {
 import { MockLanguageModelV3 } from "ai/test";
 
 import { guardTools, type ToolCall } from "../src/ai.js";
-import { Relay, session } from "../src/index.js";
+import { session } from "../src/index.js";
 import { Relay as Double } from "../src/testing.js";
 
 type Generated = Awaited<ReturnType<MockLanguageModelV3["doGenerate"]>>;
@@ -71,7 +71,7 @@ function isEnough({ steps }: { steps: unknown[] }): boolean {
   return steps.length > 5;
 }
 
-function tools(options: { relay?: Relay } = {}): ToolSet {
+function tools(options: { timeout_s?: number } = {}): ToolSet {
   const note = (name: string) => (input: Record<string, string>) => {
     ran.push(name);
     return { found: Object.keys(input).length };
@@ -102,11 +102,11 @@ function tools(options: { relay?: Relay } = {}): ToolSet {
 }
 
 /** Returns what the model read last. */
-function heard(model: MockLanguageModelV3): string {
+function toolOutputs(model: MockLanguageModelV3): string {
   return JSON.stringify(model.doGenerateCalls.at(-1)?.prompt.at(-1));
 }
 
-test("only what is allowed runs, and the model reads why", async () => {
+test("a denied tool does not run, and the model gets the reason", async () => {
   const model = script(
     ["search", { text: "old" }, "call-1"],
     ["drop", { table: "customers" }, "call-2"],
@@ -120,7 +120,7 @@ test("only what is allowed runs, and the model reads why", async () => {
 
   assert.equal(text, "Done.");
   assert.deepEqual(ran, ["search"]);
-  assert.match(heard(model), /drop: deny/);
+  assert.match(toolOutputs(model), /drop: deny/);
   const [asked, denied] = relay.questions;
   assert(asked && denied);
   assert.deepEqual(
@@ -133,7 +133,7 @@ test("only what is allowed runs, and the model reads why", async () => {
   assert.deepEqual(relay.outcomes.get(asked.id)?.result, { found: 1 });
 });
 
-test("tools that are guarded once run in the session of each stream, also after its block has returned", async () => {
+test("shared tools use each stream's session, even after its block returns", async () => {
   const shared = guardTools(
     { search: tool({ inputSchema, execute: () => "found" }) },
     { relay: relay.client() },
@@ -154,19 +154,20 @@ test("tools that are guarded once run in the session of each stream, also after 
   assert.deepEqual(asked.sort(), ["ada,of-ada,ada", "bob,of-bob,bob"]);
 });
 
-test("without a relay nothing runs", async () => {
+test("no tool runs while the relay is unreachable", async () => {
   const model = script(["search", {}, "call-1"]);
+  relay.reachable = false;
   await generateText({
     model,
     prompt: PROMPT,
-    tools: tools({ relay: new Relay("http://127.0.0.1:1") }),
+    tools: tools({ timeout_s: 0.1 }),
     stopWhen: isEnough,
   });
   assert.deepEqual(ran, []);
-  assert.match(heard(model), /does not answer/);
+  assert.match(toolOutputs(model), /is unreachable/);
 });
 
-test("a tool that throws is reported", async () => {
+test("a tool that throws is reported as failed", async () => {
   await generateText({
     model: script(["fail", {}, "call-1"]),
     prompt: PROMPT,
@@ -180,7 +181,7 @@ test("a tool that throws is reported", async () => {
   );
 });
 
-test("results come as a stream, and only of a tool that is allowed", async () => {
+test("a streaming tool yields results only if it is allowed", async () => {
   const run = async (): Promise<unknown[]> => {
     const model = script(["count", {}, "call-1"]);
     const parts = streamText({
@@ -207,7 +208,7 @@ test("results come as a stream, and only of a tool that is allowed", async () =>
   assert.deepEqual(await run(), ["Denied: count: deny"]);
 });
 
-test("a stream that nobody wants the rest of is reported, and so is one from a plain function", async () => {
+test("abandoned streams and streams from plain functions are reported", async () => {
   async function* each(
     items: string[],
     { toolCallId }: ToolCall,
@@ -241,7 +242,7 @@ test("a stream that nobody wants the rest of is reported, and so is one from a p
   ]);
 });
 
-test("a plain function that is named as streaming keeps its preliminary results", async () => {
+test("the streaming option keeps a plain function's preliminary results", async () => {
   async function* each(): AsyncGenerator<string> {
     for (const item of ["one", "two"]) yield await Promise.resolve(item);
   }
@@ -264,7 +265,7 @@ test("a plain function that is named as streaming keeps its preliminary results"
   );
 });
 
-test("an MCP tool names its server, and its result is passed on whole", async () => {
+test("an MCP tool's server name and whole result are sent", async () => {
   const envelope = {
     content: [{ type: "text", text: "no such customer" }],
     isError: true,

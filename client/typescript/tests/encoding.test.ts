@@ -158,7 +158,7 @@ test("calls have the same encoding only if they are equal", () => {
   }
 });
 
-test("plain JSON is sent as it is, also from another realm", () => {
+test("plain JSON is sent unchanged, even from another realm", () => {
   const random = seeded(2);
   const text = (depth: number): string => {
     const items = (): string[] =>
@@ -180,7 +180,7 @@ test("plain JSON is sent as it is, also from another realm", () => {
 
   for (let round = 0; round < 200; round += 1) {
     const given = text(3);
-    // Its digest tells it from a call without parameters.
+    // Its digest distinguishes it from a call without parameters.
     if (given === "{}") continue;
     const value: unknown =
       round % 10 === 0
@@ -190,7 +190,7 @@ test("plain JSON is sent as it is, also from another realm", () => {
   }
 });
 
-test("what cannot be read is incomplete wherever it is", () => {
+test("an unreadable value makes its argument incomplete at any depth", () => {
   const getter = Object.defineProperty({}, "amount", {
     get: () => 1,
     enumerable: true,
@@ -243,7 +243,7 @@ test("rules and approvers see every parameter", async () => {
   );
 });
 
-test("a call with a connection runs only without an approval", async () => {
+test("a call with a connection runs only if it needs no approval", async () => {
   const options = { session: "run-1", relay: relay.client(), wait_s: 600 };
   const run = (input: object): object => input;
 
@@ -284,7 +284,7 @@ test("a parameter can be excluded or encoded", async () => {
   assert.deepEqual(sent, Array(2).fill([{ price: 1 }, undefined, undefined]));
 });
 
-test("a value that changes during the wait does not run", async () => {
+test("a call does not run if an argument changes during the wait", async () => {
   const order = { amount: 10 };
   const verdicts = ["require_approval", "allow"];
   const approve = (): string | undefined => {

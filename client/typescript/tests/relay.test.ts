@@ -1,4 +1,4 @@
-/** The package against a relay that answers as it is told. */
+/** The package against the mock relay. */
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -28,7 +28,7 @@ afterEach(async () => {
   await relay.close();
 });
 
-test("only what is allowed runs, and has its outcome", async () => {
+test("only allowed calls run and report an outcome", async () => {
   const ran: number[] = [];
   const options = { session: "run-1", relay: relay.client() };
   const refund = guarded(
@@ -59,7 +59,7 @@ test("only what is allowed runs, and has its outcome", async () => {
   assert.deepEqual(relay.outcomes.get(asked.id)?.result, { refunds: 1 });
 });
 
-test("what throws is reported and thrown", async () => {
+test("a tool's error is reported and rethrown", async () => {
   const fail = guarded(
     "fail",
     ({ error }: { error: Error }) => {
@@ -81,7 +81,7 @@ test("what throws is reported and thrown", async () => {
   ]);
 });
 
-test("the first report of a call counts, and what has no JSON is not sent", async () => {
+test("the first report counts, and a result without a JSON form is omitted", async () => {
   const permit = await relay.client().ask("search", {}, { session: "run-1" });
   assert(
     await permit.report("succeeded", { records: 3, result: Symbol("opaque") }),
@@ -93,13 +93,13 @@ test("the first report of a call counts, and what has no JSON is not sent", asyn
   assert(Number.isInteger(duration_ms));
 });
 
-test("an approval is waited for", async () => {
+test("wait_s waits for an approval", async () => {
   const client = relay.client();
   await assert.rejects(
     client.ask("pay", {}, { session: "run-1" }),
     ApprovalNeeded,
   );
-  // Somebody approves the call after it was asked about.
+  // The approval is granted after the first request.
   let looks = 0;
   Object.defineProperty(relay.verdicts, "pay", {
     get: () => (looks++ === 0 ? "require_approval" : "allow"),
@@ -108,15 +108,18 @@ test("an approval is waited for", async () => {
   assert(permit.answer.go);
 });
 
-test("without a relay nothing runs, and recording does not throw", async () => {
-  const client = new Relay("http://127.0.0.1:1");
+test("an unreachable relay fails ask, but not record", async () => {
+  const client = relay.client();
+  relay.reachable = false;
   await assert.rejects(
-    client.ask("pay", {}, { session: "run-1" }),
+    client.ask("pay", {}, { session: "run-1", timeout_s: 0.1 }),
     (error) =>
-      error instanceof NoAnswer && /does not answer/.test(error.message),
+      error instanceof NoAnswer && /is unreachable/.test(error.message),
   );
   assert(!(await client.record({ model_call: {} }, { session: "run-1" })));
-  assert.equal(client.lost, 1);
+
+  relay.reachable = true;
+  assert(await client.flush(30));
   await assert.rejects(
     new Relay("127.0.0.1:7460").ask("pay", {}, { session: "run-1" }),
     /neither http/,
@@ -145,8 +148,10 @@ test("events are recorded", async () => {
   );
 });
 
-test("a question can be broken off, and has its time", async (context) => {
-  const silent = createServer(() => undefined).listen(0, "127.0.0.1");
+test("a request can be aborted, and times out", async (context) => {
+  const silent = createServer((request, response) => {
+    if (request.url?.endsWith("/outcome")) response.end();
+  }).listen(0, "127.0.0.1");
   await once(silent, "listening");
   context.after(() => {
     silent.closeAllConnections();
@@ -156,8 +161,9 @@ test("a question can be broken off, and has its time", async (context) => {
   assert(address && typeof address === "object");
   const client = new Relay(`http://127.0.0.1:${String(address.port)}`);
   const stop = new AbortController();
-  silent.once("request", () => {
+  silent.once("request", (request) => {
     stop.abort();
+    request.socket.destroy();
   });
   await assert.rejects(
     client.ask("pay", {}, { session: "run-1", signal: stop.signal }),
@@ -165,11 +171,11 @@ test("a question can be broken off, and has its time", async (context) => {
   );
   await assert.rejects(
     client.ask("pay", {}, { session: "run-1", timeout_s: 0.001 }),
-    /nothing came within 2.001 s/,
+    /timed out after 2.001 s/,
   );
 });
 
-test("the environment names relay and token", async (context) => {
+test("the address and the token come from the environment", async (context) => {
   const directory = await mkdtemp(join(tmpdir(), "proofline-"));
   const seen: IncomingHttpHeaders[] = [];
   const socket = join(directory, "relay.sock");
@@ -194,7 +200,7 @@ test("the environment names relay and token", async (context) => {
   await assert.rejects(
     ask("pay", {}, { session: "run-1" }),
     NoAnswer,
-    "only a plain true lets a call run",
+    "only the JSON value true lets a call run",
   );
   assert.equal(seen[0]?.authorization, "Bearer secret");
   assert.equal(seen[0].host, "localhost");

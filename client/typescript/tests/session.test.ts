@@ -47,7 +47,7 @@ function brief(requests: readonly object[]): object[] {
   );
 }
 
-test("calls and events have the context of their session, and only what is set", async () => {
+test("calls and events carry their session's context, without unset members", async () => {
   await session("run", { ...DANA, prompt: "Sum up." }, async () => {
     await guarded("ls", () => 0, { relay: client })();
     await client.record({ model_call: {} });
@@ -112,21 +112,22 @@ test("parallel first calls send their opening events under the same ids", async 
   assert.equal(new Set(relay.events.map((event) => event.id)).size, 2);
 });
 
-test("a sub-agent whose start is not recorded makes no call", async () => {
+test("a sub-agent's call fails if its start cannot be recorded", async () => {
+  relay.reachable = false;
   const call = session("run", {}, async () =>
     session("child", {}, async () =>
-      new Relay("http://127.0.0.1:1").ask("ls", {}),
+      relay.client().ask("ls", {}, { timeout_s: 0.1 }),
     ),
   );
   await assert.rejects(
     call,
     (error) =>
       error instanceof NoAnswer &&
-      /"child" was not recorded.*does not answer/.test(error.message),
+      /"child" was not recorded.*is unreachable/.test(error.message),
   );
 });
 
-test("runs that overlap keep their own sessions, also in a shared emitter", async () => {
+test("concurrent runs keep their sessions, even in a shared emitter", async () => {
   const emitter = new EventEmitter();
   const run = async (subject: string): Promise<unknown> =>
     session(`of-${subject}`, { subject }, async () => {
@@ -152,7 +153,7 @@ test("runs that overlap keep their own sessions, also in a shared emitter", asyn
   ]);
 });
 
-test("a call without a session, or against its session, is an error", async () => {
+test("a missing or conflicting session is an error", async () => {
   await assert.rejects(client.ask("ls", {}), /no session/);
   await assert.rejects(client.record({ model_call: {} }), /no session/);
   assert.throws(() => carry(() => 0), /no session to carry/);
