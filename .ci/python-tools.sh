@@ -1,10 +1,17 @@
 #!/usr/bin/env bash
-# Installs ruff, mypy and pytest, once per machine, and prints the directory with the programs.
+# Installs python-requirements.txt, once for each version of it, and prints the directory with the programs.
 set -euo pipefail
-tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/python-tools"
-if [ ! -x "$tools/bin/mypy" ]; then
-  echo "installing ruff, mypy and pytest" >&2
+requirements="$(dirname "$0")/python-requirements.txt"
+tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/python-tools-$(sha256sum "$requirements" | cut -c1-16)"
+mkdir -p "$tools"
+
+# Checks run side by side, and none may see half an environment.
+exec 9>"$tools/lock"
+flock 9
+if [ ! -e "$tools/installed" ]; then
+  echo "installing the Python tools" >&2
   python3 -m venv "$tools"
-  "$tools/bin/pip" install --quiet 'ruff==0.17.*' mypy pytest >&2
+  "$tools/bin/pip" install --quiet --requirement "$requirements" >&2
+  touch "$tools/installed"
 fi
 echo "$tools/bin"

@@ -4,6 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../client/python"
 tools="$(../../.ci/python-tools.sh)"
 export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=src
+../../.ci/python-stubs.sh --check
 "$tools/ruff" check --no-cache .
 "$tools/ruff" format --no-cache --check .
 "$tools/mypy" --cache-dir /dev/null
