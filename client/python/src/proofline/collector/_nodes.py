@@ -1,0 +1,264 @@
+"""Calls to the nodes, with deadlines, retries and failover.
+
+Every node forwards writes to the leader, so finding the leader means finding a node
+that responds. Every request that a collector makes is idempotent.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Callable, TypeVar
+
+import grpc
+from google.protobuf.message import DecodeError, Message
+from google.rpc import error_details_pb2, status_pb2
+
+from ._errors import Refused, Unavailable
+from ._profile import Endpoint, Profile, read_profile
+
+M = TypeVar("M", bound=Message)
+
+# The first attempts are short, so that a frozen node does not use up the deadline.
+_ATTEMPT_FIRST_S = 2.0
+_ATTEMPT_MAX_S = 10.0
+_BACKOFF_FIRST_S = 0.05
+_BACKOFF_MAX_S = 1.0
+# Longer than the 5 s between heartbeats. It bounds how long a frozen node is heard.
+_STREAM_S = 6.0
+
+# gRPC reports a connection that breaks during a call with any of these.
+_RETRYABLE_CODES = {
+    "UNAVAILABLE",
+    "DEADLINE_EXCEEDED",
+    "CANCELLED",
+    "INTERNAL",
+    "UNKNOWN",
+}
+# These concern one node, which may lag or have a bad disk.
+_RETRYABLE_REASONS = {"STORE_FAULT", "PAYLOAD_STORE_FAULT", "BEYOND_CHECKPOINT"}
+_CHANNEL_OPTIONS = [
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1_000),
+]
+
+
+class Deadline:
+    def __init__(self, timeout_s: float) -> None:
+        self.timeout_s = timeout_s
+        self._end = time.monotonic() + timeout_s
+
+    def remaining_s(self) -> float:
+        return max(0.0, self._end - time.monotonic())
+
+    @contextmanager
+    def holding(self, lock: threading.Lock) -> Iterator[None]:
+        if not lock.acquire(timeout=self.remaining_s()):
+            raise Unavailable(f"other calls kept the lane for {self.timeout_s:g} s")
+        try:
+            yield
+        finally:
+            lock.release()
+
+
+class Retryable(Refused):
+    """A failure of one attempt."""
+
+    delay_s = 0.0
+
+
+class Nodes:
+    """The connections to a profile's endpoints. Thread-safe."""
+
+    def __init__(self, profile: Profile, newest_log: Callable[[], int]) -> None:
+        self.is_closed = False
+        self._profile = profile
+        self._newest_log = newest_log
+        self._preferred = 0
+        self._channels: dict[Endpoint, grpc.Channel] = {}
+        self._mutex = threading.Lock()
+
+    def __len__(self) -> int:
+        return len(self._profile.endpoints)
+
+    def call(
+        self,
+        method: str,
+        request: Message,
+        response: type[M],
+        deadline: Deadline,
+        log: int | None = None,
+    ) -> M:
+        """Retries until a node responds or finally refuses. `log` selects a log."""
+        long_poll_s = getattr(request, "wait_ms", 0) / 1_000
+        attempts = Attempts(self, method, deadline)
+        while True:
+            timeout_s = min(long_poll_s + attempts.timeout_s, deadline.remaining_s())
+            endpoint, channel = self._connect()
+
+            try:
+                with self._unless_closed():
+                    rpc = channel.unary_unary(*_signature(method, request, response))
+                    result: M = rpc(request, timeout_s, self._metadata(log))
+                return result
+            except grpc.RpcError as error:
+                attempts.retry(self._refusal(endpoint, error))
+
+    def stream(self, method: str, request: Message, response: type[M]) -> Iterator[M]:
+        """Yields a few seconds of an endless stream. Raises if the node fails."""
+        endpoint, channel = self._connect()
+        with self._unless_closed():
+            rpc = channel.unary_stream(*_signature(method, request, response))
+            responses = rpc(request, _STREAM_S, self._metadata(None))
+
+        has_responded = False
+        try:
+            for message in responses:
+                has_responded = True
+                yield message
+        except grpc.RpcError as error:
+            if has_responded and error.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
+                return
+            raise self._refusal(endpoint, error) from None
+        finally:
+            responses.cancel()
+
+        self.fail_over()
+        raise Retryable(f"{endpoint.address} ended the stream")
+
+    def fail_over(self) -> None:
+        """Sends the next calls to another node."""
+        self._preferred += 1
+
+    def reload(self) -> None:
+        """Picks up edited endpoints and renewed certificates."""
+        self._profile = read_profile(self._profile.path)
+
+    def close(self) -> None:
+        with self._mutex:
+            self.is_closed = True
+            for channel in self._channels.values():
+                channel.close()
+
+    def _connect(self) -> tuple[Endpoint, grpc.Channel]:
+        with self._mutex:
+            if self.is_closed:
+                raise Unavailable("the collector is closed")
+
+            endpoint = self._current()
+            if endpoint not in self._channels:
+                self._channels[endpoint] = _open_channel(endpoint)
+            return endpoint, self._channels[endpoint]
+
+    @contextmanager
+    def _unless_closed(self) -> Iterator[None]:
+        """Translates gRPC's error for a channel that another thread has just closed."""
+        try:
+            yield
+        except ValueError as error:
+            if self.is_closed:
+                raise Unavailable("the collector is closed") from error
+            raise
+
+    def _current(self) -> Endpoint:
+        endpoints = self._profile.endpoints
+        return endpoints[self._preferred % len(endpoints)]
+
+    def _metadata(self, log: int | None) -> tuple[tuple[str, str], ...]:
+        newest = ("proofline-newest-log", str(self._newest_log()))
+        return (newest,) if log is None else (newest, ("proofline-log", str(log)))
+
+    def _refusal(self, endpoint: Endpoint, error: grpc.RpcError) -> Refused:
+        trailers: Any = error.trailing_metadata() or ()
+        refusal = parse_refusal(
+            error.code().name,
+            f"{endpoint.address}: {error.details()}",
+            dict(trailers).get("grpc-status-details-bin", b""),
+        )
+
+        # Threads that fail at the same node move on once, not once each.
+        with self._mutex:
+            if isinstance(refusal, Retryable) and endpoint == self._current():
+                self.fail_over()
+        return refusal
+
+
+class Attempts:
+    """The backoff of one request. A round is one attempt at each node."""
+
+    def __init__(self, nodes: Nodes, method: str, deadline: Deadline) -> None:
+        self._nodes = nodes
+        self._method = method
+        self._deadline = deadline
+        self._failures = 0
+        self.timeout_s = _ATTEMPT_FIRST_S
+        self._backoff_s = _BACKOFF_FIRST_S
+        self._last_refusal: Refused | None = None
+
+    def retry(self, refusal: Refused) -> None:
+        """Waits until the next attempt is due, or raises if there is to be none."""
+        if not isinstance(refusal, Retryable):
+            raise refusal from None
+
+        # A node's reason says more than a later timeout or refused connection.
+        if self._last_refusal is None or refusal.reason not in _RETRYABLE_CODES:
+            self._last_refusal = refusal
+
+        delay_s = refusal.delay_s
+        self._failures += 1
+        if self._failures % len(self._nodes) == 0:
+            delay_s = max(delay_s, self._backoff_s)
+            self._backoff_s = min(2 * self._backoff_s, _BACKOFF_MAX_S)
+            self.timeout_s = min(2 * self.timeout_s, _ATTEMPT_MAX_S)
+            self._nodes.reload()
+
+        if delay_s >= self._deadline.remaining_s():
+            raise Unavailable(
+                f"{self._method} cannot succeed within {self._deadline.timeout_s:g} s "
+                f"({self._last_refusal})",
+                self._last_refusal.reason,
+            ) from None
+        time.sleep(delay_s)
+
+
+def parse_refusal(code: str, message: str, details: bytes) -> Refused:
+    """Reads a gRPC status. Without an `ErrorInfo`, the reason is the code's name."""
+    info, retry = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
+    try:
+        for detail in status_pb2.Status.FromString(details).details:
+            # Each does nothing if the detail has another type.
+            detail.Unpack(info)
+            detail.Unpack(retry)
+    except DecodeError:
+        message += " (with unreadable details)"
+
+    reason = info.reason or code
+    message = f"{reason} from {message}"
+    has_delay = retry.HasField("retry_delay")
+    if not (has_delay or code in _RETRYABLE_CODES or reason in _RETRYABLE_REASONS):
+        return Refused(message, reason, info.metadata)
+
+    refusal = Retryable(message, reason, info.metadata)
+    refusal.delay_s = max(0, retry.retry_delay.ToMilliseconds()) / 1_000
+    return refusal
+
+
+def _signature(
+    method: str, request: Message, response: type[M]
+) -> tuple[str, Callable[[Any], bytes], Callable[[bytes], M]]:
+    path = f"/proofline.v1.{method}"
+    return path, type(request).SerializeToString, response.FromString
+
+
+def _open_channel(endpoint: Endpoint) -> grpc.Channel:
+    # The scheme keeps a host named `unix` from being read as a socket's path.
+    target = f"dns:///{endpoint.address}"
+    if endpoint.tls is None:
+        return grpc.insecure_channel(target, _CHANNEL_OPTIONS)
+
+    tls = endpoint.tls
+    credentials = grpc.ssl_channel_credentials(tls.roots, tls.key, tls.certificate)
+    return grpc.secure_channel(target, credentials, _CHANNEL_OPTIONS)

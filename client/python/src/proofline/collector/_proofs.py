@@ -1,0 +1,93 @@
+"""Proofs that an entry is in the log: sections 3.1 and 9.1 of the specification."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from google.protobuf.message import DecodeError, Message
+
+from proofline.v1.entry_pb2 import Entry, EntryCore, ProvenEntry
+from proofline.v1.event_pb2 import Event
+
+from ._checkpoint import HASH_BYTES, LOG_SPAN, Checkpoint, split_origin
+from ._errors import ProofUndecided, ProofWrong
+from ._policy import Policy
+
+M = TypeVar("M", bound=Message)
+
+
+@dataclass(frozen=True)
+class Proof:
+    """An entry that is under a checkpoint which the trust policy accepts."""
+
+    origin: str
+    tree_size: int
+    core: EntryCore = field(repr=False)
+    tlog_proof: bytes = field(repr=False)
+    """The contents of a `.tlog-proof` file, for `proofline-verify`."""
+
+
+def check_proof(proven: ProvenEntry, note: bytes, policy: Policy, ledger: str) -> Proof:
+    checkpoint = policy.trust(note)
+    log, position = divmod(proven.index, LOG_SPAN)
+    if split_origin(checkpoint.origin) != (ledger, log):
+        raise ProofWrong(f"entry {proven.index} cannot be in {checkpoint.origin}")
+    if not _is_included(proven, position, checkpoint):
+        raise ProofWrong(f"entry {proven.index} is not under its checkpoint")
+
+    entry = _decode_canonical(Entry, proven.entry)
+    core = _decode_canonical(EntryCore, entry.core)
+    _decode_canonical(Event, core.event.event)
+    root_bytes = HASH_BYTES if core.HasField("session") else 0
+    if core.index != proven.index or len(entry.session_root) != root_bytes:
+        raise ProofWrong(f"entry {proven.index} has a wrong index or session root")
+
+    lines = [
+        b"c2sp.org/tlog-proof@v1",
+        b"extra " + base64.b64encode(proven.entry),
+        b"index %d" % position,
+        *(base64.b64encode(sibling) for sibling in proven.log_path),
+        b"",
+        note,
+    ]
+    return Proof(checkpoint.origin, checkpoint.size, core, b"\n".join(lines))
+
+
+def _is_included(proven: ProvenEntry, position: int, checkpoint: Checkpoint) -> bool:
+    """RFC 9162, section 2.1.3.2."""
+    if position >= checkpoint.size:
+        return False
+
+    node, last = position, checkpoint.size - 1
+    root = hashlib.sha256(b"\x00" + proven.entry).digest()
+    for sibling in proven.log_path:
+        if last == 0 or len(sibling) != HASH_BYTES:
+            return False
+
+        if node % 2 == 1 or node == last:
+            root = hashlib.sha256(b"\x01" + sibling + root).digest()
+            while node % 2 == 0 and node != 0:
+                node, last = node >> 1, last >> 1
+        else:
+            root = hashlib.sha256(b"\x01" + root + sibling).digest()
+        node, last = node >> 1, last >> 1
+
+    return last == 0 and root == checkpoint.root
+
+
+def _decode_canonical(kind: type[M], encoded: bytes) -> M:
+    try:
+        message = kind.FromString(encoded)
+    except DecodeError as error:
+        raise ProofUndecided(f"cannot decode the proven {kind.__name__}") from error
+
+    message.DiscardUnknownFields()
+    if message.SerializeToString() != encoded:
+        raise ProofUndecided(
+            f"the proven {kind.__name__} is not canonical, or is from a later release: "
+            "upgrade this package"
+        )
+    return message

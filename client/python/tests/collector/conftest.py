@@ -1,0 +1,22 @@
+import pytest
+from fake_ledger import FakeLedger
+
+from proofline.collector import Collector
+
+
+@pytest.fixture
+def ledger(tmp_path):
+    ledger = FakeLedger(tmp_path)
+    yield ledger
+    ledger.server.stop(grace=None).wait()
+
+    signed_twice = [at for at, found in ledger.signatures.items() if len(found) > 1]
+    assert signed_twice == []
+
+
+@pytest.fixture
+def collector(ledger):
+    """Its deadline is short, because many tests wait for it to pass."""
+    collector = Collector(ledger.profile, timeout_s=1)
+    yield collector
+    collector._disconnect()
