@@ -102,6 +102,12 @@ acceptance: mcp
 mcp: setup build ## test the MCP proxies with the official conformance suite and SDKs
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/mcp/run.sh $(CARGO_TARGET_DIR)/debug
 
+.PHONY: go
+acceptance: go
+go: build ## build the Go collector, and kill it while it appends to three nodes; needs Go
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh go
+	client/go/test.sh $(CARGO_TARGET_DIR)/debug
+
 .PHONY: fresh-seeds
 acceptance: fresh-seeds
 fresh-seeds: build-tests ## run the property tests with a new seed, or repeat one (SEED=N)

@@ -12,6 +12,7 @@
 #   .ci/setup.sh keycloak  also Chromium, Java and Maven
 #   .ci/setup.sh package   also what packages are made with
 #   .ci/setup.sh lintian   also what checks a package against Debian's policy
+#   .ci/setup.sh go        also protoc and jq; Go itself must be installed
 #   .ci/setup.sh outside   also Prometheus and rsyslog
 #
 # A second argument `optimised` asks for the RocksDB of packages and benchmarks.
@@ -30,6 +31,7 @@ case "${1:-}" in
   browser) packages+=(chromium fonts-dejavu-core openssl) ;;
   keycloak) packages+=(chromium fonts-dejavu-core openssl default-jre-headless maven) ;;
   package) packages+=(binutils buildah desktop-file-utils dpkg-dev mmdebstrap systemd) ;;
+  go) packages+=(jq openssl protobuf-compiler) ;;
   lintian) packages+=(lintian) ;;
   outside) packages+=(ca-certificates curl openssl prometheus rsyslog strace) ;;
 esac
