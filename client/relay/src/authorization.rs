@@ -140,9 +140,16 @@ impl Authorizer {
             RequestLookup::NotFound => return Err(ApiError::unknown_id(id)),
         };
 
-        let deadline = Instant::now() + wait + UNREACHABLE_TIMEOUT;
+        // This wait ends when the caller disconnects, so an approval is not used up for nobody.
+        if !wait.is_zero()
+            && let Some((answer, index)) = open.awaited_approval(UNREACHABLE_TIMEOUT).await
+            && !self.approvals.is_resolved(index, wait.min(WAIT_MAX)).await
+        {
+            return Ok(answer);
+        }
+
         self.verdicts
-            .resolve(open, None, deadline, wait.min(WAIT_MAX))
+            .resolve(open, None, Instant::now() + UNREACHABLE_TIMEOUT)
             .await
     }
 
@@ -198,9 +205,7 @@ impl Authorizer {
             return Err(ApiError::reused(&pending.id));
         }
 
-        self.verdicts
-            .resolve(open, Some(pending), deadline, Duration::ZERO)
-            .await
+        self.verdicts.resolve(open, Some(pending), deadline).await
     }
 
     /// Remembers what a hook or a proxy was told, so that telemetry of the same call is recognized.

@@ -212,18 +212,13 @@ async fn with_recordings_runs_survive_kills_once_each() {
         .unwrap();
     run(world.import(data()).stdin(Stdio::null()));
 
-    // So it does where the journal that knew the spans is lost, because nothing is sent then.
+    // So it does where the journal that knew the spans is lost: the ledger knows their ids.
     let (journals, kept) = (
         world.root.path().join("journals"),
         world.root.path().join("kept"),
     );
     fs::rename(&journals, &kept).unwrap();
-    let refused = world.import(data()).stdin(Stdio::null()).output().unwrap();
-    assert!(
-        !refused.status.success()
-            && String::from_utf8_lossy(&refused.stderr).contains("--new-journal"),
-        "{refused:?}"
-    );
+    run(world.import(data()).stdin(Stdio::null()));
     fs::remove_dir_all(&journals).unwrap();
     fs::rename(&kept, &journals).unwrap();
 

@@ -19,6 +19,7 @@ mod containment;
 mod context;
 mod contract;
 mod deciding;
+mod duplicates;
 mod evidence;
 mod facts;
 mod forgetting;

@@ -364,7 +364,7 @@ fn refused_seal_of_old_session_changes_nothing() {
     assert_eq!(inherited(&world), before);
 }
 
-fn fill(world: &mut World, collector: &mut Collector) {
+pub fn fill(world: &mut World, collector: &mut Collector) {
     let started = v1::Event {
         body: Some(v1::event::Body::RunStarted(Default::default())),
         ..event("filler", "filler")
@@ -377,7 +377,7 @@ fn fill(world: &mut World, collector: &mut Collector) {
 }
 
 /// Drops what a node may drop, and returns from which tables.
-fn sweep(world: &mut World) -> Vec<Table> {
+pub fn sweep(world: &mut World) -> Vec<Table> {
     let (sweep, mut rows) = (Sweep::of(&world.store).unwrap(), Vec::new());
     for table in Sweep::TABLES {
         let (from, to) = sweep.range(table);

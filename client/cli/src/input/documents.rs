@@ -281,7 +281,7 @@ impl ObjectScanner {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing)]
 mod tests {
     use super::{DocumentContent, JsonSplitter};
 
@@ -298,6 +298,33 @@ mod tests {
             read.push((document.line, content.map_err(|error| error.to_string())));
         }
         read
+    }
+
+    #[test]
+    fn endless_line_is_refused_at_the_limit() {
+        let endless = std::io::Read::chain(&b"{\"a\": \""[..], std::io::repeat(b'x'));
+        let mut texts = JsonSplitter::new(std::io::BufReader::new(endless), 1_000);
+
+        let error = texts.next().unwrap().unwrap().content.err().unwrap();
+        assert_eq!(
+            error.to_string(),
+            "it has no end within the limit of 1000 bytes"
+        );
+    }
+
+    #[test]
+    fn long_line_keeps_its_documents_and_its_number() {
+        let document = r#"{"a":"{x"}"#;
+        let count = 3 * super::PIECE_BYTES / 11;
+        let line = format!("{document},").repeat(usize::try_from(count).unwrap());
+
+        let read = read(&format!("[{line}]\n{document}"));
+        assert_eq!(read.len() as u64, count + 1);
+        assert!(
+            read.iter()
+                .all(|(_, content)| content.as_deref() == Ok(document))
+        );
+        assert_eq!([read[read.len() - 2].0, read[read.len() - 1].0], [1, 2]);
     }
 
     #[test]

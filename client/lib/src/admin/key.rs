@@ -234,6 +234,21 @@ mod tests {
     }
 
     #[test]
+    fn new_key_is_version_1_and_version_2_is_read() {
+        let key = SigningKey::from_bytes(&[7; 32]);
+        let (_, der) = pkcs8::SecretDocument::from_pem(&key_pem(&key)).unwrap();
+
+        // RFC 8410, section 10.3: version 0, the OID of Ed25519, and the seed.
+        let expected = format!("302e020100300506032b657004220420{}", "07".repeat(32));
+        assert_eq!(hex::encode(der.as_bytes()), expected);
+
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key.pem");
+        write_pem(&path, &key.to_pkcs8_pem(Default::default()).unwrap()).unwrap();
+        assert_eq!(read_key(&path).unwrap().to_bytes(), key.to_bytes());
+    }
+
+    #[test]
     fn key_is_never_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key.pem");

@@ -194,6 +194,13 @@ impl Audit for Node {
         nothing()
     }
 
+    async fn prove_own_entry(
+        &self,
+        _: Request<v1::ProveOwnEntryRequest>,
+    ) -> Answer<v1::ProveOwnEntryResponse> {
+        nothing()
+    }
+
     async fn get_receipt(
         &self,
         _: Request<v1::GetReceiptRequest>,

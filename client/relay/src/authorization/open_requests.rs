@@ -141,6 +141,25 @@ pub(super) struct OpenRequest {
     pub(super) state: tokio::sync::Mutex<RequestState>,
 }
 
+impl OpenRequest {
+    /// Returns the response that requested an approval, and its entry, if the request awaits one.
+    /// Gives up if another attempt holds the request for longer than `timeout`.
+    pub(super) async fn awaited_approval(
+        &self,
+        timeout: Duration,
+    ) -> Option<(AuthorizationResponse, u64)> {
+        match &*tokio::time::timeout(timeout, self.state.lock())
+            .await
+            .ok()?
+        {
+            RequestState::AwaitingApproval(answer, approval) => {
+                Some((answer.clone(), approval.index))
+            }
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) enum RequestState {
     Undecided,

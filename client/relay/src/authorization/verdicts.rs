@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     approvals::ApprovalTracker,
-    circuit_breaker::{CircuitBreaker, UNREACHABLE_TIMEOUT},
+    circuit_breaker::CircuitBreaker,
     dependencies::Dependencies,
     fail_open::FailOpen,
     idempotency::IdempotencyRecord,
@@ -73,19 +73,17 @@ impl VerdictResolver {
         &self.proposer
     }
 
-    /// Returns the response to an open request. If it awaits an approval, waits up to `wait` for
-    /// that. `attempt` is absent when a caller only polls.
+    /// Returns the response to an open request. If its approval is resolved, proposes it again.
+    /// `attempt` is absent when a caller only polls.
     pub(super) async fn resolve(
         self: &Arc<Self>,
         open: Arc<OpenRequest>,
         attempt: Option<PendingRequest>,
         deadline: Instant,
-        wait: Duration,
     ) -> Result<AuthorizationResponse, ApiError> {
         // In a task of its own, so that a caller that disconnects leaves nothing half done.
         let resolver = Arc::clone(self);
-        let task =
-            tokio::spawn(async move { resolver.advance(&open, attempt, deadline, wait).await });
+        let task = tokio::spawn(async move { resolver.advance(&open, attempt, deadline).await });
 
         task.await
             .unwrap_or_else(|_| Err(ApiError::unreachable("the relay is shutting down")))
@@ -96,7 +94,6 @@ impl VerdictResolver {
         open: &OpenRequest,
         attempt: Option<PendingRequest>,
         deadline: Instant,
-        wait: Duration,
     ) -> Result<AuthorizationResponse, ApiError> {
         // Attempts under one id take turns, so only one of them proposes.
         let mut state = timeout_at(deadline, open.state.lock()).await.map_err(|_| {
@@ -110,7 +107,11 @@ impl VerdictResolver {
                 return Ok(answer.clone());
             }
             RequestState::AwaitingApproval(answer, approval) => {
-                if !self.approvals.is_resolved(approval.index, wait).await {
+                if !self
+                    .approvals
+                    .is_resolved(approval.index, Duration::ZERO)
+                    .await
+                {
                     return Ok(answer.clone());
                 }
 
@@ -124,8 +125,6 @@ impl VerdictResolver {
             RequestState::Undecided => attempt.ok_or_else(RequestState::no_verdict_yet)?,
         };
 
-        // An approval that arrives at the end of the wait still gets time for its verdict.
-        let deadline = deadline.max(Instant::now() + UNREACHABLE_TIMEOUT.min(wait));
         let key = pending.key.clone();
         let proposed = self.propose(pending, deadline).await;
 

@@ -140,7 +140,7 @@ async fn report(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct EventsRequest {
+pub(crate) struct EventsRequest {
     events: Vec<EventReport>,
 }
 

@@ -53,6 +53,36 @@ async fn files(of: Channel, request: MessageRequest) -> Vec<FileDescriptorProto>
 }
 
 #[tokio::test]
+async fn reflection_answers_v1alpha() {
+    use tonic_reflection::pb::v1alpha::{
+        ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
+        server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
+    };
+
+    let kit = Kit::start();
+    let request = ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(MessageRequest::ListServices(String::new())),
+    };
+    let mut client = ServerReflectionClient::new(kit.channel(0, "admin"));
+    let mut responses = client
+        .server_reflection_info(tokio_stream::iter([request]))
+        .await
+        .unwrap()
+        .into_inner();
+
+    let response = responses.message().await.unwrap().unwrap().message_response;
+    let Some(MessageResponse::ListServicesResponse(listed)) = response else {
+        panic!("no services: {response:?}");
+    };
+    assert!(
+        SERVICES
+            .iter()
+            .all(|name| listed.service.iter().any(|service| service.name == *name))
+    );
+}
+
+#[tokio::test]
 async fn reflection_lists_every_service_and_type() {
     let kit = Kit::start();
     let MessageResponse::ListServicesResponse(listed) = reflected(

@@ -11,6 +11,7 @@ mod abuse;
 mod access;
 mod archive;
 mod audit;
+mod collectors;
 mod console_role;
 mod discovery;
 mod drill;

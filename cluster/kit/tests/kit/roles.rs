@@ -539,6 +539,14 @@ async fn about_an_entry(kit: &Kit, identity: &str, index: u64, about: About) -> 
             audit.get_entry(v1::GetEntryRequest { index }).await,
         ),
         called(
+            "ProveOwnEntry",
+            about,
+            "Ok",
+            audit
+                .prove_own_entry(v1::ProveOwnEntryRequest { index })
+                .await,
+        ),
+        called(
             "GetFacts",
             about,
             "NotFound NO_FACTS",

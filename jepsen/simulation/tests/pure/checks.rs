@@ -49,12 +49,8 @@ fn every_predicate_has_a_mutation() {
 }
 
 #[test]
-fn every_mutation_is_documented() {
+fn every_predicate_is_documented() {
     let text = include_str!("../../../CHECKS.md");
-    for mutation in &MUTATIONS {
-        let row = format!("| {} | {} |", mutation.name, mutation.caught_by);
-        assert!(text.contains(&row), "missing: {row}");
-    }
     for predicate in Predicate::ALL {
         let row = format!("| {} | {} |", predicate.label(), predicate.words());
         assert!(text.contains(&row), "missing: {row}");

@@ -59,6 +59,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn event_without_an_end_is_bounded() {
+        let line = format!("data: {}", "x".repeat(1 << 20));
+        let mut events = SseParser::default();
+        for _ in 0..40 {
+            events.line = line.clone().into_bytes();
+            assert_eq!(events.end_line(), None);
+        }
+        assert!(events.data.len() < LINE_BYTES_MAX + line.len());
+    }
+
+    #[test]
     fn events_parse_with_any_chunks_and_line_ends() {
         let stream = ": hello\n\
                       id: 1\n\

@@ -4,17 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
+use super::*;
 use crate::{
     identity::{
         caller::{CallerRegistry, RequestOrigin},
         tokens::TokenVerifier,
     },
-    ingress::{http::*, mcp::UpstreamServers},
+    ingress::{http::EventsRequest, mcp::UpstreamServers},
     protocol::{
-        request::{Payload, ReportedStatus, SignInRequest},
+        request::{
+            AuthorizationRequest, EventReport, OutcomeReport, Payload, ReportedStatus,
+            SignInRequest, read,
+        },
         response::{AuthorizationResponse, Finding, Verdict},
     },
 };

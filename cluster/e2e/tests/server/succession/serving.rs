@@ -47,7 +47,7 @@ async fn start(world: &World, log: u32, source: &str) -> Result<(Child, String),
 /// Starts a server, and names it in the profiles.
 async fn serve(world: &World, log: u32, source: &str) -> Result<Child, String> {
     let (server, address) = start(world, log, source).await?;
-    for profile in ["auditor", "tenant"].map(|identity| world.plan().profile(identity)) {
+    for profile in ["auditor", "tenant", "gateway"].map(|identity| world.plan().profile(identity)) {
         let logs = format!("\n[[logs]]\nnumber = {log}\nendpoints = ['https://{address}']\n");
         fs::write(&profile, fs::read_to_string(&profile).unwrap() + &logs).unwrap();
     }
@@ -81,6 +81,40 @@ async fn with_moved_logs() -> World {
     )
     .unwrap();
     world
+}
+
+#[tokio::test]
+async fn collector_proves_its_entry_until_it_is_revoked() {
+    let world = with_moved_logs().await;
+    let _servers = [
+        serve(&world, 0, "directory = 'cold/0'").await.unwrap(),
+        serve(&world, 1, "directory = 'cold/1'").await.unwrap(),
+    ];
+    let session = world.typed(
+        "auditor",
+        &format!("session list --tenant {TENANT} --log 0 --output json"),
+    );
+    let listed: serde_json::Value = serde_json::from_slice(&session.stdout).unwrap();
+    let index = listed["sessions"][0]["first_index"].as_str().unwrap();
+
+    let prove = |index: &str| {
+        world.typed(
+            "gateway",
+            &format!("evidence prove --index {index} --out own.tlog-proof --force"),
+        )
+    };
+    expect(&prove(index), 0, "VERIFIED");
+    expect(&prove("0"), 6, "LACKS_ROLE");
+
+    expect(
+        &world.typed(
+            "admin",
+            &format!("access collector revoke gateway --reason stolen {REGISTRARS}"),
+        ),
+        0,
+        "",
+    );
+    expect(&prove(index), 6, "COLLECTOR_REVOKED");
 }
 
 #[tokio::test]

@@ -84,3 +84,22 @@ async fn approval_binds_digest_of_complete_arguments() {
         (&"require_approval".into(), &"code-ask-first".into())
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disconnected_wait_uses_no_approval() {
+    let kit = Kit::start();
+    kit.activate(&[&kit.write("rules.cedar", RULES)]);
+    let relay = kit.add_relay(RelaySettings::default());
+    let (_, held) = relay.ask("first", "refund").await;
+
+    // The short wait ends first, which drops the connection of the long one.
+    tokio::select! {
+        answer = relay.call("GET", "/v1/ask/first?wait_s=300", &Value::Null) => panic!("{answer:?}"),
+        (_, pending) = relay.call("GET", "/v1/ask/first?wait_s=1", &Value::Null) => {
+            assert_eq!(pending["verdict"], "require_approval");
+        }
+    }
+
+    kit.approve(&held);
+    assert_eq!(relay.ask("second", "refund").await.1["go"], true);
+}

@@ -10,8 +10,8 @@ const OTLP_HELP: &str = "\
 Reads spans that follow OpenTelemetry's GenAI and MCP conventions, OpenInference or OpenLLMetry, and those of the Vercel AI SDK, \
 LiteLLM, Claude Code, Codex, Gemini CLI and Copilot. Agent runs become RunStarted and RunEnded, model calls ModelCall, tool calls \
 ActionIntent and ActionOutcome. docs/reference/telemetry.md has the whole table. Messages, arguments and results never enter the log: with --payloads their \
-salted digests do, and the content stays in that directory. The journal of the collector and lane remembers the imported spans, and the \
-key of the pseudonyms: keep it, and import the same source through the same lane, so that nothing is imported twice. The command \
+salted digests do, and the content stays in that directory. Nothing is imported twice: the ledger recognizes the spans, and so does the \
+journal of the collector and lane. Keep that journal, because the ledger forgets them when its log ends. The command \
 reports each unreadable line, imports the rest, and ends with exit code 1.
 
 --tools says what each tool does; without it the log has only the name of a called tool. docs/guides/map-tools.md lists the shipped maps and the \
@@ -24,7 +24,7 @@ Examples:
 
 const OCSF_HELP: &str = "\
 Each resource of an API Activity (class 6003) becomes a DataAccess, so the collector needs the vantage target-observed. docs/reference/ocsf.md has \
-the table. Import the same source through the same lane: its journal remembers what was imported. The command refuses what Proofline \
+the table. Nothing is imported twice, as with `import otlp`. The command refuses what Proofline \
 itself exported. It reports each unreadable record, imports the rest, and ends with exit code 1.
 
 Examples:
@@ -103,8 +103,8 @@ pub(crate) struct ImportArguments {
     /// 30d, or `never` [default: 7d]
     #[arg(long, value_name = "AGE")]
     pub(crate) history_after: Option<HistoryAge>,
-    /// Import although this journal does not cover the lane's earlier batches; events that are in
-    /// the log are appended again
+    /// Import although this journal does not cover the lane's earlier batches; events whose ids the
+    /// ledger no longer knows are appended again
     #[arg(long)]
     pub(crate) new_journal: bool,
 }
