@@ -39,6 +39,7 @@ fn public(seed: u8) -> Vec<u8> {
 fn event(session: &str) -> Bytes {
     v1::Event {
         history: false,
+        deduplicate: false,
         provenance: None,
         event_id: vec![7; 16],
         tenant_id: "acme".to_owned(),

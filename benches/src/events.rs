@@ -66,6 +66,7 @@ impl EventTemplate {
             }),
             attribution: Some(attribution(agent)),
             history: false,
+            deduplicate: false,
             provenance: None,
             correlation: Some(v1::Correlation {
                 trace_id: vec![1; 16],

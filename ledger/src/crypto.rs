@@ -1,5 +1,4 @@
-//! Hashes, the edge of a Merkle tree, and the signed notes of checkpoints.
+//! Hashes, and the edge of a Merkle tree.
 
 pub(crate) mod frontier;
 pub(crate) mod hash;
-pub(crate) mod note;

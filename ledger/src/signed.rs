@@ -2,6 +2,7 @@
 //! batched where a strict check was already made.
 
 mod combined;
+pub(crate) mod note;
 
 use std::cell::RefCell;
 use std::collections::HashMap;

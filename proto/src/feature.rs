@@ -107,6 +107,8 @@ features! {
     4 => {
         /// An event can ask to be rejected if its id is in the log already.
         EventDeduplication,
+        /// A write that names no record does not clear the taint of its memory store.
+        LastingStoreTaint,
     }
 }
 

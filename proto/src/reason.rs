@@ -415,7 +415,7 @@ reasons! {
     ///
     /// Code: PERMISSION_DENIED. Retry: later: once the role is granted.
     LacksRole = "LACKS_ROLE",
-    /// The caller is not the collector that the request names.
+    /// The caller is not the collector that the request names, or that wrote the entry.
     ///
     /// Code: PERMISSION_DENIED. Retry: no.
     OtherCollector = "OTHER_COLLECTOR",

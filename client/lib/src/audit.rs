@@ -16,6 +16,7 @@ pub(crate) mod review;
 pub(crate) mod successor_policy;
 pub(crate) mod tile;
 pub(crate) mod tile_archive;
+mod verified_append;
 pub(crate) mod verified_entry;
 pub(crate) mod verified_reader;
 
@@ -38,5 +39,6 @@ pub use review::{
     numbering_of, propose_purpose, review_access,
 };
 pub use tile_archive::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
+pub use verified_append::{VerifiedAppend, VerifiedAppendError};
 pub use verified_entry::{ProofError, ProvenEntry};
 pub use verified_reader::ProvenReader;

@@ -19,8 +19,8 @@ pub(crate) mod untrusted_target;
 pub use active_rules::UnprovenActivation;
 pub use append_error::AppendError;
 pub use collector::{
-    AllowedAction, AppendReport, Collector, DeduplicationScope, JournalBacklog, VerifiedAppend,
-    VerifiedAppendError, is_outcome_redundant, outcome_event,
+    AllowedAction, AppendReport, Collector, DeduplicationScope, JournalBacklog,
+    is_outcome_redundant, outcome_event,
 };
 pub use content::{
     AUTOMATIC_PROMPT, Content, ContentError, ContentLimits, ContentPolicy, ContentQueue,

@@ -62,7 +62,7 @@ mod tests {
 
         let mut child = Command::new("sh");
         child
-            .args(["-c", "ulimit -c 0 && exec \"$0\" a_panic_in_a_task"])
+            .args(["-c", "ulimit -c 0 && exec \"$0\" task_panic_exits"])
             .arg(env::current_exe().unwrap())
             .env(CHILD, "1");
         let output = child.output().unwrap();

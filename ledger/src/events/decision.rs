@@ -135,7 +135,6 @@ impl DecisionBuilder<'_> {
                     .push(built_in("built-in/agent-unregistered", v1::Severity::Low));
             }
             Some(AgentState::Registered | AgentState::Approved | AgentState::Production) | None => {
-                ()
             }
         }
 

@@ -6,7 +6,7 @@ use proofline_ledger::{Replay, Table, listing};
 use proofline_proto::v1::{self, RejectionReason, command::Action};
 use proptest::prelude::*;
 
-use crate::succession::{change, fill, sweep};
+use crate::succession::{change, end, fill, succeed, sweep};
 use crate::world::*;
 
 fn under(version: u32) -> (World, Collector) {
@@ -81,13 +81,15 @@ proptest! {
 
         let mut collectors = [first, second];
         let mut truth = BTreeMap::new();
-        let mut entries = BTreeMap::new();
+        let mut entries = Vec::new();
 
         for step in steps {
             match step {
                 Step::Restart => world = world.through_snapshot(),
                 Step::EndLog => {
-                    change(&mut world, &mut collectors[0]);
+                    let ending = end(&mut world);
+                    entries.extend(world.entries());
+                    succeed(&mut world, ending).unwrap();
                     for collector in &mut collectors {
                         collector.origin = world.origin();
                         collector.open(&mut world).unwrap();
@@ -108,9 +110,6 @@ proptest! {
                     }
                 }
             }
-            for entry in world.entries() {
-                entries.insert(proofline_ledger::entry::parse(&entry).unwrap().1.index, entry);
-            }
         }
 
         for ((by, session, id), index) in truth {
@@ -118,7 +117,7 @@ proptest! {
         }
 
         let mut replay = Replay::new().unwrap();
-        for entry in entries.into_values() {
+        for entry in entries.into_iter().chain(world.entries()) {
             replay.push(entry.into()).unwrap();
         }
         prop_assert_eq!(replay.finish().unwrap().0.state_digest(), world.ledger.state_digest());

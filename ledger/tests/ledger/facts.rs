@@ -257,6 +257,61 @@ fn untrusted_input_taints_session_and_children() {
 }
 
 #[test]
+fn clean_write_keeps_store_taint_from_version_4() {
+    for (to, expected) in [(3, &[][..]), (4, &["r0"][..])] {
+        let (mut world, mut collector) = watching(&["context.memory_tainted"]);
+        let raise = v1::RaiseApplyVersion {
+            to,
+            reason: String::new(),
+        };
+        world
+            .command(
+                &[crate::world::ALICE, crate::world::BOB],
+                v1::command::Action::RaiseApplyVersion(raise),
+            )
+            .unwrap();
+
+        let mut send = |session: &str, body| {
+            seen(
+                &mut world,
+                &mut collector,
+                v1::Event {
+                    body: Some(body),
+                    ..event(session, "agent-1")
+                },
+            )
+        };
+        let memory = |record_id: &str, verb: v1::MemoryVerb| {
+            Body::MemoryAccess(v1::MemoryAccess {
+                store_id: "notes".to_owned(),
+                record_id: record_id.to_owned(),
+                verb: verb.into(),
+                records: 1,
+            })
+        };
+        let page = v1::Resource {
+            tags: vec!["untrusted".to_owned()],
+            ..resource("https://example.test", "web")
+        };
+
+        send(
+            "tainted",
+            Body::DataAccess(v1::DataAccess {
+                resource: Some(page),
+                ..Default::default()
+            }),
+        );
+        send("tainted", memory("1", v1::MemoryVerb::Create));
+        send("clean", memory("", v1::MemoryVerb::Create));
+        assert_eq!(
+            send("reader", memory("", v1::MemoryVerb::Search)),
+            expected,
+            "version {to}"
+        );
+    }
+}
+
+#[test]
 fn memory_carries_taint_between_sessions() {
     let (mut world, mut collector) = watching(&[
         "context.memory_tainted && context.memory_foreign",

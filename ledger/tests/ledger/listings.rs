@@ -450,10 +450,15 @@ fn outcome_leads_to_the_denied_intent() {
             ..of.clone()
         }
     };
+    let mut exited = outcome(&denied, v1::OutcomeStatus::Failed);
+    if let Some(Body::ActionOutcome(failure)) = &mut exited.body {
+        failure.error_type = format!("{}1", proofline_ledger::EXIT_CODE);
+    }
     let outcomes = [
         outcome(&denied, v1::OutcomeStatus::Denied),
         outcome(&denied, v1::OutcomeStatus::Succeeded),
         outcome(&allowed, v1::OutcomeStatus::Succeeded),
+        exited,
     ];
     let first = collector
         .append(
@@ -464,6 +469,11 @@ fn outcome_leads_to_the_denied_intent() {
         .first_index;
     let found =
         |place: u64| listing::carried_out(&world.store, &world.entry(first + place)).unwrap();
+    assert_eq!(
+        found(5),
+        found(3),
+        "a command that exited with an error ran too"
+    );
     let (by, what) = found(3).unwrap();
     assert_eq!(
         (by, what.tool.unwrap().name),

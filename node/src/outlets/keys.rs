@@ -147,10 +147,7 @@ impl KeyDirectory<'_> {
     pub(super) fn token(&self, outlet: &Outlet) -> Result<Option<Zeroizing<String>>, String> {
         match &outlet.kind {
             Some(Kind::SharedSignals(stream))
-                if stream.authorization() == ReceiverAuthorization::BearerToken =>
-            {
-                ()
-            }
+                if stream.authorization() == ReceiverAuthorization::BearerToken => {}
             Some(Kind::SharedSignals(_) | Kind::Webhook(_)) | None => return Ok(None),
         }
         let name = format!("{}.token", outlet.outlet_id);

@@ -251,14 +251,13 @@ impl<'a> SessionBatches<'a> {
             // `check_keys` has already rejected a collector that is not registered.
             if let RegistrationStatus::Current(registered) =
                 registry.collector(&signed.statement.collector_id, signed.index)
+                && let Some(what) = outside_scope(registered, signed.event, Some(agent))
             {
-                if let Some(what) = outside_scope(registered, signed.event, Some(agent)) {
-                    return Err(BatchError::OutOfScope {
-                        index: signed.index,
-                        collector: signed.statement.collector_id.clone(),
-                        what,
-                    });
-                }
+                return Err(BatchError::OutOfScope {
+                    index: signed.index,
+                    collector: signed.statement.collector_id.clone(),
+                    what,
+                });
             }
         }
         Ok(())

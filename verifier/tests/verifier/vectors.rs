@@ -1,7 +1,7 @@
 //! The golden vectors in `verifier/vectors/`: valid evidence, and one altered file for each way to
 //! be refused.
 //!
-//! `PROOFLINE_WRITE_VECTORS=1 cargo test -p proofline-verifier the_vectors_on_disk` writes them
+//! `PROOFLINE_WRITE_VECTORS=1 cargo test -p proofline-verifier vectors_on_disk` writes them
 //! anew.
 //!
 //! Those in `audit/` were recorded from real nodes by `cluster/kit/tests/kit/audit.rs`. They are of

@@ -151,16 +151,18 @@ impl Client {
                 (entry, proof.log_path, proof.checkpoint)
             }
             // A collector has no role, but may prove its own entries.
-            Err(denial) if has_reason(&denial, Reason::LacksRole) => match self
-                .own_entry(index)
-                .await
-            {
-                Ok((proven, checkpoint)) => (proven.entry, proven.log_path, checkpoint),
-                Err(error) if has_reason(&error, Reason::LacksRole) || error.is_unimplemented() => {
-                    return Err(denial.into());
+            Err(denial) if has_reason(&denial, Reason::LacksRole) => {
+                match self.own_entry(index).await {
+                    Ok((proven, checkpoint)) => (proven.entry, proven.log_path, checkpoint),
+                    Err(error)
+                        if has_reason(&error, Reason::OtherCollector)
+                            || error.is_unimplemented() =>
+                    {
+                        return Err(denial.into());
+                    }
+                    Err(error) => return Err(error.into()),
                 }
-                Err(error) => return Err(error.into()),
-            },
+            }
             Err(error) => return Err(error.into()),
         };
 

@@ -20,7 +20,7 @@ mod ownership;
 mod pipeline;
 mod proposals;
 mod signing;
-mod verified;
+mod single_append;
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -45,14 +45,14 @@ use draft::DraftBatch;
 use migration::LogMigration;
 use ownership::Ownership;
 use pipeline::Pipeline;
-use verified::Acknowledgement;
 
 pub use deduplication::DeduplicationScope;
+pub(crate) use deduplication::name_of;
 pub use foreign_outcomes::is_outcome_redundant;
 pub use ownership::JournalBacklog;
 pub use proposals::{AllowedAction, outcome_event};
 pub(crate) use proposals::{PendingOutcome, unix_s};
-pub use verified::{VerifiedAppend, VerifiedAppendError};
+pub(crate) use single_append::SingleAppend;
 
 /// Maximum number of unacknowledged batches in a pipeline.
 const WINDOW: usize = 32;
@@ -127,9 +127,8 @@ pub struct Collector {
     content: Option<ContentQueue>,
     /// What the ledger said when it was last asked for events by id.
     deduplication: Option<DeduplicationScope>,
-    /// During a verified append: the events of the last acknowledged batch as they were signed, and
-    /// its receipt.
-    last_acknowledged: Option<Acknowledgement>,
+    /// During [`Self::append_single`]: the batch that was acknowledged last.
+    last_acknowledged: Option<SingleAppend>,
 }
 
 impl Collector {
@@ -279,10 +278,7 @@ impl Collector {
             match self.resume_at(&position, &mut earlier).await {
                 // The log ended after the lane was opened, so open it again in the successor.
                 Err(AppendError::Call(CallError::Refused(_)))
-                    if self.client.known_logs().successor() != position.successor() =>
-                {
-                    ()
-                }
+                    if self.client.known_logs().successor() != position.successor() => {}
                 resumed => {
                     return resumed.map(|()| AppendReport {
                         earlier,

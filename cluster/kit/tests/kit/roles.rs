@@ -106,7 +106,7 @@ const DOORS: &str = "
 ";
 
 /// What is asked for only in the name of a collector.
-const OF_COLLECTORS: [&str; 12] = [
+const OF_COLLECTORS: [&str; 13] = [
     "OpenLane",
     "Append",
     "Propose",
@@ -119,6 +119,7 @@ const OF_COLLECTORS: [&str; 12] = [
     "GetSessionBinding",
     "ListErasures",
     "FindEvents",
+    "ProveOwnEntry",
 ];
 
 /// What a call is about.

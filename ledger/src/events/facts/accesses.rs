@@ -231,13 +231,24 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             v1::MemoryVerb::Create | v1::MemoryVerb::Update | v1::MemoryVerb::Upsert
         );
         if is_write {
-            row.now = MemoryRow {
-                agent: self.agent.to_owned(),
-                tainted: self
-                    .session
-                    .as_deref()
-                    .is_some_and(SessionState::is_tainted),
-            };
+            let tainted = self
+                .session
+                .as_deref()
+                .is_some_and(SessionState::is_tainted);
+
+            // The row without a record id stands for the whole store, whose tainted records are
+            // still there after such a write.
+            let keeps_taint = Feature::LastingStoreTaint.is_in(self.version)
+                && access.record_id.is_empty()
+                && row.now.tainted
+                && !tainted;
+            if !keeps_taint {
+                row.now = MemoryRow {
+                    agent: self.agent.to_owned(),
+                    tainted,
+                };
+            }
+
             // A session's own write to a record does not taint the session.
             facts.memory_tainted = false;
 

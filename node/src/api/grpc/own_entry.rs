@@ -47,7 +47,7 @@ impl OpenLog {
         // The same refusal for every other entry, so that it does not reveal whose an entry is.
         let not_own = || {
             denied(
-                Reason::LacksRole,
+                Reason::OtherCollector,
                 format!("entry {index} is not from a collector with the certificate of {caller}"),
             )
         };

@@ -392,9 +392,10 @@ pub(super) fn beyond_log(size: u64) -> Status {
 pub(super) fn log_ended(newest: &str) -> Status {
     let log = logs::number(newest);
     let message = format!(
-        "this log has ended, and the ledger continues as {newest}. Upgrade this program: it then \
-         follows by itself. A client of your own must open its lanes again, sign for the new \
-         origin, and send the metadata `proofline-newest-log: {log}` (docs/operating/end-a-log.md)"
+        "this log has ended, and the ledger continues as {newest}. Upgrade this program, if it is \
+         one of Proofline's: it then follows by itself. A client of your own must open its lanes \
+         again, sign for the new origin, and send the metadata `proofline-newest-log: {log}` \
+         (docs/reference/operating-logs.md)"
     );
     StatusBuilder::new(Code::FailedPrecondition, Reason::LogEnded)
         .with("successor", newest)

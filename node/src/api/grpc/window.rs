@@ -12,7 +12,7 @@ use tonic::Status;
 use super::{
     NodeContext,
     lineage::lineage_status,
-    status::{no_leader, not_recorded, retryable_status, shutting_down},
+    status::{beyond_log, no_leader, not_recorded, retryable_status, shutting_down},
     submit::Route,
 };
 use crate::api::access::Caller;
@@ -74,19 +74,25 @@ impl NodeContext {
     /// Waits until the published checkpoint has at least `size` entries.
     ///
     /// # Errors
-    /// A retryable status on timeout.
+    /// On timeout a retryable status, or a final one if the log itself is shorter.
     pub(super) async fn wait_for_checkpoint(&self, size: TreeSize) -> Result<(), Status> {
-        let late = |_| {
-            let message = format!(
-                "no published checkpoint has {} entries after {} s",
-                size.0,
-                COVERAGE_TIMEOUT.as_secs()
-            );
-            retryable_status(Reason::CheckpointBehind, message)
-        };
-        tokio::time::timeout(COVERAGE_TIMEOUT, self.published_over(size))
-            .await
-            .map_err(late)?
+        if let Ok(published) =
+            tokio::time::timeout(COVERAGE_TIMEOUT, self.published_over(size)).await
+        {
+            return published;
+        }
+
+        let log_size = self.log_size().await?;
+        if log_size < size {
+            return Err(beyond_log(log_size.0));
+        }
+
+        let message = format!(
+            "no published checkpoint has {} entries after {} s",
+            size.0,
+            COVERAGE_TIMEOUT.as_secs()
+        );
+        Err(retryable_status(Reason::CheckpointBehind, message))
     }
 
     async fn published_over(&self, size: TreeSize) -> Result<(), Status> {

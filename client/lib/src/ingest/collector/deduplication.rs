@@ -126,7 +126,7 @@ impl Collector {
     }
 
     /// Returns the entry of each event, or 0.
-    pub(super) async fn find_events(
+    pub(crate) async fn find_events(
         &mut self,
         events: Vec<v1::EventName>,
     ) -> Result<(DeduplicationScope, Vec<u64>), CallError> {
@@ -155,7 +155,7 @@ impl Collector {
     }
 }
 
-pub(super) fn name_of(event: &v1::Event) -> v1::EventName {
+pub(crate) fn name_of(event: &v1::Event) -> v1::EventName {
     let session_id = event
         .session
         .as_ref()

@@ -2,7 +2,7 @@
 
 use proofline_proto::v1;
 
-use super::{ChainState, Collector, is_epoch_over};
+use super::{ChainState, Collector, SingleAppend, is_epoch_over};
 use crate::{
     connection::{client::Client, fault::Fault, refusal::Reason, retry::CallError},
     ingest::{
@@ -126,8 +126,7 @@ impl Collector {
 
         if purpose == Some(Purpose::Record) {
             if let Some(last) = &mut self.last_acknowledged {
-                last.events.clone_from(&batch.events);
-                last.receipt.clone_from(&receipt);
+                *last = SingleAppend::of(batch, &receipt);
             }
             self.unreported.push((submission, receipt.clone()));
         }

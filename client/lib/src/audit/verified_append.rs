@@ -3,14 +3,17 @@
 
 use bytes::Bytes;
 use proofline_proto::v1::{self, entry_core::Body};
-use proofline_verifier::{EntryIndex, Policy};
+use proofline_verifier::{EntryIndex, LogEntry, Policy};
 use prost::Message as _;
 use thiserror::Error;
 
-use super::{Collector, DeduplicationScope, deduplication::name_of};
+use super::verified_entry::{ProofError, ProvenEntry};
 use crate::{
-    audit::verified_entry::{ProofError, ProvenEntry},
-    ingest::{append_error::AppendError, source::SourceEvent},
+    connection::client::Client,
+    ingest::{
+        append_error::AppendError,
+        collector::{Collector, DeduplicationScope, SingleAppend, name_of},
+    },
 };
 
 /// An event that is proven to be in the log.
@@ -70,13 +73,6 @@ pub enum VerifiedAppendError {
     },
 }
 
-/// The events of a batch as they were signed, after the privacy filter, and its receipt.
-#[derive(Debug, Default)]
-pub(super) struct Acknowledgement {
-    pub(super) events: Vec<Bytes>,
-    pub(super) receipt: v1::AppendResponse,
-}
-
 impl Collector {
     /// Appends one event, and returns once its entry is under a checkpoint that `policy` trusts,
     /// and holds the event and the verdict of the receipt. That takes a fraction of a second longer
@@ -101,88 +97,69 @@ impl Collector {
             }
         }
 
-        self.last_acknowledged = Some(Acknowledgement::default());
-        let appended = self.append(vec![SourceEvent::once(event)]).await;
-        let acknowledged = self.last_acknowledged.take().unwrap_or_default();
-
-        if appended?.known > 0 {
-            return self.verify_known(event, policy).await;
-        }
-
-        // The event's batch was signed last, so it was acknowledged last.
-        let index = EntryIndex(acknowledged.receipt.first_index);
-        let ([signed], [receipt]) = (&acknowledged.events[..], &acknowledged.receipt.events[..])
-        else {
-            return Err(VerifiedAppendError::WrongReceipt {
-                index,
-                part: "batch",
-            });
+        let SingleAppend {
+            signed,
+            index,
+            receipt,
+        } = self.append_single(event).await?;
+        let prover = OwnEntries {
+            client: self.client(),
+            collector_id: self.collector_id(),
+            policy,
         };
+        let index = EntryIndex(index);
 
-        match receipt.rejection() {
-            v1::RejectionReason::Unspecified if receipt.rejection == 0 => {
-                let proven = self.prove_own(policy, index).await?;
-                let decision = check_receipt(&proven, self.collector_id(), signed, receipt)?;
-                Ok(VerifiedAppend {
-                    proven,
-                    decision,
-                    is_duplicate: false,
-                })
-            }
-            v1::RejectionReason::Duplicate => {
-                self.verify_first(signed, EntryIndex(receipt.duplicate_of), policy)
-                    .await
-            }
-            reason => Err(VerifiedAppendError::Rejected {
-                index,
-                reason,
-                field: receipt.field.clone(),
-            }),
+        let Some(receipt) = receipt else {
+            return prover.verify_first(&signed, index).await;
+        };
+        if receipt.rejection() == v1::RejectionReason::Duplicate {
+            return prover
+                .verify_first(&signed, EntryIndex(receipt.duplicate_of))
+                .await;
         }
+        if receipt.rejection != 0 {
+            return Err(VerifiedAppendError::Rejected {
+                index,
+                reason: receipt.rejection(),
+                field: receipt.field,
+            });
+        }
+
+        let proven = prover.prove(index).await?;
+        let decision = check_receipt(&proven.entry, prover.collector_id, &signed, &receipt)?;
+        Ok(VerifiedAppend {
+            proven,
+            decision,
+            is_duplicate: false,
+        })
     }
+}
 
-    /// Proves the entry of an event that was not sent, because a node found its id.
-    async fn verify_known(
-        &mut self,
-        event: &v1::Event,
-        policy: &Policy,
-    ) -> Result<VerifiedAppend, VerifiedAppendError> {
-        let mut filtered = event.encode_to_vec().into();
-        self.filter(&mut filtered).await?;
-        let name = name_of(
-            &v1::Event::decode(filtered.clone()).expect("the filter encodes what it decoded"),
-        );
+/// Proves the entries of one collector.
+struct OwnEntries<'a> {
+    client: &'a Client,
+    collector_id: &'a str,
+    policy: &'a Policy,
+}
 
-        let (_, indexes) = self
-            .find_events(vec![name])
-            .await
-            .map_err(AppendError::from)?;
-        let index = EntryIndex(indexes.first().copied().unwrap_or(0));
-        self.verify_first(&filtered, index, policy).await
-    }
-
+impl OwnEntries<'_> {
     /// Proves that entry `index` has the event that `repeat` repeats.
     async fn verify_first(
         &self,
         repeat: &Bytes,
         index: EntryIndex,
-        policy: &Policy,
     ) -> Result<VerifiedAppend, VerifiedAppendError> {
-        let proven = self.prove_own(policy, index).await?;
-        let (first, decision) = own_event(&proven, self.collector_id())?;
+        let proven = self.prove(index).await?;
+        let (first, decision) = own_event(&proven.entry, self.collector_id)?;
 
-        let wrong = VerifiedAppendError::WrongReceipt {
+        let wrong = || VerifiedAppendError::WrongReceipt {
             index,
             part: "event",
         };
-        let (Ok(first), Ok(repeat)) = (
-            v1::Event::decode(first.clone()),
-            v1::Event::decode(repeat.clone()),
-        ) else {
-            return Err(wrong);
-        };
+        let first = v1::Event::decode(first.clone()).map_err(|_| wrong())?;
+        let repeat = v1::Event::decode(repeat.clone()).map_err(|_| wrong())?;
         if name_of(&first) != name_of(&repeat) {
-            return Err(wrong);
+            return Err(wrong());
         }
         if without_attempt(first) != without_attempt(repeat) {
             return Err(VerifiedAppendError::IdReused { index });
@@ -195,34 +172,24 @@ impl Collector {
         })
     }
 
-    async fn prove_own(
-        &self,
-        policy: &Policy,
-        index: EntryIndex,
-    ) -> Result<ProvenEntry, VerifiedAppendError> {
-        self.client
-            .proven_own_entry(policy, index)
-            .await
-            .map_err(|source| VerifiedAppendError::Unproven { index, source })
-    }
-
-    fn collector_id(&self) -> &str {
-        &self.signer.name().collector_id
+    async fn prove(&self, index: EntryIndex) -> Result<ProvenEntry, VerifiedAppendError> {
+        let proven = self.client.proven_own_entry(self.policy, index).await;
+        proven.map_err(|source| VerifiedAppendError::Unproven { index, source })
     }
 }
 
 /// Checks that an entry holds the signed event and what its receipt says, and returns its decision.
 fn check_receipt(
-    proven: &ProvenEntry,
+    entry: &LogEntry,
     collector_id: &str,
     signed: &Bytes,
     receipt: &v1::EventReceipt,
 ) -> Result<v1::Decision, VerifiedAppendError> {
     let wrong = |part| VerifiedAppendError::WrongReceipt {
-        index: proven.entry.index,
+        index: entry.index,
         part,
     };
-    let (event, decision) = own_event(proven, collector_id)?;
+    let (event, decision) = own_event(entry, collector_id)?;
 
     if event != signed {
         return Err(wrong("event"));
@@ -235,10 +202,10 @@ fn check_receipt(
 
 /// Returns the exact event and the decision of an entry that this collector wrote.
 fn own_event<'a>(
-    proven: &'a ProvenEntry,
+    entry: &'a LogEntry,
     collector_id: &str,
 ) -> Result<(&'a Bytes, v1::Decision), VerifiedAppendError> {
-    match (&proven.entry.body, &proven.entry.decision) {
+    match (&entry.body, &entry.decision) {
         (Body::Event(recorded), Some(decision))
             if recorded
                 .at
@@ -248,7 +215,7 @@ fn own_event<'a>(
             Ok((&recorded.event, decision.clone()))
         }
         _ => Err(VerifiedAppendError::WrongReceipt {
-            index: proven.entry.index,
+            index: entry.index,
             part: "event",
         }),
     }
@@ -261,5 +228,73 @@ fn without_attempt(event: v1::Event) -> v1::Event {
         observed_unix_ns: 0,
         payloads: Vec::new(),
         ..event
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(collector_id: &str, event: &v1::Event, verdict: v1::Verdict) -> LogEntry {
+        let recorded = v1::RecordedEvent {
+            at: Some(v1::BatchPosition {
+                collector_id: collector_id.to_owned(),
+                count: 1,
+                ..Default::default()
+            }),
+            event: event.encode_to_vec().into(),
+        };
+        let core = v1::EntryCore {
+            index: 7,
+            decision: Some(v1::Decision {
+                verdict: verdict.into(),
+                ..Default::default()
+            }),
+            body: Some(Body::Event(recorded)),
+            ..Default::default()
+        };
+
+        let exact = v1::Entry {
+            core: core.encode_to_vec().into(),
+            ..Default::default()
+        }
+        .encode_to_vec();
+        LogEntry::parse_at(&exact, EntryIndex(7)).unwrap()
+    }
+
+    #[test]
+    fn false_receipt_is_noticed() {
+        let event = |id| v1::Event {
+            event_id: vec![id; 16],
+            body: Some(v1::event::Body::RunStarted(Default::default())),
+            ..Default::default()
+        };
+        let signed = event(1).encode_to_vec().into();
+        let receipt = v1::EventReceipt {
+            verdict: v1::Verdict::Allow.into(),
+            ..Default::default()
+        };
+        let wrong_part = |entry: LogEntry| match check_receipt(&entry, "gateway", &signed, &receipt)
+        {
+            Err(VerifiedAppendError::WrongReceipt { part, .. }) => Some(part),
+            checked => checked.map(|_| None).unwrap(),
+        };
+
+        assert_eq!(
+            wrong_part(entry("gateway", &event(1), v1::Verdict::Allow)),
+            None
+        );
+        assert_eq!(
+            wrong_part(entry("gateway", &event(1), v1::Verdict::Deny)),
+            Some("verdict")
+        );
+        assert_eq!(
+            wrong_part(entry("gateway", &event(2), v1::Verdict::Allow)),
+            Some("event")
+        );
+        assert_eq!(
+            wrong_part(entry("other", &event(1), v1::Verdict::Allow)),
+            Some("event")
+        );
     }
 }
