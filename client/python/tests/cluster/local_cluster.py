@@ -33,6 +33,13 @@ def wait_for(condition):
     return result
 
 
+def create_files(directory, nodes, *options):
+    try:
+        run("proofline-cluster", "up", "--dir", directory, "--nodes", nodes, *options)
+    finally:
+        run("proofline-cluster", "down", "--dir", directory)
+
+
 class Cluster:
     """Its nodes are children of the test, so that the test may kill them."""
 
@@ -47,12 +54,7 @@ class Cluster:
         )
 
     def start(self, nodes, *options):
-        where = ["--dir", self.directory]
-        try:
-            run("proofline-cluster", "up", *where, "--nodes", nodes, *options)
-        finally:
-            run("proofline-cluster", "down", *where)
-
+        create_files(self.directory, nodes, *options)
         for node_id in range(1, nodes + 1):
             self.start_node(node_id)
         self.admit_collector()
@@ -96,6 +98,25 @@ class Cluster:
 
     def end_log(self):
         self.admin("cluster", "logs", "end", "--reason=test", self.alice, self.bob)
+
+    def recover_from(self, node_id):
+        """Continues the ledger from one stopped node, as after a lost majority."""
+        config = ["--config", self.directory / f"node-{node_id}.toml"]
+        plan = self.root / "plan"
+        run(
+            "proofline-node", "recover", "plan", *config, "--reason=test", "--out", plan
+        )
+        for signer in (self.alice, self.bob):
+            self.admin("cluster", "logs", "sign", plan / "order", "--yes", signer)
+
+        # The survivor needs a new root for its peers, which another cluster has.
+        create_files(self.root / "other", node_id)
+        for name in ("peers-root", f"node-{node_id}-peer", f"node-{node_id}-peer.key"):
+            file = f"tls/{name}.pem"
+            (self.root / "other" / file).replace(self.directory / file)
+
+        run("proofline-node", "recover", "begin", *config, "--plan", plan)
+        self.start_node(node_id)
 
     def admit_collector(self):
         join = ["proofline", "access", "join"]

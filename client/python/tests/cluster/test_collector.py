@@ -231,6 +231,30 @@ def test_unanswered_batch_is_recorded_once_after_its_log_ends(
     assert cluster.content(entry["index"]) == "hello"
 
 
+def test_lost_majority_needs_a_new_policy_and_is_reported(own_cluster, session):
+    cluster = own_cluster
+    cluster.start(3)
+
+    with Collector(cluster.profile) as collector:
+        collector.append(note(session, "kept"))
+        cluster.kill_node(1)
+        collector.append(note(session, "lost"))
+        cluster.stop()
+        cluster.recover_from(1)
+
+        with pytest.raises(Pending, match="cluster trust-policy"):
+            collector.append(note(session, "delayed"))
+
+        cluster.admin("cluster", "trust-policy", "--out", "new.policy")
+        policy = cluster.profile.with_name("ledger.policy")
+        (cluster.root / "new.policy").replace(policy)
+        assert collector.append(note(session, "new")).proof.core.index > 10**12
+
+        [failure] = collector.failures()
+        assert "has lost the batches" in failure.reason
+        collector.dismiss(failure)
+
+
 def test_older_ledger_asks_for_its_upgrade(own_cluster, session):
     own_cluster.start(1, "--apply-version=3")
     event = note(session, "a", event_id=EVENT_ID)

@@ -41,8 +41,8 @@ _RETRYABLE_CODES = {
 _RETRYABLE_REASONS = {"STORE_FAULT", "PAYLOAD_STORE_FAULT", "BEYOND_CHECKPOINT"}
 _CHANNEL_OPTIONS = [
     ("grpc.enable_http_proxy", 0),
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1_000),
+    # A new channel must not inherit the backoff of a broken one.
+    ("grpc.use_local_subchannel_pool", 1),
 ]
 
 
@@ -100,17 +100,19 @@ class Nodes:
             endpoint, channel = self._connect()
 
             try:
-                with self._unless_closed():
+                with _retry_if_closed():
                     rpc = channel.unary_unary(*_signature(method, request, response))
                     result: M = rpc(request, timeout_s, self._metadata(log))
                 return result
             except grpc.RpcError as error:
-                attempts.retry(self._refusal(endpoint, error))
+                attempts.retry(self._refusal(endpoint, channel, error))
+            except Retryable as refusal:
+                attempts.retry(refusal)
 
     def stream(self, method: str, request: Message, response: type[M]) -> Iterator[M]:
         """Yields a few seconds of an endless stream. Raises if the node fails."""
         endpoint, channel = self._connect()
-        with self._unless_closed():
+        with _retry_if_closed():
             rpc = channel.unary_stream(*_signature(method, request, response))
             responses = rpc(request, _STREAM_S, self._metadata(None))
 
@@ -122,7 +124,7 @@ class Nodes:
         except grpc.RpcError as error:
             if has_responded and error.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
                 return
-            raise self._refusal(endpoint, error) from None
+            raise self._refusal(endpoint, channel, error) from None
         finally:
             responses.cancel()
 
@@ -153,16 +155,6 @@ class Nodes:
                 self._channels[endpoint] = _open_channel(endpoint)
             return endpoint, self._channels[endpoint]
 
-    @contextmanager
-    def _unless_closed(self) -> Iterator[None]:
-        """Translates gRPC's error for a channel that another thread has just closed."""
-        try:
-            yield
-        except ValueError as error:
-            if self.is_closed:
-                raise Unavailable("the collector is closed") from error
-            raise
-
     def _current(self) -> Endpoint:
         endpoints = self._profile.endpoints
         return endpoints[self._preferred % len(endpoints)]
@@ -171,7 +163,9 @@ class Nodes:
         newest = ("proofline-newest-log", str(self._newest_log()))
         return (newest,) if log is None else (newest, ("proofline-log", str(log)))
 
-    def _refusal(self, endpoint: Endpoint, error: grpc.RpcError) -> Refused:
+    def _refusal(
+        self, endpoint: Endpoint, channel: grpc.Channel, error: grpc.RpcError
+    ) -> Refused:
         trailers: Any = error.trailing_metadata() or ()
         refusal = parse_refusal(
             error.code().name,
@@ -179,8 +173,15 @@ class Nodes:
             dict(trailers).get("grpc-status-details-bin", b""),
         )
 
-        # Threads that fail at the same node move on once, not once each.
         with self._mutex:
+            # gRPC can take long to revive a broken channel, so the next one is new.
+            if (
+                refusal.reason == "UNAVAILABLE"
+                and self._channels.get(endpoint) is channel
+            ):
+                self._channels.pop(endpoint).close()
+
+            # Threads that fail at the same node move on once, not once each.
             if isinstance(refusal, Retryable) and endpoint == self._current():
                 self.fail_over()
         return refusal
@@ -244,6 +245,15 @@ def parse_refusal(code: str, message: str, details: bytes) -> Refused:
     refusal = Retryable(message, reason, info.metadata)
     refusal.delay_s = max(0, retry.retry_delay.ToMilliseconds()) / 1_000
     return refusal
+
+
+@contextmanager
+def _retry_if_closed() -> Iterator[None]:
+    """Translates gRPC's error for a channel that another thread has just closed."""
+    try:
+        yield
+    except ValueError as error:
+        raise Retryable(str(error), "CANCELLED") from error
 
 
 def _signature(
