@@ -52,7 +52,7 @@ e2e-clusters faults: export RUST_TEST_THREADS = 1
 build-e2e: setup
 	cargo build $(PROGRAMS) --examples $(E2E) $(TIMINGS)
 
-e2e: e2e-clusters python-relay browser ## the tests that need processes, signals, disks or a browser; lists those that it skips
+e2e: e2e-clusters python-relay python-collector browser ## the tests that need processes, signals, disks or a browser; lists those that it skips
 .NOTPARALLEL:
 
 e2e-clusters: build-e2e
@@ -161,10 +161,19 @@ jemalloc: setup ## check that node and relay compile with the allocator of the p
 python: ## lint, type-check and test the Python package
 	@PROOFLINE_CACHE=$(CACHE) .ci/python.sh
 
-.PHONY: python-relay
+PYTEST = PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src PROOFLINE_PROGRAMS=$(CARGO_TARGET_DIR)/debug \
+	"$$(PROOFLINE_CACHE=$(CACHE) .ci/python-tools.sh)/pytest" -q -p no:cacheprovider
+
+.PHONY: python-relay python-collector python-kills
 python-relay: setup build ## test the Python package against a real relay
-	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src PROOFLINE_PROGRAMS=$(CARGO_TARGET_DIR)/debug \
-		"$$(PROOFLINE_CACHE=$(CACHE) .ci/python-tools.sh)/pytest" -q -p no:cacheprovider client/python/tests/relay
+	$(PYTEST) client/python/tests/relay
+
+python-collector: setup build ## test the Python collector against real clusters
+	$(PYTEST) client/python/tests/cluster/test_collector.py
+
+acceptance: python-kills
+python-kills: setup build ## kill the Python collector at each write to its journal, and the leader with it
+	$(PYTEST) client/python/tests/cluster/test_kills.py
 
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh

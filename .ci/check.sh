@@ -34,7 +34,7 @@ tests=$!
 while IFS= read -r line <&3; do
   printf '%s\n' "$line"
   if [ "${#jobs[@]}" -eq 0 ] && [[ "$line" == "running "* ]]; then
-    begin browser "${make[@]}" "${built[@]}" python-relay browser
+    begin browser "${make[@]}" "${built[@]}" python-relay python-collector browser
     begin compiler chrt --idle 0 "${make[@]}" build-tests build-docs alone clippy rustdoc
   fi
 done

@@ -174,7 +174,7 @@ def as_the_relay_reads(members):
     )
 
 
-def test_values_have_the_same_encoding_only_if_they_are_equal():
+def test_only_equal_values_share_an_encoding():
     rng = random.Random(1)
     recipes = {
         *itertools.product(range(len(LEAVES)), range(len(WRAPPERS))),
@@ -230,7 +230,7 @@ def test_plain_json_is_sent_as_it_is():
         }
 
 
-def test_what_cannot_be_read_is_incomplete_wherever_it_is():
+def test_unreadable_value_is_marked_incomplete():
     with closing(sqlite3.connect(":memory:")) as connection:
         opaque = [
             connection,
@@ -247,7 +247,7 @@ def test_what_cannot_be_read_is_incomplete_wherever_it_is():
             ], (value, wrap)
 
 
-def test_approvers_see_the_public_attributes_of_an_object():
+def test_approvers_see_public_attributes():
     order = Order(10)
     order._password = "hunter2"
 
@@ -262,7 +262,7 @@ def relay():
         yield double
 
 
-def test_a_call_with_a_connection_runs_only_without_an_approval(relay):
+def test_connection_argument_cannot_be_approved(relay):
     options = {"session": "run-1", "relay": relay.client(), "wait_s": 600}
 
     assert (
@@ -276,7 +276,7 @@ def test_a_call_with_a_connection_runs_only_without_an_approval(relay):
     ]
 
 
-def test_a_parameter_can_be_excluded_or_encoded(relay):
+def test_parameter_can_be_excluded_or_encoded(relay):
     guard = guarded(
         session="run-1",
         relay=relay.client(),
@@ -293,7 +293,7 @@ def test_a_parameter_can_be_excluded_or_encoded(relay):
         guard(lambda database, file: None)
 
 
-def test_the_object_of_a_method_and_the_shape_of_keywords_are_bound(relay):
+def test_method_receiver_and_keywords_are_bound(relay):
     class Account(Order):
         @guarded(session="run-1", relay=relay.client())
         def close(self, reason, /, **options):
@@ -315,7 +315,7 @@ def test_the_object_of_a_method_and_the_shape_of_keywords_are_bound(relay):
     assert first not in others
 
 
-def test_a_value_that_changes_during_the_wait_does_not_run(relay, monkeypatch):
+def test_value_changed_during_wait_does_not_run(relay, monkeypatch):
     order, again = {"amount": 10}, relay._again
 
     def approve(id):
@@ -328,7 +328,7 @@ def test_a_value_that_changes_during_the_wait_does_not_run(relay, monkeypatch):
     assert list(relay.outcomes.values()) == [{"status": "cancelled"}]
 
 
-def test_an_older_relay_gets_the_digest_among_the_arguments(relay, monkeypatch):
+def test_older_relay_gets_digest_in_arguments(relay, monkeypatch):
     take, lock = relay._take, threading.Lock()
 
     def refuse_unknown(path, body):
@@ -390,7 +390,7 @@ def decorated(function):
         *(Payer, with_default, with_class_attribute),
     ],
 )
-def test_what_a_callable_carries_is_bound(relay, make):
+def test_callable_state_is_bound(relay, make):
     for amount in (10, 10, 99000):
         guarded(tool="read", session="run-1", relay=relay.client())(make(amount))(
             "customer-7"
@@ -400,7 +400,7 @@ def test_what_a_callable_carries_is_bound(relay, make):
     assert first == again != other
 
 
-def test_what_a_callable_carries_can_be_excluded(relay):
+def test_callable_state_can_be_excluded(relay):
     options = {"tool": "pay", "session": "run-1", "relay": relay.client()}
 
     for name, function in {
@@ -414,7 +414,7 @@ def test_what_a_callable_carries_can_be_excluded(relay):
         assert "arguments_incomplete" not in relay.questions[-1]
 
 
-def test_a_sentinel_as_a_default_leaves_a_call_plain(relay):
+def test_sentinel_default_keeps_call_plain(relay):
     missing = object()
     guarded(tool="read", session="run-1", relay=relay.client())(
         lambda amount, to=missing, db=None: None
@@ -442,7 +442,7 @@ def test_credentials_and_nested_members_are_not_sent(relay):
     assert "hunter2" not in json.dumps(sent)
 
 
-def test_approvers_see_the_object_that_a_partial_holds(relay):
+def test_approvers_see_object_in_a_partial(relay):
     for order in (Order(10), {"amount": 10, "currency": "EUR"}):
         guarded(tool="read", session="run-1", relay=relay.client())(
             functools.partial(lambda order: None, order)
@@ -476,7 +476,7 @@ def test_no_error_escapes_from_reading_a_value(relay, make):
         assert guard(lambda order, default=value: "ran")(value) == "ran"
 
 
-def test_a_part_that_raises_is_incomplete_and_hides_no_other():
+def test_raising_part_hides_no_other_part():
     encoded = Encoding().apply({"order": {"amount": 10, "note": Broken()}})
 
     assert (encoded.rendered, encoded.incomplete) == (
@@ -486,7 +486,7 @@ def test_a_part_that_raises_is_incomplete_and_hides_no_other():
 
 
 @pytest.mark.parametrize("kind", [Order, Box])
-def test_objects_that_all_refer_to_each_other_are_encoded(kind):
+def test_cyclic_objects_are_encoded(kind):
     def graph(last):
         nodes = [kind(None) for _ in range(12)]
         for node in nodes:
@@ -497,7 +497,7 @@ def test_objects_that_all_refer_to_each_other_are_encoded(kind):
     assert graph(10) == graph(10) != graph(99000)
 
 
-def test_dictionaries_that_all_refer_to_each_other_are_shown_once():
+def test_cyclic_dictionaries_are_shown_once():
     rows = [{"id": index} for index in range(8)]
     for row in rows:
         row["peers"] = list(rows)
@@ -508,6 +508,6 @@ def test_dictionaries_that_all_refer_to_each_other_are_shown_once():
     )
 
 
-def test_a_value_beyond_the_bounds_is_incomplete():
+def test_value_beyond_the_bounds_is_incomplete():
     for value in ([0] * 50_001, bytes(64 * 1024 * 1024 + 1)):
         assert Encoding().apply({"order": Order(value)}).incomplete == ["order"]

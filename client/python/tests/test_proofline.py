@@ -12,7 +12,7 @@ from proofline import ApprovalNeeded, Denied, NoAnswer, guarded, session
 from proofline.testing import Relay as Double
 
 
-def test_only_what_is_allowed_runs_and_has_its_outcome():
+def test_only_allowed_calls_run_and_report():
     ran = []
     with Double({"drop": "deny"}) as relay:
 
@@ -41,7 +41,7 @@ def test_only_what_is_allowed_runs_and_has_its_outcome():
     assert denied["id"] not in relay.outcomes
 
 
-def test_keyword_arguments_are_sent_under_their_own_names():
+def test_keyword_arguments_keep_their_names():
     with Double() as relay:
 
         @guarded(session="run-1", relay=relay.client())
@@ -55,7 +55,7 @@ def test_keyword_arguments_are_sent_under_their_own_names():
     assert repeated == {"customer": 7, "notes": ["late"], "options": {"customer": 8}}
 
 
-def test_what_fails_is_reported_and_raised():
+def test_failure_is_reported_and_raised():
     with Double() as relay:
 
         @guarded(session="run-1", relay=relay.client())
@@ -77,7 +77,7 @@ def test_what_fails_is_reported_and_raised():
     assert "result" not in outcomes[2], "a memory address is not a result"
 
 
-def test_an_approval_is_waited_for():
+def test_call_waits_for_approval():
     with Double({"pay": "require_approval"}) as relay:
         client = relay.client()
         with pytest.raises(ApprovalNeeded):
@@ -94,7 +94,7 @@ def test_an_approval_is_waited_for():
             assert permit.answer.go
 
 
-def test_without_a_relay_nothing_runs_and_recording_does_not_raise():
+def test_no_relay_blocks_calls_not_recording():
     with Double() as relay:
         client, relay.reachable = relay.client(), False
         with pytest.raises(NoAnswer, match="is unreachable"):
@@ -117,7 +117,7 @@ def test_events_are_recorded():
     )
 
 
-def test_arguments_and_results_without_a_json_form_are_sent():
+def test_non_json_arguments_and_results_are_sent():
     @dataclasses.dataclass
     class Refund:
         amount: Decimal
@@ -137,7 +137,7 @@ def test_arguments_and_results_without_a_json_form_are_sent():
     }
 
 
-def test_defaults_that_are_data_are_sent_as_arguments(monkeypatch):
+def test_data_defaults_are_sent_as_arguments(monkeypatch):
     sent, dumps = [], json.dumps
     monkeypatch.setattr(
         json,
@@ -172,7 +172,7 @@ def outcomes(relay):
     return [(outcome.get("status"), outcome.get("result")) for outcome in reported]
 
 
-def test_a_generator_is_reported_when_it_ends():
+def test_generator_is_reported_when_it_ends():
     def rows():
         try:
             sent = yield 1
@@ -205,7 +205,7 @@ def test_a_generator_is_reported_when_it_ends():
     ]
 
 
-def test_an_asynchronous_generator_is_reported_when_it_ends_in_the_session_that_called_it():
+def test_async_generator_reports_in_its_session():
     ran = []
 
     async def rows(fails):
@@ -234,7 +234,7 @@ def test_an_asynchronous_generator_is_reported_when_it_ends_in_the_session_that_
     assert outcomes(relay) == [("succeeded", [1]), ("failed", [1]), (None, None)]
 
 
-def test_a_plain_function_that_returns_a_coroutine_is_reported_when_that_ends():
+def test_returned_coroutine_reports_when_done():
     async def fail():
         raise OSError("disk")
 

@@ -26,7 +26,7 @@ def result(*texts, **members):
         (result(json.dumps(FORGED)), json.dumps(FORGED)),
     ],
 )
-def test_a_result_is_unwrapped_where_nothing_is_lost(given, sent):
+def test_result_is_unwrapped_if_lossless(given, sent):
     assert unwrapped(given) == sent
 
 

@@ -36,7 +36,7 @@ def brief(requests):
     ]
 
 
-def test_calls_and_events_have_the_context_of_their_block_and_only_what_is_set(relay):
+def test_calls_and_events_carry_block_context(relay):
     client = relay.client()
     with session("run", prompt="Sum up.", **DANA):
         guarded(relay=client)(lambda: None)()
@@ -57,7 +57,7 @@ def test_calls_and_events_have_the_context_of_their_block_and_only_what_is_set(r
     assert brief(relay.events) == [{"session": "run", "model_call": {}, **DANA}]
 
 
-def test_prompts_and_spawns_are_recorded_once_before_a_descendants_first_call(relay):
+def test_prompts_and_spawns_precede_calls_once(relay):
     client = relay.client()
     child = {"session": "child", "parent_session": "run", **DANA, "agent": "helper"}
     leaf = {**child, "session": "leaf", "parent_session": "child"}
@@ -94,7 +94,7 @@ def test_prompts_and_spawns_are_recorded_once_before_a_descendants_first_call(re
     assert brief(relay.questions) == [leaf, leaf]
 
 
-def test_a_sub_agent_whose_start_is_not_recorded_makes_no_call_and_retries_under_the_same_ids(
+def test_unrecorded_spawn_blocks_and_is_retried(
     relay,
 ):
     take, refused = relay._take, []
@@ -115,7 +115,7 @@ def test_a_sub_agent_whose_start_is_not_recorded_makes_no_call_and_retries_under
     assert relay.events == refused
 
 
-def test_threads_and_tasks_that_overlap_keep_their_own_sessions(relay):
+def test_threads_and_tasks_keep_own_sessions(relay):
     client, both_open = relay.client(), threading.Barrier(2)
 
     def in_thread(name):
@@ -142,7 +142,7 @@ def test_threads_and_tasks_that_overlap_keep_their_own_sessions(relay):
     assert not relay.events
 
 
-def test_a_pool_has_a_session_only_for_the_job_that_carries_or_names_it(relay):
+def test_pool_job_needs_an_explicit_session(relay):
     client = relay.client()
     with ThreadPoolExecutor(1) as pool:
         with session("run", subject="dana"):
@@ -156,7 +156,7 @@ def test_a_pool_has_a_session_only_for_the_job_that_carries_or_names_it(relay):
     assert brief(relay.questions) == [{"session": "run", "subject": "dana"}] * 3
 
 
-def test_a_task_that_outlives_its_block_must_carry_it(relay):
+def test_task_outliving_its_block_must_carry_it(relay):
     call = guarded(relay=relay.client())(asyncio.sleep)
 
     async def start(**options):
@@ -183,7 +183,7 @@ def test_a_task_that_outlives_its_block_must_carry_it(relay):
     ]
 
 
-def test_a_call_cannot_contradict_its_block(relay):
+def test_call_cannot_contradict_its_block(relay):
     client = relay.client()
     with session("run", **DANA):
         with pytest.raises(ValueError, match="'other' within the block of 'run'"):
@@ -227,7 +227,7 @@ def test_bad_input_is_refused_at_once(id, options, message):
         session(id, **options)
 
 
-def test_using_prompt_sets_the_prompt_of_calls_and_of_sessions(relay):
+def test_using_prompt_covers_calls_and_sessions(relay):
     client = relay.client()
     with using_prompt("outer"):
         client.ask("ls", session="named")

@@ -4,9 +4,10 @@
 //! [`Authorizer::authorize`] lists the steps. The relay evaluates no rules: it describes the call
 //! as an intent, and the ledger decides.
 //!
-//! Requests are idempotent: a caller may retry under the same id at any time, also after a crash of
-//! either side, and gets the same response. Allowed requests are recovered from the lanes'
-//! journals; other responses are written to the relay's disk before they are sent.
+//! Requests are idempotent for `ids_kept_s`: a retry under the same id gets the same response, also
+//! after a crash of either side, unless an approval or a sign-in has changed the verdict. Allowed
+//! requests are recovered from the lanes' journals; other responses are written to the relay's disk
+//! before they are sent.
 
 mod action_retry;
 mod approvals;
@@ -35,7 +36,7 @@ use self::{
     intent::{ClassifiedCall, Intent, IntentBuilder, ValidRequest},
     open_requests::{OpenRequests, RequestLookup},
     pending::PendingRequest,
-    verdicts::VerdictResolver,
+    verdicts::{Attempt, VerdictResolver},
 };
 pub(crate) use self::{
     dependencies::Dependencies, idempotency::stored_outcome, outcome::OutcomeRecorder,
@@ -140,16 +141,23 @@ impl Authorizer {
             RequestLookup::NotFound => return Err(ApiError::unknown_id(id)),
         };
 
+        let wait = wait.min(WAIT_MAX);
+        let until = Instant::now() + wait;
+
         // This wait ends when the caller disconnects, so an approval is not used up for nobody.
+        let mut resolved = None;
         if !wait.is_zero()
             && let Some((answer, index)) = open.awaited_approval(UNREACHABLE_TIMEOUT).await
-            && !self.approvals.is_resolved(index, wait.min(WAIT_MAX)).await
         {
-            return Ok(answer);
+            if !self.approvals.is_resolved(index, wait).await {
+                return Ok(answer);
+            }
+            resolved = Some(index);
         }
 
+        let deadline = until.max(Instant::now()) + UNREACHABLE_TIMEOUT;
         self.verdicts
-            .resolve(open, None, Instant::now() + UNREACHABLE_TIMEOUT)
+            .resolve(open, Attempt::Poll { resolved }, deadline)
             .await
     }
 
@@ -205,7 +213,8 @@ impl Authorizer {
             return Err(ApiError::reused(&pending.id));
         }
 
-        self.verdicts.resolve(open, Some(pending), deadline).await
+        let attempt = Attempt::Request(Box::new(pending));
+        self.verdicts.resolve(open, attempt, deadline).await
     }
 
     /// Remembers what a hook or a proxy was told, so that telemetry of the same call is recognized.

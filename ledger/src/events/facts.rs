@@ -27,7 +27,8 @@
 //! submodule that has its inputs, behind a [`Feature`] of a new apply version: under earlier
 //! versions it must stay unset, or the digests of old entries would change. State that it needs
 //! goes in a row of `storage/fact_rows.rs`, and is updated in [`settle`] if it depends on the
-//! verdict.
+//! verdict. `rules/check.rs` picks the schema by apply version, so an attribute of a new version
+//! needs a schema of its own there.
 
 mod accesses;
 mod agent_counts;

@@ -29,7 +29,7 @@ pub fn transmitter(settings: &OutletSettings) -> Option<String> {
         delivery_methods_supported: ["urn:ietf:rfc:8935"],
         default_subjects: "ALL",
     };
-    serde_json::to_string(&transmitter).ok()
+    Some(serde_json::to_string(&transmitter).expect("the metadata holds only strings"))
 }
 
 /// A JWK set, RFC 7517.

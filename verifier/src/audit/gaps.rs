@@ -98,7 +98,7 @@ impl Gaps {
             .as_ref()
             .and_then(|event| Some((event, event.body.as_ref()?)));
         match (&entry.body, event) {
-            (Body::Rejection(rejection), _) => {
+            (Body::Rejection(rejection), _) if rejection.is_gap() => {
                 let collector = format!(
                     "collector {}",
                     optional(rejection.at.as_ref().map(|at| &at.collector_id))

@@ -312,7 +312,11 @@ fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
             failed(v1::Severity::Low, "ERASURE_DEFERRED"),
         ]),
         Body::Rejection(rejection) => with([
-            failed(v1::Severity::Low, rejection.reason().label()),
+            if rejection.is_gap() {
+                failed(v1::Severity::Low, rejection.reason().label())
+            } else {
+                json!({ "status_code": rejection.reason().label() })
+            },
             from(collector(rejection.at.as_ref())),
             json!({ "status_detail": rejection.field, "actor": { "session": { "uid": rejection.session_id } }, "metadata": { "tenant_uid": rejection.tenant_id } }),
         ]),

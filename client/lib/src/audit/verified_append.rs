@@ -47,7 +47,7 @@ pub enum VerifiedAppendError {
         /// Why.
         source: ProofError,
     },
-    /// The ledger rejected the event, and the log has only that rejection.
+    /// The ledger rejected the event: the proven entry is that rejection.
     #[error("the ledger rejected the event in entry {index}: {} {field}", reason.label())]
     Rejected {
         /// The entry of the rejection.
@@ -99,6 +99,7 @@ impl Collector {
 
         let SingleAppend {
             signed,
+            position,
             index,
             receipt,
         } = self.append_single(event).await?;
@@ -117,16 +118,9 @@ impl Collector {
                 .verify_first(&signed, EntryIndex(receipt.duplicate_of))
                 .await;
         }
-        if receipt.rejection != 0 {
-            return Err(VerifiedAppendError::Rejected {
-                index,
-                reason: receipt.rejection(),
-                field: receipt.field,
-            });
-        }
 
         let proven = prover.prove(index).await?;
-        let decision = check_receipt(&proven.entry, prover.collector_id, &signed, &receipt)?;
+        let decision = check_receipt(&proven.entry, &position, &signed, &receipt)?;
         Ok(VerifiedAppend {
             proven,
             decision,
@@ -178,10 +172,11 @@ impl OwnEntries<'_> {
     }
 }
 
-/// Checks that an entry holds the signed event and what its receipt says, and returns its decision.
+/// Checks that an entry holds the event that was signed at `position`, and what its receipt says.
+/// Returns its decision, or its rejection as an error.
 fn check_receipt(
     entry: &LogEntry,
-    collector_id: &str,
+    position: &v1::BatchPosition,
     signed: &Bytes,
     receipt: &v1::EventReceipt,
 ) -> Result<v1::Decision, VerifiedAppendError> {
@@ -189,15 +184,28 @@ fn check_receipt(
         index: entry.index,
         part,
     };
-    let (event, decision) = own_event(entry, collector_id)?;
 
-    if event != signed {
-        return Err(wrong("event"));
+    match (&entry.body, &entry.decision) {
+        (Body::Event(recorded), Some(decision))
+            if recorded.at.as_ref() == Some(position) && recorded.event == signed =>
+        {
+            let is_as_told = receipt.rejection == 0
+                && decision.verdict == receipt.verdict
+                && decision.findings == receipt.findings;
+            is_as_told.then(|| decision.clone()).ok_or(wrong("verdict"))
+        }
+        (Body::Rejection(rejection), _) if rejection.at.as_ref() == Some(position) => {
+            if rejection.reason != receipt.rejection {
+                return Err(wrong("verdict"));
+            }
+            Err(VerifiedAppendError::Rejected {
+                index: entry.index,
+                reason: rejection.reason(),
+                field: rejection.field.clone(),
+            })
+        }
+        _ => Err(wrong("event")),
     }
-    if decision.verdict != receipt.verdict || decision.findings != receipt.findings {
-        return Err(wrong("verdict"));
-    }
-    Ok(decision)
 }
 
 /// Returns the exact event and the decision of an entry that this collector wrote.
@@ -233,68 +241,109 @@ fn without_attempt(event: v1::Event) -> v1::Event {
 
 #[cfg(test)]
 mod tests {
+    use v1::Verdict::{Allow, Deny};
+
     use super::*;
 
-    fn entry(collector_id: &str, event: &v1::Event, verdict: v1::Verdict) -> LogEntry {
-        let recorded = v1::RecordedEvent {
-            at: Some(v1::BatchPosition {
-                collector_id: collector_id.to_owned(),
-                count: 1,
-                ..Default::default()
-            }),
-            event: event.encode_to_vec().into(),
-        };
-        let core = v1::EntryCore {
-            index: 7,
-            decision: Some(v1::Decision {
-                verdict: verdict.into(),
-                ..Default::default()
-            }),
-            body: Some(Body::Event(recorded)),
-            ..Default::default()
-        };
-
-        let exact = v1::Entry {
-            core: core.encode_to_vec().into(),
+    fn position(collector_id: &str, sequence: u64) -> v1::BatchPosition {
+        v1::BatchPosition {
+            collector_id: collector_id.to_owned(),
+            sequence,
+            count: 1,
             ..Default::default()
         }
-        .encode_to_vec();
-        LogEntry::parse_at(&exact, EntryIndex(7)).unwrap()
     }
 
-    #[test]
-    fn false_receipt_is_noticed() {
-        let event = |id| v1::Event {
+    fn event(id: u8) -> Bytes {
+        let event = v1::Event {
             event_id: vec![id; 16],
             body: Some(v1::event::Body::RunStarted(Default::default())),
             ..Default::default()
         };
-        let signed = event(1).encode_to_vec().into();
-        let receipt = v1::EventReceipt {
-            verdict: v1::Verdict::Allow.into(),
+        event.encode_to_vec().into()
+    }
+
+    fn entry(body: Body, decision: Option<v1::Decision>) -> LogEntry {
+        let core = v1::EntryCore {
+            index: 7,
+            decision,
+            body: Some(body),
             ..Default::default()
         };
-        let wrong_part = |entry: LogEntry| match check_receipt(&entry, "gateway", &signed, &receipt)
-        {
-            Err(VerifiedAppendError::WrongReceipt { part, .. }) => Some(part),
-            checked => checked.map(|_| None).unwrap(),
+        let entry = v1::Entry {
+            core: core.encode_to_vec().into(),
+            ..Default::default()
+        };
+        LogEntry::parse_at(&entry.encode_to_vec(), EntryIndex(7)).unwrap()
+    }
+
+    fn recorded(at: v1::BatchPosition, event: Bytes, verdict: v1::Verdict) -> LogEntry {
+        let decision = v1::Decision {
+            verdict: verdict.into(),
+            ..Default::default()
+        };
+        let recorded = v1::RecordedEvent {
+            at: Some(at),
+            event,
+        };
+        entry(Body::Event(recorded), Some(decision))
+    }
+
+    fn rejected(at: v1::BatchPosition) -> LogEntry {
+        let rejection = v1::Rejection {
+            at: Some(at),
+            reason: v1::RejectionReason::Malformed.into(),
+            ..Default::default()
+        };
+        entry(Body::Rejection(rejection), None)
+    }
+
+    /// Checks a receipt for event 1, which `gateway` signed as batch 5.
+    fn check(entry: &LogEntry, receipt: &v1::EventReceipt) -> &'static str {
+        match check_receipt(entry, &position("gateway", 5), &event(1), receipt) {
+            Ok(_) => "verified",
+            Err(VerifiedAppendError::Rejected { .. }) => "rejected",
+            Err(VerifiedAppendError::WrongReceipt { part, .. }) => part,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    #[test]
+    fn false_receipt_is_noticed() {
+        let allowed = v1::EventReceipt {
+            verdict: Allow.into(),
+            ..Default::default()
+        };
+        let own = || position("gateway", 5);
+
+        let cases = [
+            (recorded(own(), event(1), Allow), "verified"),
+            (recorded(own(), event(1), Deny), "verdict"),
+            (recorded(own(), event(2), Allow), "event"),
+            (recorded(position("other", 5), event(1), Allow), "event"),
+            // The same event, appended and allowed earlier.
+            (recorded(position("gateway", 4), event(1), Allow), "event"),
+            (rejected(own()), "verdict"),
+        ];
+        for (entry, expected) in cases {
+            assert_eq!(check(&entry, &allowed), expected, "{:?}", entry.body);
+        }
+    }
+
+    #[test]
+    fn false_rejection_is_noticed() {
+        let malformed = v1::EventReceipt {
+            rejection: v1::RejectionReason::Malformed.into(),
+            ..Default::default()
         };
 
-        assert_eq!(
-            wrong_part(entry("gateway", &event(1), v1::Verdict::Allow)),
-            None
-        );
-        assert_eq!(
-            wrong_part(entry("gateway", &event(1), v1::Verdict::Deny)),
-            Some("verdict")
-        );
-        assert_eq!(
-            wrong_part(entry("gateway", &event(2), v1::Verdict::Allow)),
-            Some("event")
-        );
-        assert_eq!(
-            wrong_part(entry("other", &event(1), v1::Verdict::Allow)),
-            Some("event")
-        );
+        let cases = [
+            (rejected(position("gateway", 5)), "rejected"),
+            (rejected(position("gateway", 4)), "event"),
+            (recorded(position("gateway", 5), event(1), Allow), "verdict"),
+        ];
+        for (entry, expected) in cases {
+            assert_eq!(check(&entry, &malformed), expected, "{:?}", entry.body);
+        }
     }
 }

@@ -26,8 +26,8 @@ use thiserror::Error;
 pub(crate) use state::{BatchStatus, JournalState, PendingBatch};
 pub use steps::SourceOffset;
 use steps::{
-    EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OrphanRecord, ReceiptRecord, Record,
-    SnapshotRecord, Step, SupersessionRecord,
+    CommitPosition, EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OrphanRecord,
+    ReceiptRecord, Record, SnapshotRecord, SourceRun, Step, SupersessionRecord,
 };
 pub(crate) use steps::{Purpose, Submission};
 
@@ -235,6 +235,25 @@ impl Journal {
             head,
             ends,
             losses,
+        }))
+    }
+
+    /// Records sources whose events the log has from an earlier journal, each with its entry. The
+    /// journal then knows them when the ledger has forgotten their ids. Synced with the next batch.
+    pub(crate) fn found_in_log(&mut self, found: &[(SourceKey, u64)]) -> Result<(), JournalError> {
+        // With the lowest lane position, only the index decides whether a loss took the event.
+        let run = |index: u64| SourceRun {
+            sources: 1,
+            taken: Some(CommitPosition {
+                place: LanePosition::default(),
+                last_index: index,
+            }),
+        };
+
+        self.append(Step::Kept(SnapshotRecord {
+            sources: found.iter().map(|(source, _)| source.to_vec()).collect(),
+            runs: found.iter().map(|(_, index)| run(*index)).collect(),
+            ..SnapshotRecord::default()
         }))
     }
 

@@ -53,7 +53,7 @@ async def called(agent, config):
     "invoke",
     [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))],
 )
-def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, invoke):
+def test_only_allowed_calls_run_model_sees_why(relay, invoke):
     ran = []
 
     def search(text: str) -> dict:
@@ -111,7 +111,7 @@ def test_without_a_relay_nothing_runs(relay):
     assert not ran
 
 
-def test_a_run_without_a_thread_needs_a_session(relay):
+def test_run_without_a_thread_needs_a_session(relay):
     def search(text: str) -> str:
         """Search."""
         return "found"
@@ -134,7 +134,7 @@ def test_a_run_without_a_thread_needs_a_session(relay):
     )
 
 
-def test_each_agent_has_a_session_where_its_name_is_given(relay):
+def test_each_named_agent_has_a_session(relay):
     def search(text: str) -> str:
         """Search."""
         return "found"
@@ -168,7 +168,7 @@ def test_each_agent_has_a_session_where_its_name_is_given(relay):
     ]
 
 
-def test_what_fails_or_waits_for_a_person_is_reported(relay):
+def test_failures_and_interrupts_are_reported(relay):
     ran = []
 
     def fail() -> str:
@@ -209,7 +209,7 @@ def test_what_fails_or_waits_for_a_person_is_reported(relay):
     ]
 
 
-def test_a_graph_of_ones_own_asks_in_its_tool_node(relay):
+def test_custom_graph_tool_node_is_guarded(relay):
     ran = []
 
     def drop(table: str) -> str:
@@ -239,7 +239,7 @@ def test_a_graph_of_ones_own_asks_in_its_tool_node(relay):
     "invoke",
     [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))],
 )
-def test_the_session_reaches_the_threads_of_the_graph(relay, invoke):
+def test_session_reaches_graph_threads(relay, invoke):
     def search(text: str) -> str:
         """Search."""
         return text
@@ -261,7 +261,7 @@ def test_the_session_reaches_the_threads_of_the_graph(relay, invoke):
     assert asked == [("night-7", "dana", "Clean up.")]
 
 
-def test_a_run_in_a_thread_without_the_session_does_not_fall_back_to_its_thread_id(
+def test_missing_session_never_uses_thread_id(
     relay,
 ):
     def search(text: str) -> str:
@@ -321,9 +321,7 @@ def test_defaults_and_typed_results_are_sent_as_json(relay, invoke):
 
 
 @pytest.mark.parametrize(("given", "server"), [(None, "crm"), ("own", "own")])
-def test_an_mcp_tool_names_its_server_and_reports_its_whole_result(
-    relay, given, server
-):
+def test_mcp_tool_reports_server_and_full_result(relay, given, server):
     blocks = [{"type": "text", "text": "Ada"}]
     # As `langchain.mcp` makes it.
     tool = StructuredTool(
@@ -348,7 +346,7 @@ def test_an_mcp_tool_names_its_server_and_reports_its_whole_result(
     }
 
 
-def test_a_json_text_is_parsed_and_structured_content_is_not_repeated(relay):
+def test_json_text_is_parsed_and_not_duplicated(relay):
     blocks = [{"type": "text", "text": '{"id": 7}'}]
 
     def text() -> str:
@@ -373,7 +371,7 @@ def test_a_json_text_is_parsed_and_structured_content_is_not_repeated(relay):
     ]
 
 
-def test_guarded_does_not_send_what_the_framework_injects(relay):
+def test_injected_arguments_are_not_sent(relay):
     @guarded(session="run-1", relay=relay.client())
     def search(text: str, runtime: ToolRuntime, config: RunnableConfig) -> str:
         """Search."""
@@ -386,7 +384,7 @@ def test_guarded_does_not_send_what_the_framework_injects(relay):
     assert relay.questions[0]["arguments"] == {"text": "old"}
 
 
-def test_sub_agents_are_children_of_their_caller_and_their_prompts_stay_their_own(
+def test_sub_agents_are_children_with_own_prompts(
     relay,
 ):
     def search() -> str:
@@ -428,7 +426,7 @@ def test_sub_agents_are_children_of_their_caller_and_their_prompts_stay_their_ow
     ] == ["Clean up."]
 
 
-def test_an_argument_can_be_excluded_or_encoded(relay):
+def test_argument_can_be_excluded_or_encoded(relay):
     def search(text: str, cursor: str) -> str:
         """Search."""
         return text + cursor

@@ -66,7 +66,7 @@ async def streamed(agent):
 @pytest.mark.parametrize(
     "run", [lambda it: Runner.run(it, "Clean up.", run_config=TALK), streamed]
 )
-def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, run):
+def test_only_allowed_calls_run_model_sees_why(relay, run):
     ran = []
 
     @function_tool
@@ -114,9 +114,7 @@ def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, run):
         "opentelemetry.instrumentation",
     ],
 )
-def test_telemetry_has_the_id_of_a_call_and_shows_that_a_refused_one_failed(
-    relay, package
-):
+def test_telemetry_has_call_id_and_denied_status(relay, package):
     exporter, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     instrumentor = importlib.import_module(
@@ -188,7 +186,7 @@ def test_without_a_relay_nothing_runs(relay):
     assert not ran
 
 
-def test_a_failure_is_reported_though_the_sdk_makes_a_text_of_it(relay):
+def test_failure_caught_by_the_sdk_is_reported(relay):
     @function_tool
     def fail() -> str:
         raise KeyError("customer")
@@ -212,7 +210,7 @@ def test_a_failure_is_reported_though_the_sdk_makes_a_text_of_it(relay):
     ]
 
 
-def test_agents_that_it_leads_to_are_guarded_too(relay):
+def test_downstream_agents_are_guarded(relay):
     ran = []
 
     @function_tool
@@ -307,7 +305,7 @@ class Shelf(MCPServer):
         raise NotImplementedError
 
 
-def test_the_tools_of_an_mcp_server_are_asked_about(relay):
+def test_mcp_server_tools_are_guarded(relay):
     shelf = Shelf()
 
     @function_tool
@@ -335,7 +333,7 @@ def test_the_tools_of_an_mcp_server_are_asked_about(relay):
     )
 
 
-def test_a_run_that_goes_on_elsewhere_is_guarded(relay):
+def test_resumed_run_is_guarded(relay):
     ran = []
 
     @function_tool(needs_approval=True)
@@ -368,7 +366,7 @@ def test_a_run_that_goes_on_elsewhere_is_guarded(relay):
     assert not ran
 
 
-def test_what_cannot_be_asked_about_is_said_at_once():
+def test_unguardable_tool_raises_at_once():
     shell = Agent(
         name="ops",
         tools=[WebSearchTool(), LocalShellTool(executor=lambda request: "done")],
@@ -384,7 +382,7 @@ def look() -> str:
 
 
 @pytest.mark.parametrize("shared", ["agent", "server", "late"])
-def test_what_is_guarded_for_one_person_is_not_shared_with_another(shared):
+def test_guarded_part_refuses_another_subject(shared):
     async def choose(context, arguments):
         raise NotImplementedError
 
@@ -480,7 +478,7 @@ def test_hand_offs_are_recorded_and_link_the_sessions(relay, root):
     assert spawned == (["lead", "helper"] if root else ["helper"])
 
 
-def test_an_agent_whose_session_began_without_its_parent_can_still_call(relay):
+def test_agent_with_unlinked_session_can_call(relay):
     take = relay._take
 
     def reject_parents(path, body):

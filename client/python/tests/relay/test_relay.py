@@ -139,7 +139,7 @@ def test_rules_see_the_amount(guard, refund, arguments):
         pytest.param("read_inbox", {"score": float("nan")}, id="nan"),
     ],
 )
-def test_a_result_counts_as_a_read(guard, tool, result):
+def test_result_counts_as_a_read(guard, tool, result):
     send = guard("send_mail", lambda: None)
     send()
     guard(tool, lambda: result)()
@@ -157,7 +157,7 @@ def failing_generator():
 
 
 @pytest.mark.parametrize("rows", [failing_function, failing_generator])
-def test_a_failure_is_recorded(guard, session, rows):
+def test_failure_is_recorded(guard, session, rows):
     with pytest.raises(OSError, match="disk"):
         list(guard("rows", rows)())
     assert wait_for(lambda: outcomes(session)) == ["failed"]
@@ -168,7 +168,7 @@ class Order:
         self._amount = amount
 
 
-def test_an_approval_binds_what_json_does_not_show(cluster, guard):
+def test_approval_binds_values_hidden_from_json(cluster, guard):
     pay = guard("held_pay", lambda order, db=None: "paid")
     with pytest.raises(ApprovalNeeded) as held:
         pay(Order(10))
@@ -190,7 +190,7 @@ def test_an_approval_binds_what_json_does_not_show(cluster, guard):
     assert pay(Order(10)) == "paid"
 
 
-def test_the_story_is_held_to_its_purpose():
+def test_example_is_held_to_its_purpose():
     story = subprocess.run(
         [sys.executable, HERE / "../../examples/story.py"],
         check=True,

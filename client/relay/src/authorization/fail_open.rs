@@ -1,4 +1,5 @@
-//! What happens to a call when the ledger gives no verdict in time.
+//! What happens to a call when the ledger gives no verdict: it is too slow or unreachable, it
+//! refuses the batch, or another process has taken the lane.
 //!
 //! Invariant: such a call runs only if the configuration lists its tool in `when_away`, its session
 //! is known not to be contained, and its record is on disk first.

@@ -33,6 +33,14 @@ use crate::{
     storage::{TenantStorage, fault::Fault},
 };
 
+/// How a caller asks for the response to an open request.
+pub(super) enum Attempt {
+    /// It sends the request, for the first time or again.
+    Request(Box<PendingRequest>),
+    /// It sends only the id. `resolved` is the entry whose approval it has just seen resolved.
+    Poll { resolved: Option<u64> },
+}
+
 /// Gets the verdicts of open requests.
 #[derive(Debug)]
 pub(super) struct VerdictResolver {
@@ -74,11 +82,10 @@ impl VerdictResolver {
     }
 
     /// Returns the response to an open request. If its approval is resolved, proposes it again.
-    /// `attempt` is absent when a caller only polls.
     pub(super) async fn resolve(
         self: &Arc<Self>,
         open: Arc<OpenRequest>,
-        attempt: Option<PendingRequest>,
+        attempt: Attempt,
         deadline: Instant,
     ) -> Result<AuthorizationResponse, ApiError> {
         // In a task of its own, so that a caller that disconnects leaves nothing half done.
@@ -92,7 +99,7 @@ impl VerdictResolver {
     async fn advance(
         &self,
         open: &OpenRequest,
-        attempt: Option<PendingRequest>,
+        attempt: Attempt,
         deadline: Instant,
     ) -> Result<AuthorizationResponse, ApiError> {
         // Attempts under one id take turns, so only one of them proposes.
@@ -107,22 +114,24 @@ impl VerdictResolver {
                 return Ok(answer.clone());
             }
             RequestState::AwaitingApproval(answer, approval) => {
-                if !self
-                    .approvals
-                    .is_resolved(approval.index, Duration::ZERO)
-                    .await
-                {
+                let index = approval.index;
+                let is_seen =
+                    matches!(attempt, Attempt::Poll { resolved } if resolved == Some(index));
+                if !is_seen && !self.approvals.is_resolved(index, Duration::ZERO).await {
                     return Ok(answer.clone());
                 }
 
                 // The tool map may have changed since, and the approval is for the stored intent.
                 let stored = approval.pending(answer, open.fingerprint)?;
                 match attempt {
-                    Some(retry) if retry.event.body == stored.event.body => retry,
+                    Attempt::Request(retry) if retry.event.body == stored.event.body => *retry,
                     _ => stored,
                 }
             }
-            RequestState::Undecided => attempt.ok_or_else(RequestState::no_verdict_yet)?,
+            RequestState::Undecided => match attempt {
+                Attempt::Request(first) => *first,
+                Attempt::Poll { .. } => return Err(RequestState::no_verdict_yet()),
+            },
         };
 
         let key = pending.key.clone();

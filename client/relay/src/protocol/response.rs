@@ -229,11 +229,8 @@ impl ApiError {
 
 /// Builds a JSON response.
 pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response<Body> {
-    let (status, text) = match serde_json::to_string(body) {
-        Ok(text) => (status, text),
-        // Serializing strings and numbers cannot fail.
-        Err(_) => (StatusCode::INTERNAL_SERVER_ERROR, String::new()),
-    };
+    let text = serde_json::to_string(body).expect("responses hold only strings and numbers");
+
     let mut response = Response::new(Body::from(text));
     *response.status_mut() = status;
     response.headers_mut().insert(

@@ -132,7 +132,9 @@ fn check_host_and_origin(
 }
 
 async fn metrics(State(relay): RelayState) -> Response<Body> {
-    let mut response = Response::new(Body::from(relay.metrics().unwrap_or_default()));
+    let text = relay.metrics().expect("writing to a string cannot fail");
+
+    let mut response = Response::new(Body::from(text));
     response
         .headers_mut()
         .insert(header::CONTENT_TYPE, HeaderValue::from_static(OPEN_METRICS));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use proofline_client::{Collector, ProofError, SourceEvent, VerifiedAppendError};
+use proofline_client::{Collector, ProofError, SourceEvent, SourceKey, VerifiedAppendError};
 use proofline_kit::{
     Kit, expect,
     inputs::{intent, span},
@@ -338,6 +338,47 @@ fn event_append_counts_an_id_once() {
 }
 
 #[test]
+fn event_append_counts_an_id_in_each_session() {
+    let kit = Kit::start();
+    with_command_line_collector(&kit);
+    let first = fs::read_to_string(kit.path("event.json")).unwrap();
+    let second = first.replace(r#""once""#, r#""again""#);
+    kit.write("events.jsonl", &format!("{first}\n{second}\n"));
+
+    let append = || counts(&kit, "event append events.jsonl --journals first");
+
+    assert_eq!(append(), ("2".to_owned(), "0".to_owned()));
+    assert_eq!(append(), ("0".to_owned(), "2".to_owned()));
+}
+
+#[tokio::test]
+async fn new_journal_learns_what_the_log_has() {
+    let kit = Kit::start();
+    let signer = signer(&kit, "gateway").await;
+    let event = payment("s");
+    let [first, found, repeated] =
+        ["first", "found", "repeated"].map(|name| SourceKey::of(name, &[]));
+    collector(&kit, &signer)
+        .append(vec![SourceEvent::read_from(first, &event)])
+        .await
+        .unwrap();
+    fs::remove_dir_all(kit.path("journals")).unwrap();
+
+    // One is found by its id, and the last is rejected as a duplicate in the commit.
+    let new = payment("s");
+    let events = [(found, &event), (first, &new), (repeated, &new)];
+    let events = events.map(|(source, event)| SourceEvent::read_from(source, event));
+    let report = collector(&kit, &signer)
+        .append(events.into())
+        .await
+        .unwrap();
+    assert_eq!((report.known, report.events()), (1, 2));
+
+    let reopened = collector(&kit, &signer);
+    assert!(reopened.knows(&found) && reopened.knows(&repeated));
+}
+
+#[test]
 fn import_with_a_new_journal_adds_nothing() {
     let kit = Kit::start();
     with_command_line_collector(&kit);
@@ -348,6 +389,7 @@ fn import_with_a_new_journal_adds_nothing() {
             ("gen_ai.operation.name", "execute_tool"),
             ("gen_ai.tool.name", "search"),
             ("gen_ai.agent.id", "helper"),
+            ("gen_ai.tool.call.result", "three hits"),
             ("user.id", "00u1"),
         ],
     );
@@ -360,7 +402,8 @@ fn import_with_a_new_journal_adds_nothing() {
         counts(
             &kit,
             &format!(
-                "event import otlp traces.json --issuer https://idp.example --journals {journals}"
+                "event import otlp traces.json --issuer https://idp.example --journals {journals} \
+                 --payloads {journals}-payloads"
             ),
         )
     };
@@ -369,6 +412,9 @@ fn import_with_a_new_journal_adds_nothing() {
 
     assert_eq!(import("second"), ("0".to_owned(), imported.clone()));
     assert_eq!(kit.events().len().to_string(), imported);
+
+    let files = |directory: &str| fs::read_dir(kit.path(directory)).unwrap().count();
+    assert_eq!((files("first-payloads"), files("second-payloads")), (1, 0));
 }
 
 #[tokio::test]

@@ -120,7 +120,7 @@ fn check(arguments: &AppendArguments, scope: &CollectorScope) -> Result<()> {
     for (number, json) in events(&arguments.file)? {
         let event = json.and_then(|json| read(&json, arguments, scope));
         event
-            .and_then(check_form)
+            .and_then(|event| check_form(&event))
             .with_context(|| format!("line {number}; nothing was appended"))?;
     }
     Ok(())
@@ -143,8 +143,8 @@ fn events(path: &Path) -> Result<JsonValues<Box<dyn Read>>> {
 }
 
 /// The ledger would record a rejection without saying what is wrong.
-fn check_form(event: SourceEvent) -> Result<()> {
-    match misformed(&v1::Event::decode(event.event)?) {
+fn check_form(event: &v1::Event) -> Result<()> {
+    match misformed(event) {
         None => Ok(()),
         Some(part) => bail!("the event is malformed: {part}"),
     }
@@ -206,7 +206,7 @@ impl CollectorScope {
 }
 
 /// Parses an event, and fills in defaults from the flags and the clock.
-fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Result<SourceEvent> {
+fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Result<v1::Event> {
     let mut event: v1::Event = form::from_json("Event", json)?;
 
     if event.tenant_id.is_empty() {
@@ -237,8 +237,25 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Re
          payloads"
     );
 
-    let source = SourceKey::of("event", &[event.tenant_id.as_bytes(), &event.event_id]);
-    Ok(SourceEvent::read_from(source, &event))
+    Ok(event)
+}
+
+/// Names an event in the journal as the ledger does: by its session and id.
+fn with_source(event: &v1::Event, collector: &Collector) -> SourceEvent {
+    let tenant = event.tenant_id.as_bytes();
+    let session = event
+        .session
+        .as_ref()
+        .map_or("", |session| &session.session_id);
+
+    // Journals of release 0.3.0 and before have keys without the session.
+    let without_session = SourceKey::of("event", &[tenant, &event.event_id]);
+    let source = if collector.knows(&without_session) {
+        without_session
+    } else {
+        SourceKey::of("event", &[tenant, &event.event_id, session.as_bytes()])
+    };
+    SourceEvent::read_from(source, event)
 }
 
 /// The receipts of an append so far.
@@ -267,7 +284,7 @@ impl AppendProgress {
             let mut unreadable = None;
             for (number, json) in events.by_ref().take(BATCH_EVENTS) {
                 match json.and_then(|json| read(&json, arguments, &self.scope)) {
-                    Ok(event) => batch.push((number, event)),
+                    Ok(event) => batch.push((number, with_source(&event, collector))),
                     Err(error) => {
                         unreadable = Some(error.context(format!("line {number}")));
                         break;

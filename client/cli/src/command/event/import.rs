@@ -165,7 +165,8 @@ struct Import {
     payloads: Option<PayloadStore>,
     maps: LoadedMaps,
     history: HistoryMarker,
-    batch: Vec<SourceEvent>,
+    /// Filtered events, with their content.
+    batch: Vec<ImportItem>,
     report: ImportReport,
     progress: ProgressBar,
 }
@@ -273,7 +274,7 @@ impl Import {
             .filter_map(|item| item.first_release)
             .any(|first| self.collector.knows(&first.key));
 
-        for mut event in items {
+        for event in items {
             self.progress.inc(1);
             let first = if was_imported_by_first_release {
                 event.first_release
@@ -283,31 +284,69 @@ impl Import {
             let is_known = self.collector.knows(&event.key)
                 || first.is_some_and(|first| !first.made_event || self.collector.knows(&first.key));
             if is_known {
-                // Known events get no new salts: the commitments in the log need the first ones.
                 self.report.appended.known += 1;
             } else {
-                self.history.admit(&mut event)?;
                 self.take_event(event).await?;
             }
         }
         Ok(())
     }
 
-    async fn take_event(
-        &mut self,
-        ImportItem {
+    async fn take_event(&mut self, mut item: ImportItem) -> Result<()> {
+        item.event.deduplicate = true;
+        self.maps.name_in(&mut item.event);
+        self.privacy.filter(&mut item.event)?;
+        self.privacy
+            .filter_names(&self.collector_id, &mut item.event)
+            .await?;
+
+        self.batch.push(item);
+        if self.batch.len() >= BATCH_EVENTS {
+            self.send().await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Sends the events of the batch that the log lacks, up to the first that cannot be imported.
+    async fn send(&mut self) -> Result<()> {
+        let batch = std::mem::take(&mut self.batch);
+        let as_read = |item: &ImportItem| SourceEvent::read_from(item.key, &item.event);
+        self.collector
+            .look_up(batch.iter().map(as_read).collect())
+            .await?;
+
+        // Content of known events is not kept again: the log commits to the first salts, and the
+        // content may have been erased since.
+        let mut events = Vec::new();
+        let prepared = batch.into_iter().try_for_each(|item| {
+            if self.collector.knows(&item.key) {
+                self.report.appended.known += 1;
+            } else {
+                events.push(self.prepare(item)?);
+            }
+            anyhow::Ok(())
+        });
+
+        // Content and salts must be on disk before the events that commit to them are.
+        if let Some(payloads) = &mut self.payloads {
+            payloads.sync()?;
+        }
+
+        let appended = self.collector.enqueue(events).await?;
+        self.report.appended.add(&appended);
+        prepared
+    }
+
+    /// Commits a new event to its content, and keeps that content.
+    fn prepare(&mut self, mut item: ImportItem) -> Result<SourceEvent> {
+        self.history.admit(&mut item)?;
+        let ImportItem {
             key,
             mut event,
             content,
             ..
-        }: ImportItem,
-    ) -> Result<()> {
-        event.deduplicate = true;
-        self.maps.name_in(&mut event);
-        self.privacy.filter(&mut event)?;
-        self.privacy
-            .filter_names(&self.collector_id, &mut event)
-            .await?;
+        } = item;
 
         let bound = privacy::key_digest(&self.privacy, &mut event, &content)?;
         match &mut self.payloads {
@@ -321,25 +360,6 @@ impl Import {
 
         // A pseudonym may be longer than its address.
         let event = proofline_client::truncate_event(event);
-        self.batch.push(SourceEvent::read_from(key, &event));
-        if self.batch.len() >= BATCH_EVENTS {
-            self.send().await
-        } else {
-            Ok(())
-        }
-    }
-
-    async fn send(&mut self) -> Result<()> {
-        // Content and salts must be on disk before the events that commit to them are.
-        if let Some(payloads) = &mut self.payloads {
-            payloads.sync()?;
-        }
-
-        let appended = self
-            .collector
-            .enqueue(std::mem::take(&mut self.batch))
-            .await?;
-        self.report.appended.add(&appended);
-        Ok(())
+        Ok(SourceEvent::read_from(key, &event))
     }
 }

@@ -133,13 +133,12 @@ impl Backup {
             run.import_legacy_groups()?;
         }
 
-        // A damaged legacy index must not keep the keys of erased payloads alive in the segments.
+        // A damaged legacy index fails the run only at its end: it must not keep the keys of erased
+        // payloads alive in the segments, or keep new payloads out of the backup.
         let legacy = run.destroy_legacy_keys().await;
-        let maintained = run.maintain_segments(self.reread_bytes).await;
-        legacy?;
-        maintained?;
-
+        run.maintain_segments(self.reread_bytes).await?;
         run.add_missing(&progress).await?;
+        legacy?;
 
         run.store.repaired.iter().for_each(|file| {
             tracing::warn!(

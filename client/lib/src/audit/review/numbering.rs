@@ -23,7 +23,7 @@ pub struct EpochNumbering {
     pub missing: Vec<u64>,
     /// Events that were recorded.
     pub events: u64,
-    /// Events that were refused, each with an entry that says so.
+    /// Events that were refused, each with an entry that says so. Duplicates do not count.
     pub rejected: u64,
     /// Whether it ended with a closing batch. If not, the collector's remaining events were lost or
     /// are still to come.
@@ -106,7 +106,7 @@ impl NumberingBuilder {
             }
             EntryBody::Rejection(rejection) => {
                 if let Some(epoch) = rejection.at.as_ref().map(|at| self.at(at)) {
-                    epoch.rejected += 1;
+                    epoch.rejected += u64::from(rejection.is_gap());
                 }
                 self.since_heartbeat += 1;
             }

@@ -12,7 +12,7 @@ use prost::Message as _;
 use super::Collector;
 use crate::{
     connection::{client::Link, retry::CallError},
-    ingest::{lane::BATCH_EVENTS_MAX, source::SourceEvent},
+    ingest::{append_error::AppendError, lane::BATCH_EVENTS_MAX, source::SourceEvent},
 };
 
 const EVENT_ID_BYTES: usize = 16;
@@ -57,12 +57,23 @@ impl Collector {
         self.deduplication == Some(DeduplicationScope::NeedsUpgrade)
     }
 
-    /// Removes the events that the log has under their id, and returns how many those are. A ledger
-    /// that cannot deduplicate would reject the flag, so it is cleared then.
+    /// Looks up the ids of filtered events that have `deduplicate`, so that [`Self::knows`]
+    /// includes the sources of those that the log has. An append does this by itself: call it to
+    /// skip work for an event that will not be sent.
+    ///
+    /// # Errors
+    /// [`AppendError`].
+    pub async fn look_up(&mut self, mut events: Vec<SourceEvent>) -> Result<(), AppendError> {
+        self.drop_recorded(&mut events).await.map(drop)
+    }
+
+    /// Removes the events that the log has under their id, journals their sources, and returns how
+    /// many they are. A ledger that cannot deduplicate would reject the flag, so it is cleared
+    /// then.
     pub(super) async fn drop_recorded(
         &mut self,
         events: &mut Vec<SourceEvent>,
-    ) -> Result<usize, CallError> {
+    ) -> Result<usize, AppendError> {
         let flagged: Vec<_> = events
             .iter()
             .enumerate()
@@ -82,20 +93,25 @@ impl Collector {
                 // The events still go into the journal, and the ledger rejects the repeats among
                 // them.
                 Err(CallError::GaveUp { .. }) if self.can_deduplicate() => break,
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             };
 
             if scope == DeduplicationScope::NeedsUpgrade {
                 clear_flags(events, flagged);
                 return Ok(0);
             }
-            recorded.extend(
-                chunk
-                    .iter()
-                    .zip(indexes)
-                    .filter(|(_, index)| *index != 0)
-                    .map(|((position, _), _)| *position),
-            );
+
+            let mut sources = Vec::new();
+            for ((position, _), index) in chunk.iter().zip(indexes) {
+                if index != 0 {
+                    recorded.insert(*position);
+                    let source = events.get(*position).and_then(|event| event.source);
+                    sources.extend(source.map(|source| (source, index)));
+                }
+            }
+            if !sources.is_empty() {
+                self.journal.found_in_log(&sources)?;
+            }
         }
 
         let all = std::mem::take(events).into_iter().enumerate();

@@ -15,16 +15,26 @@ use crate::{
 pub(crate) struct SingleAppend {
     /// The event after the privacy filter.
     pub(crate) signed: Bytes,
+    /// Where the event is in its lane. The entry of an earlier, equal event has another position.
+    pub(crate) position: v1::BatchPosition,
     pub(crate) index: u64,
     /// `None` if the event was not sent, because a node found its id at `index`.
     pub(crate) receipt: Option<v1::EventReceipt>,
 }
 
 impl SingleAppend {
-    /// Takes the first event of a batch.
+    /// Takes the event of a batch of one.
     pub(super) fn of(batch: &v1::Batch, receipt: &v1::AppendResponse) -> Self {
         Self {
             signed: batch.events.first().cloned().unwrap_or_default(),
+            position: v1::BatchPosition {
+                collector_id: batch.collector_id.clone(),
+                lane: batch.lane,
+                epoch: batch.epoch,
+                sequence: batch.sequence,
+                offset: 0,
+                count: 1,
+            },
             index: receipt.first_index,
             receipt: receipt.events.first().cloned(),
         }
@@ -53,7 +63,7 @@ impl Collector {
         Ok(SingleAppend {
             signed,
             index: indexes.first().copied().unwrap_or(0),
-            receipt: None,
+            ..SingleAppend::default()
         })
     }
 

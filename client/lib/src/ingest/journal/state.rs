@@ -236,18 +236,16 @@ impl JournalState {
 
     /// Forgets the sources of rejected events, so that rereading sends them again, perhaps by then
     /// within the collector's scope. If some events have no source, the rejected ones cannot be
-    /// identified.
+    /// identified. A duplicate is kept: the log has its event.
     fn forget_rejected(&mut self, sources: &[SourceKey], receipt: &v1::AppendResponse) {
         if sources.len() != receipt.events.len() {
             return;
         }
 
-        for (source, _) in sources
-            .iter()
-            .zip(&receipt.events)
-            .filter(|(_, event)| event.rejection != 0)
-        {
-            self.sources.remove(source);
+        for (source, event) in sources.iter().zip(&receipt.events) {
+            if event.rejection != 0 && event.rejection() != v1::RejectionReason::Duplicate {
+                self.sources.remove(source);
+            }
         }
     }
 

@@ -132,8 +132,8 @@ impl CodingAgent {
         Agent::from(self).before_call()
     }
 
-    /// Returns the event before a call, if input that cannot be parsed may be of one: it names that
-    /// event anywhere, or no event at all.
+    /// Returns the event before a call, if input that cannot be parsed may be of one: one of its
+    /// `hook_event_name` values is that event, or it has none.
     pub(super) fn blocking_event_in(self, input: &[u8]) -> Option<&'static str> {
         let input = String::from_utf8_lossy(input);
         let values = input
