@@ -195,6 +195,13 @@ fn rejected_event_does_not_use_its_id() {
 #[test]
 fn window_is_the_same_with_and_without_a_sweep() {
     let (mut world, mut collector) = under(4);
+
+    // An intent without an outcome stays referenced, so only the other event's row is swept.
+    let started = v1::Event {
+        body: Some(v1::event::Body::RunStarted(Default::default())),
+        ..once("s", 0)
+    };
+    append(&mut world, &mut collector, started);
     append(&mut world, &mut collector, once("s", 1));
     fill(&mut world, &mut collector);
     let (recent, _) = append(&mut world, &mut collector, once("s", 2));
@@ -206,18 +213,11 @@ fn window_is_the_same_with_and_without_a_sweep() {
 
     for mut world in [world, swept] {
         let mut collector = collector.clone();
-        assert_eq!(find(&world, &collector, "s", 1).indexes, [0]);
-        assert_eq!(
-            append(&mut world, &mut collector, once("s", 1))
-                .1
-                .duplicate_of,
-            0
-        );
-        assert_eq!(
-            append(&mut world, &mut collector, once("s", 2))
-                .1
-                .duplicate_of,
-            recent
-        );
+        for (id, first) in [(0, 0), (1, 0), (2, recent)] {
+            assert_eq!(find(&world, &collector, "s", id).indexes, [first]);
+
+            let (_, receipt) = append(&mut world, &mut collector, once("s", id));
+            assert_eq!(receipt.duplicate_of, first);
+        }
     }
 }

@@ -7,7 +7,7 @@ use v1::entry_core::Body;
 
 use crate::completeness::LogSegment;
 use crate::coverage::{CoverageGap, WatchCoverage};
-use crate::describe::{entry_kind, event_kind, reported_loss};
+use crate::describe::{self, entry_kind, event_kind, reported_loss};
 use crate::entry::LogEntry;
 use crate::policy::LogEnd;
 use crate::report::{CheckName, Completeness, Fact, NotProven, Report};
@@ -162,6 +162,11 @@ pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
                 .iter()
                 .map(|finding| fact("finding", &finding.rule_id)),
         );
+    }
+
+    let action = describe::entry(entry);
+    if action != entry_kind(&entry.body) {
+        facts.push(fact("action", action));
     }
     facts
 }

@@ -258,7 +258,7 @@ async fn duplicate_in_a_batch_is_no_gap() {
 
     // The verifier derives each entry's kinds by itself, so the pack verifies only if it agrees.
     let pack = kit.typed("auditor", "audit --tenant acme --from 0 --out pack.zip");
-    expect(&pack, 0, "VERIFIED");
+    expect(&pack, 0, "bytes, verified");
     assert!(
         !told(&pack).to_lowercase().contains("duplicate"),
         "{}",

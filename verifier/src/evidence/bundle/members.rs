@@ -47,6 +47,11 @@ pub(super) enum MemberError {
     },
     #[error("{0:?} is missing, or is not what the entries of the file give")]
     NotRebuilt(String),
+    #[error(
+        "the tables and the report have layout {0}, which this release cannot check: do not rely \
+         on them, and try a later verifier"
+    )]
+    UnknownLayout(u32),
     #[error("logs/{log}/checkpoint is of {origin}, which is not that earlier log of this ledger")]
     OtherLog { log: u32, origin: KeyName },
 }
@@ -54,7 +59,7 @@ pub(super) enum MemberError {
 impl Refusal for MemberError {
     fn outcome(&self) -> Outcome {
         match self {
-            Self::Archive(_) => Outcome::NotChecked,
+            Self::Archive(_) | Self::UnknownLayout(_) => Outcome::NotChecked,
             Self::Names { .. }
             | Self::Bytes(_)
             | Self::NotRebuilt(_)

@@ -186,9 +186,12 @@ impl AuditFile<'_> {
             ("pages", manifest.pages, self.members.pages),
         ];
 
-        // Only the tables of this release's layout can be rebuilt. Those of another are reported as
-        // not proven.
+        // Layout 0 means that the file has no tables.
         let layout = audit.scope().layout;
+        if layout != 0 && layout != AUDIT_LAYOUT {
+            return Err(MemberError::UnknownLayout(layout));
+        }
+
         let mut compared = Vec::new();
         if layout == AUDIT_LAYOUT {
             counts.extend([
@@ -207,14 +210,13 @@ impl AuditFile<'_> {
             }
         }
 
-        // A table that was not rebuilt could say anything. Layout 0 means that the file has none.
-        let is_known_layout = layout == 0 || layout == AUDIT_LAYOUT;
+        // A table that was not rebuilt could say anything.
         let stray = self
             .members
             .derived
             .iter()
             .find(|name| !compared.contains(name));
-        if is_known_layout && let Some(stray) = stray {
+        if let Some(stray) = stray {
             return Err(MemberError::NotRebuilt(stray.clone()));
         }
 
@@ -315,14 +317,6 @@ impl AuditFile<'_> {
         }
 
         unproven.extend(self.misdated_edge(audit));
-        let layout = audit.scope().layout;
-        if layout != 0 && layout != AUDIT_LAYOUT {
-            unproven.push(
-                "the file's tables and report are of another release, and were not checked: \
-                 --report writes the report anew"
-                    .to_owned(),
-            );
-        }
 
         let newest = audit.segments().last().map(|segment| {
             (

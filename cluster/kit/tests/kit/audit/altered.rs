@@ -251,6 +251,14 @@ pub(super) fn are_noticed(quarter: &Quarter, pack: &AuditFile, sampled: &AuditFi
         ),
     ];
     keep("quarter", stage, &cases);
+
+    // An unknown layout must not turn an edited table into a verified one.
+    edited("tables/approvals.csv", "rita", "mona")
+        .with_scope(|scope| scope.layout = 99)
+        .write(&stage.path("layout.zip"));
+    let unknown = verify(stage, "layout.zip");
+    expect(&unknown, NOT_PROVEN, "COULD NOT BE DECIDED");
+    expect(&unknown, NOT_PROVEN, "layout 99");
 }
 
 fn kind_dropped(file: AuditFile) -> AuditFile {
