@@ -5,17 +5,15 @@ import { readFileSync } from "node:fs";
 import { loaded } from "./browser.js";
 import { World, agent } from "./world.js";
 
-const [ENTRIES, SESSIONS, LONG, RUNS] = [
-  Number(process.env.ENTRIES ?? 1_000_000),
-  20_000,
-  10_000,
-  5,
-];
-const median = (all) =>
-  all
-    .sort((one, other) => one - other)
-    [all.length >> 1].toFixed(0)
-    .padStart(6);
+const ENTRIES = Number(process.env.ENTRIES ?? 1_000_000);
+const SESSIONS = 20_000;
+const LONG = 10_000;
+const RUNS = 5;
+
+function median(all) {
+  const sorted = all.toSorted((one, other) => one - other);
+  return sorted[sorted.length >> 1].toFixed(0).padStart(6);
+}
 
 async function grow(world) {
   const long = agent("long", { name: "crawler" });

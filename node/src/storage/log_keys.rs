@@ -10,7 +10,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use ed25519_dalek::{
     Signer as _, SigningKey,
-    pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _},
+    pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes},
 };
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _,
@@ -83,9 +83,7 @@ impl LogKeyFiles {
 
     /// On return: the key is durable.
     pub(crate) fn store(&self, key: &SigningKey) -> io::Result<()> {
-        let pem = key
-            .to_pkcs8_pem(Default::default())
-            .map_err(|error| io::Error::other(error.to_string()))?;
+        let pem = key_pem(key);
         durable::create_directory(&self.0)?;
         durable::write_secret(&self.path(key.verifying_key().as_bytes()), pem.as_bytes())?;
         tracing::info!("the key of the next log is stored");
@@ -141,4 +139,15 @@ pub(crate) fn signed_alone(
     .ok()?;
     let signature = NoteSignature::of_log(&public, &key.sign(text.as_bytes()).to_bytes());
     SignedNote::new(text, vec![signature]).ok()
+}
+
+/// Encodes a key in version 1 of PKCS#8, like the key files of the command line.
+pub(super) fn key_pem(key: &SigningKey) -> Zeroizing<String> {
+    let secret_only = KeypairBytes {
+        secret_key: key.to_bytes(),
+        public_key: None,
+    };
+    secret_only
+        .to_pkcs8_pem(Default::default())
+        .expect("a key of fixed length can be encoded")
 }

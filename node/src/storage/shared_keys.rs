@@ -20,7 +20,7 @@ use proofline_proto::{
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::storage::durable;
+use crate::storage::{durable, log_keys::key_pem};
 
 /// Domain separation label of the request's signature.
 const LABEL: &str = "proofline/shared-keys/v1";
@@ -204,10 +204,7 @@ pub(crate) fn keep(
 
     // Only a member of a successor runs without the first key.
     let Some(key) = key else { return Ok(None) };
-    let pem = key
-        .to_pkcs8_pem(Default::default())
-        .map_err(|_| SharedKeysError::OtherLogKey)?;
-    write(paths.log_key, pem.as_bytes())?;
+    write(paths.log_key, key_pem(&key).as_bytes())?;
     Ok(Some(key))
 }
 

@@ -14,6 +14,7 @@ use proofline_proto::{
     v1::{self, cluster_client::ClusterClient, logs_client::LogsClient},
 };
 use tonic::{Code, Response, Status, transport::Channel};
+use tonic_types::StatusExt as _;
 
 use super::status::retryable_status;
 use crate::{
@@ -194,6 +195,7 @@ impl LiveClusterClient {
                     self.answered_last.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());
                 }
+                Ok(Err(status)) if refuses_collector(&status) => return Err(status),
                 Ok(Err(status)) => problems.push(format!("{name}: {}", status.message())),
                 Err(_) => problems.push(format!(
                     "{name}: no answer within {} s",
@@ -210,4 +212,15 @@ impl LiveClusterClient {
             ),
         ))
     }
+}
+
+/// Returns whether a node has refused the collector that is reading, rather than this server. That
+/// answer is final, and belongs to the reader.
+fn refuses_collector(status: &Status) -> bool {
+    status.get_details_error_info().is_some_and(|info| {
+        matches!(
+            Reason::parse(&info.reason),
+            Reason::CollectorRevoked | Reason::OtherCollector | Reason::UnknownCollector
+        )
+    })
 }
