@@ -97,7 +97,7 @@ def test_call_waits_for_approval():
 def test_no_relay_blocks_calls_not_recording():
     with Double() as relay:
         client, relay.reachable = relay.client(), False
-        with pytest.raises(NoAnswer, match="is unreachable"):
+        with pytest.raises(NoAnswer, match="does not answer"):
             client.ask("pay", session="run-1", timeout_s=0.1)
         assert not client.record({"model_call": {}}, session="run-1")
 

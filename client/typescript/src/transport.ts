@@ -94,7 +94,9 @@ export class Endpoint {
 
     const timer = setTimeout(
       () => {
-        request.destroy(new Error(`timed out after ${String(timeout_s)} s`));
+        request.destroy(
+          new Error(`nothing came within ${String(timeout_s)} s`),
+        );
       },
       Math.min(timeout_s * 1000, TIMER_MAX_MS),
     );
@@ -105,7 +107,7 @@ export class Endpoint {
       });
       return this.#parse(response.statusCode ?? 0, await text(response));
     } catch (error) {
-      const message = `the relay at ${this.address} is unreachable (${messageOf(error)}). Check that it is running`;
+      const message = `the relay at ${this.address} does not answer (${messageOf(error)}). Check that it is running`;
       return Response.failure(UNREACHABLE, message, { retry: true });
     } finally {
       clearTimeout(timer);

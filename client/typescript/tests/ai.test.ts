@@ -164,7 +164,7 @@ test("no tool runs while the relay is unreachable", async () => {
     stopWhen: isEnough,
   });
   assert.deepEqual(ran, []);
-  assert.match(toolOutputs(model), /is unreachable/);
+  assert.match(toolOutputs(model), /does not answer/);
 });
 
 test("a tool that throws is reported as failed", async () => {

@@ -114,7 +114,7 @@ test("an unreachable relay fails ask, but not record", async () => {
   await assert.rejects(
     client.ask("pay", {}, { session: "run-1", timeout_s: 0.1 }),
     (error) =>
-      error instanceof NoAnswer && /is unreachable/.test(error.message),
+      error instanceof NoAnswer && /does not answer/.test(error.message),
   );
   assert(!(await client.record({ model_call: {} }, { session: "run-1" })));
 
@@ -171,7 +171,7 @@ test("a request can be aborted, and times out", async (context) => {
   );
   await assert.rejects(
     client.ask("pay", {}, { session: "run-1", timeout_s: 0.001 }),
-    /timed out after 2.001 s/,
+    /nothing came within 2.001 s/,
   );
 });
 

@@ -123,7 +123,7 @@ test("a sub-agent's call fails if its start cannot be recorded", async () => {
     call,
     (error) =>
       error instanceof NoAnswer &&
-      /"child" was not recorded.*is unreachable/.test(error.message),
+      /"child" was not recorded.*does not answer/.test(error.message),
   );
 });
 

@@ -102,7 +102,7 @@ class Endpoint:
             )
         except (OSError, http.client.HTTPException) as error:
             message = (
-                f"the relay at {self.address} is unreachable ({error}). "
+                f"the relay at {self.address} does not answer ({error}). "
                 "Check that it is running"
             )
             return Response.failure(UNREACHABLE, message, retry=True)

@@ -107,7 +107,7 @@ def test_without_a_relay_nothing_runs(relay):
     agent = create_agent(
         script(("search", {"text": "old"}, "call-1")), [search], middleware=[ask]
     )
-    assert "is unreachable" in last_tool_message(agent.invoke(TASK, THREAD)).content
+    assert "does not answer" in last_tool_message(agent.invoke(TASK, THREAD)).content
     assert not ran
 
 

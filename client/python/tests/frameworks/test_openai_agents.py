@@ -182,7 +182,7 @@ def test_without_a_relay_nothing_runs(relay):
         timeout_s=0.1,
     )
     Runner.run_sync(agent, "Clean up.", run_config=TALK)
-    assert "is unreachable" in tool_outputs(model)["call-1"]
+    assert "does not answer" in tool_outputs(model)["call-1"]
     assert not ran
 
 

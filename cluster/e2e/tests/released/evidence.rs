@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 
 use proofline_verifier::Policy;
 
-use crate::{Said, Version, assert_says_as_much, say, today};
+use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, today};
 
 /// Each file with a policy for it, and whether that verifies it.
 fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
@@ -59,11 +59,10 @@ fn released_evidence_gets_the_same_verdict(version: Version) {
             *is_verified,
             "{file}, {policy}: {old:?}"
         );
-        assert_says_as_much(
-            &old,
-            &verify(version, &today("proofline-verify"), file, policy),
-            file,
-        );
+
+        // Scripts go by the name of what is not proven. Its sentence is for people.
+        let new = verify(version, &today("proofline-verify"), file, policy);
+        assert_says_as_much_except(&old, &new, &["sentence"], file);
     }
 }
 
