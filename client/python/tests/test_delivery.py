@@ -133,7 +133,7 @@ def test_outcome_is_retried_in_the_background(relay):
 
     wait_for(lambda: relay.outcomes)
     assert [outcome["result"] for outcome in relay.outcomes.values()] == [7]
-    assert client.lost() == 0
+    wait_for(lambda: client.lost() == 0)
 
 
 def test_verdict_does_not_overtake_a_queued_outcome_of_its_session_tree(relay):
@@ -154,6 +154,7 @@ def test_queued_events_are_delivered_in_order(relay):
     client, relay.reachable = relay.client(), False
     assert not any(record(client, id) for id in "aba")
     assert not client.flush(0.05)
+    assert (client.lost(), relay.client().lost()) == (2, 0)
 
     relay.reachable = True
     assert record(client, "c")
@@ -212,8 +213,8 @@ def test_message_expires(relay, monkeypatch, caplog):
 
     record(client, "a")
 
-    wait_for(client.lost)
-    assert "retries failed for 0 s" in caplog.text
+    wait_for(lambda: "retries failed for 0 s" in caplog.text and client.lost() == 1)
+    assert client.flush(0)
 
 
 def run_agent(relay, source):

@@ -112,6 +112,12 @@ export class Outbox {
     return this.#select(wanted).length === 0;
   }
 
+  /** Returns how many of the wanted messages wait for a retry. */
+  count(wanted: Filter): number {
+    return this.#select(wanted).filter(({ bytes }) => bytes !== undefined)
+      .length;
+  }
+
   async #drain(
     entries: readonly Entry[],
     deadline: number,

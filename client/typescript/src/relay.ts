@@ -210,9 +210,16 @@ export class Relay {
     );
   }
 
-  /** How many outcomes and events this client has given up on. */
+  /**
+   * How many of this client's outcomes and events the relay lacks. A queued one
+   * counts until a retry delivers it.
+   */
   get lost(): number {
-    return this.#lost;
+    const queued = outbox.count(
+      ({ onLost, isSpeculative }) =>
+        onLost === this.#countLost && !isSpeculative,
+    );
+    return queued + this.#lost;
   }
 
   /** Ends a call that will not run, whatever its last attempt returns. */
@@ -344,7 +351,7 @@ export async function flush(timeout_s = FLUSH_TIMEOUT_S): Promise<boolean> {
   return outbox.flush(everything, timeout_s);
 }
 
-/** Returns how many outcomes and events the default client has given up on. */
+/** Returns how many outcomes and events of the default client the relay lacks. */
 export function lost(): number {
   return shared().lost;
 }

@@ -137,7 +137,7 @@ test("an outcome is retried in the background", async (context) => {
   );
 
   assert.equal((await delivered)["result"], 7);
-  assert.equal(relay.client.lost, 0);
+  assert.deepEqual([await relay.client.flush(), relay.client.lost], [true, 0]);
 });
 
 test("a verdict does not overtake a queued outcome of its session tree", async (context) => {

@@ -166,6 +166,10 @@ class Outbox:
             time.sleep(min(next(delays), left_s))
         return not self._select(wanted)
 
+    def count(self, wanted: Filter) -> int:
+        """Return how many of the wanted messages wait for a retry."""
+        return len(self._select(wanted))
+
     def close(self) -> None:
         """Flush for a bounded time, and give up on the rest."""
         try:

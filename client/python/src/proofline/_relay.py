@@ -140,8 +140,14 @@ class Relay:
         return outbox.flush(lambda it: it.endpoint == self._endpoint, timeout_s)
 
     def lost(self) -> int:
-        """Return how many outcomes and events this client has given up on."""
-        return self._lost
+        """Return how many of this client's outcomes and events the relay lacks.
+
+        A queued one counts until a retry delivers it.
+        """
+        queued = outbox.count(
+            lambda it: it.on_lost == self._count_lost and not it.is_speculative
+        )
+        return queued + self._lost
 
     def _authorize(self, context: Context, request: Request) -> Permit:
         authorization = Authorization(self._endpoint, context, request)
@@ -325,5 +331,5 @@ def flush(timeout_s: float = FLUSH_TIMEOUT_S) -> bool:
 
 
 def lost() -> int:
-    """Return how many outcomes and events the default client has given up on."""
+    """Return how many outcomes and events of the default client the relay lacks."""
     return shared().lost()

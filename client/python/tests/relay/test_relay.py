@@ -231,7 +231,8 @@ def test_outcome_survives_a_restart_and_precedes_the_next_verdict(cluster, sessi
 
     with pytest.raises(Denied, match="no-egress-after-read"):
         relay.ask("send_mail", {}, session=session, timeout_s=TIMEOUT_S)
-    assert (wait_for(lambda: outcomes(session)), relay.lost()) == (["succeeded"], 0)
+    assert wait_for(lambda: outcomes(session)) == ["succeeded"]
+    assert (relay.flush(), relay.lost()) == (True, 0)
 
 
 def test_wait_survives_a_restart(cluster, session):
