@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(
             fs::read_dir(directory.path()).unwrap().count(),
             2,
-            "what is begun stands beside the file"
+            "the temporary file is beside the target"
         );
         drop(begun);
         write_file(Path::new("/dev/null"), b"nobody", IfExists::Kept).unwrap();

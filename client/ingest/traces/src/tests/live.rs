@@ -331,7 +331,7 @@ fn finished_step_does_not_end_the_run() {
     assert_eq!(
         ends(&live.take(&source(), 110, PATIENCE, false)),
         1,
-        "also while the workflow around it goes on"
+        "even while its workflow is still running"
     );
 }
 

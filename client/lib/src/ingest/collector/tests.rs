@@ -171,11 +171,7 @@ async fn unacknowledged_batch_is_resent_after_crash() {
         (1, 1, 1)
     );
     assert_eq!(world.ledger.events(), ["a", "b", "c"]);
-    assert_eq!(
-        world.ledger.epoch(),
-        2,
-        "each process goes on under an epoch of its own"
-    );
+    assert_eq!(world.ledger.epoch(), 2, "each process opens a new epoch");
 }
 
 #[tokio::test]
@@ -249,7 +245,7 @@ async fn receipts_before_a_failure_are_returned_once() {
     assert_eq!(
         (appended.earlier.len(), collector.take_untold()),
         (1, AppendReport::default()),
-        "what a call hands out is told"
+        "a returned receipt counts as reported"
     );
     assert_eq!(world.ledger.events(), ["a", "b", "c"]);
 }
@@ -313,7 +309,7 @@ async fn failed_call_is_retried_before_next_batch() {
     assert_eq!(
         world.ledger.epoch(),
         1,
-        "the chain goes on: nothing was fenced"
+        "the chain continues: nothing was fenced"
     );
 }
 
