@@ -115,6 +115,11 @@ fresh-seeds: build-tests ## run the property tests with a new seed, or repeat on
 		PROPTEST_RNG_SEED="$$seed" cargo test --workspace --no-fail-fast --lib $(addprefix --test ,kit ledger meaning privacy pure storage verifier) \
 		-- --skip with_recordings
 
+.PHONY: months
+acceptance: months
+months: build-tests ## compare packs, commands and the console with the truth of 200 random months
+	PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months
+
 .PHONY: keycloak
 acceptance: keycloak
 keycloak: build ## sign in to a shared console through Keycloak

@@ -2,6 +2,8 @@
 
 #[path = "build/canonical.rs"]
 mod canonical;
+#[path = "build/fields.rs"]
+mod fields;
 #[path = "build/versions.rs"]
 mod versions;
 
@@ -74,6 +76,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         out.join("commands.rs"),
         dispatch(&commands)
             + &accessors(&commands)
+            + &fields::listing(&messages)?
             + &versions::stripping(&descriptors.file, &messages)?,
     )?;
     std::fs::write(

@@ -42,7 +42,7 @@ pub use index::query::{QuestionProblem, tenant_query_problem};
 pub use model::bundle::{BundleFile, pack_bundle, unpack_bundle};
 pub use model::endpoint::{Endpoint, Scheme};
 pub use model::erasure_scope::ErasureScope;
-pub use model::event::misformed;
+pub use model::event::{is_currency, misformed};
 pub use model::purpose::{PurposeLimit, exceeded_limits};
 pub use model::refusal::Refusal;
 pub use model::subject::Subject;
@@ -56,8 +56,8 @@ pub use prepare::{
 };
 pub use reads::completeness::{
     CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, TenantRecord,
-    confirmed_commitment, count_keys, first_at, indexed_commitment, newest_commitment,
-    next_commitment, reach,
+    attestations, confirmed_commitment, count_keys, first_at, indexed_commitment,
+    newest_commitment, next_commitment, reach,
 };
 pub use reads::listing::ContainmentEntry;
 pub use reads::log_proof::LogTree;

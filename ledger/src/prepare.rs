@@ -579,6 +579,11 @@ impl PreparedAccess {
                     query.encode_to_vec() == access.question
                         && tenant_query_problem(&query).is_none()
                 }),
+            v1::AccessKind::Attestation => v1::Attestation::decode(access.question.as_slice())
+                .is_ok_and(|attestation| {
+                    attestation.encode_to_vec() == access.question
+                        && crate::apply::note_size(&attestation.checkpoint).is_some()
+                }),
             v1::AccessKind::Unspecified => false,
         };
         if !is_question {

@@ -8,4 +8,5 @@ pub(crate) mod pending;
 pub mod publisher;
 pub mod recheck;
 pub mod snapshot_check;
+pub mod timestamps;
 pub mod witnesses;

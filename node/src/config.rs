@@ -21,7 +21,10 @@ use thiserror::Error;
 
 use crate::storage::log_keys::LogKeyFiles;
 use crate::{
-    checkpoint::witnesses::{Witness, WitnessEntry, WitnessError},
+    checkpoint::{
+        timestamps::{TimestampConfigError, TimestampSettings, TimestampsEntry},
+        witnesses::{Witness, WitnessEntry, WitnessError},
+    },
     member::{AddressBook, Member},
     net::tls::TlsFiles,
     outlets::{OutletSettings, PlaintextPolicy},
@@ -86,6 +89,9 @@ struct NodeConfigFile {
     /// Witnesses outside the cluster. See docs/operating/change-members.md#witnesses.
     #[serde(default)]
     witnesses: Vec<WitnessEntry>,
+    /// Timestamp authorities (RFC 3161). See docs/operating/timestamps.md.
+    #[serde(default)]
+    timestamps: TimestampsEntry,
     /// Raft entries between snapshots, of which half stay in the Raft log: 100 to 1,000,000.
     /// Default: 20,000.
     snapshot_entries: Option<u64>,
@@ -196,6 +202,8 @@ pub struct Config {
     pub commitment_interval: Duration,
     /// The external witnesses that are asked to cosign.
     pub witnesses: Vec<Witness>,
+    /// The timestamp authorities, and how often attestations are recorded.
+    pub timestamps: TimestampSettings,
     /// How long the Raft log grows before a snapshot is made.
     pub snapshot_entries: SnapshotEntries,
     /// The timeouts of calls between nodes.
@@ -292,6 +300,9 @@ pub enum ConfigError {
     /// A witness is misconfigured.
     #[error("witnesses: {0}")]
     Witness(#[from] WitnessError),
+    /// The table `[timestamps]` is invalid.
+    #[error("timestamps: {0}")]
+    Timestamps(#[from] TimestampConfigError),
     /// The snapshot interval is out of range.
     #[error("snapshot_entries must be 100 to 1000000")]
     SnapshotEntries,
@@ -407,6 +418,7 @@ impl Config {
             outlets: outlets(source, base, file.outlets)?,
             commitment_interval: commitment_interval(file.commitment_interval_ms)?,
             witnesses: Witness::of(&file.witnesses, plaintext(source))?,
+            timestamps: file.timestamps.load(base)?,
             snapshot_entries: snapshot_entries(file.snapshot_entries)?,
             raft_timeouts: raft_timeouts(file.raft_heartbeat_ms)?,
             payload_reserve: file

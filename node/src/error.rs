@@ -54,6 +54,9 @@ pub enum NodeError {
     /// Witnesses are configured, and their certificates could not be checked.
     #[error("cannot call witnesses: {0}")]
     Witnesses(String),
+    /// Timestamp authorities are configured, and their TLS certificates could not be checked.
+    #[error("cannot call timestamp authorities: {0}")]
+    Timestamps(String),
     /// A certificate cannot be used.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
@@ -138,6 +141,7 @@ impl From<&NodeError> for ExitCode {
             }
             NodeError::NotInitialised(_)
             | NodeError::Witnesses(_)
+            | NodeError::Timestamps(_)
             | NodeError::Credentials(_)
             | NodeError::Bind { .. }
             | NodeError::Listen(_)

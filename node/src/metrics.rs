@@ -37,27 +37,26 @@ type CountersByCode = Family<[(&'static str, String); 1], Counter>;
 /// Counters by delivery result.
 type CountersByResult = Family<[(&'static str, &'static str); 1], Counter>;
 
-/// How often each node, or each witness, did and did not cosign.
+/// How often something succeeded and failed, for each node, witness or attester.
 #[derive(Debug)]
-pub(crate) struct CosignatureCounters {
+pub(crate) struct ResultCounters {
     label: &'static str,
+    /// The values of the label `result` for a success and for a failure.
+    results: [&'static str; 2],
     counts: Family<[(&'static str, String); 2], Counter>,
 }
 
-impl CosignatureCounters {
-    fn add(&self, name: &str, has_cosigned: bool, times: u64) {
-        let result = if has_cosigned {
-            "cosigned"
-        } else {
-            "not_cosigned"
-        };
+impl ResultCounters {
+    fn add(&self, name: &str, has_succeeded: bool, times: u64) {
+        let [success, failure] = self.results;
+        let result = if has_succeeded { success } else { failure };
         self.counts
             .get_or_create(&[(self.label, name.to_owned()), ("result", result.to_owned())])
             .inc_by(times);
     }
 
-    pub(crate) fn count(&self, name: &str, has_cosigned: bool) {
-        self.add(name, has_cosigned, 1);
+    pub(crate) fn count(&self, name: &str, has_succeeded: bool) {
+        self.add(name, has_succeeded, 1);
     }
 
     /// Initialises both counters of a name to 0: Prometheus sees no increase in a series that
@@ -78,8 +77,9 @@ pub struct Metrics {
     outlet_deliveries: CountersByResult,
     outlet_attempts_failed: Counter,
     outlet_alarms: Counter,
-    pub(crate) nodes: CosignatureCounters,
-    pub(crate) witnesses: CosignatureCounters,
+    pub(crate) nodes: ResultCounters,
+    pub(crate) witnesses: ResultCounters,
+    pub(crate) attestations: ResultCounters,
     /// Payloads that were refused because the disk has no space beyond the reserve.
     pub payloads_refused_full: Counter,
     /// The number of indexed keys.
@@ -145,8 +145,9 @@ impl Default for Metrics {
                 "Messages given up, outlets paused or disabled, and faults that keep this node \
                  from sending",
             ),
-            nodes: CosignatureCounters {
+            nodes: ResultCounters {
                 label: "cosigner",
+                results: ["cosigned", "not_cosigned"],
                 counts: new(
                     target,
                     "cosignatures",
@@ -154,13 +155,24 @@ impl Default for Metrics {
                      not_cosigned)",
                 ),
             },
-            witnesses: CosignatureCounters {
+            witnesses: ResultCounters {
                 label: "witness",
+                results: ["cosigned", "not_cosigned"],
                 counts: new(
                     target,
                     "witness_answers",
                     "Cosign requests to witnesses as leader, by `witness` and `result` (cosigned, \
                      not_cosigned)",
+                ),
+            },
+            attestations: ResultCounters {
+                label: "attester",
+                results: ["recorded", "failed"],
+                counts: new(
+                    target,
+                    "attestations",
+                    "Timestamps and witnessed checkpoints that were due as leader, by `attester` \
+                     and `result` (recorded, failed)",
                 ),
             },
             payloads_refused_full: new(

@@ -4,6 +4,7 @@
 //! queued, Raft stops, then the peer listener. The databases close last, when nothing can reach
 //! them.
 
+mod attester;
 mod init;
 mod join;
 mod leadership_tasks;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::init::{InitMode, initialise};
 use self::{
+    attester::Attester,
     leadership_tasks::LeadershipChannels,
     node_tls::NodeTls,
     parts::{cosigner, indexing, publisher},
@@ -158,6 +160,7 @@ async fn prepare(
     let metrics = Arc::new(Metrics::default());
     let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&metrics))
         .map_err(NodeError::Witnesses)?;
+    let attester = Attester::new(&config)?;
 
     // Before this node listens: nodes that start together must not wait for each other's responses.
     let losses = secure
@@ -177,6 +180,7 @@ async fn prepare(
         commit,
         metrics,
         witnesses,
+        attester,
         publishing,
     };
     let node = Node::assemble(config, inputs, running, &secure, failures);
@@ -194,6 +198,7 @@ struct StartupInputs {
     commit: &'static str,
     metrics: Arc<Metrics>,
     witnesses: Witnesses,
+    attester: Attester,
     publishing: PublishMode,
 }
 
@@ -207,6 +212,8 @@ struct Node {
     cosigning: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
     indexer: Indexer,
     publisher: Publisher,
+    attester: Attester,
+    attestations: Schedule,
     driver: Option<Driver>,
     tallying: TallyHandle,
     leadership_channels: LeadershipChannels,
@@ -223,6 +230,7 @@ impl Node {
             commit,
             metrics,
             witnesses,
+            attester,
             publishing,
         }: StartupInputs,
         running: RunningRaft,
@@ -311,6 +319,7 @@ impl Node {
         let Schedules {
             checkpoints,
             commitments,
+            attestations,
             driver,
         } = publishing.schedules(&config);
         let indexer = indexing(
@@ -339,6 +348,8 @@ impl Node {
             cosigning,
             indexer,
             publisher,
+            attester,
+            attestations,
             driver,
             tallying,
             leadership_channels,
@@ -364,6 +375,8 @@ impl Node {
             cosigning,
             indexer,
             publisher,
+            attester,
+            attestations,
             driver,
             tallying,
             leadership_channels,
@@ -405,6 +418,7 @@ impl Node {
         tasks.spawn_graceful("cosigner", cosigning);
         tasks.spawn_graceful("indexer", indexer.run(core.clone()));
         tasks.spawn_graceful("publisher", publisher.run(core.clone()));
+        tasks.spawn("attester", attester.run(context.clone(), attestations));
         if let Some(driver) = driver {
             tasks.spawn_finite(driver.run(context.clone()));
         }

@@ -148,7 +148,7 @@ fn is_one_of(field: &FieldDescriptorProto, messages: &BTreeSet<&str>) -> bool {
     field.r#type() == Type::Message && messages.contains(type_name(field))
 }
 
-fn camel(name: &str) -> String {
+pub(crate) fn camel(name: &str) -> String {
     name.split('_')
         .flat_map(|word| {
             word.chars()
@@ -159,7 +159,7 @@ fn camel(name: &str) -> String {
         .collect()
 }
 
-fn snake(name: &str) -> String {
+pub(crate) fn snake(name: &str) -> String {
     let letter = |(at, letter): (usize, char)| {
         (at > 0 && letter.is_ascii_uppercase())
             .then_some('_')

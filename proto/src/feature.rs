@@ -105,10 +105,17 @@ features! {
         UnreadResults,
     }
     4 => {
+        /// Nodes record timestamps and witnessed checkpoints.
+        Attestations,
+        /// An amount can name its currency.
+        Currencies,
         /// An event can ask to be rejected if its id is in the log already.
         EventDeduplication,
         /// A write that names no record does not clear the taint of its memory store.
         LastingStoreTaint,
+        /// An outcome which shows that a denied or held call ran gets a finding, whichever rules
+        /// are active.
+        RanDespiteBlock,
     }
 }
 

@@ -16,6 +16,7 @@ pub mod content;
 pub mod cut;
 #[doc(hidden)]
 pub mod feature;
+pub mod fields;
 #[doc(hidden)]
 pub mod host;
 pub mod logs;

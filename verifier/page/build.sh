@@ -11,7 +11,7 @@ here=verifier/page
 export CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUSTFLAGS="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo --remap-path-prefix=$target=target"
 cargo rustc --package proofline-verify-page --target wasm32-unknown-unknown --profile "${1/debug/dev}" -- -C strip=symbols
 
-style="$(cat verifier/src/html/style.css verifier/src/audit/report/style.css "$here/page.css")"
+style="$(cat verifier/src/html/style.css verifier/src/{layout1,audit}/report/style.css "$here/page.css")"
 script="$(cat "$here/page.js")"
 allowed() { printf "'sha256-%s'" "$(printf %s "$1" | sha256sum | cut -c1-64 | tr a-f A-F | basenc --base16 --decode | base64)"; }
 

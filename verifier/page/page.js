@@ -9,12 +9,13 @@
 
 // In the order of the constants in src/lib.rs. The name of the evidence file
 // follows.
-const SLOTS = ["evidence", "policy", "checkpoint", "proof", "entry"];
+const SLOTS = ["evidence", "policy", "checkpoint", "proof", "entry", "roots"];
 const NAMES = {
   policy: /(\.policy|policy[^.]*\.txt)$/i,
   checkpoint: /checkpoint$/i,
   proof: /\.consistency-proof$/i,
   entry: /\.entry$/i,
+  roots: /\.(pem|crt|cer)$/i,
 };
 const FILE_BYTES_MAX = 2 ** 30;
 

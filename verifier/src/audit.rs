@@ -1,40 +1,204 @@
-//! Audit packs, and the evidence for one control: tables, figures and a report, all rebuilt from a
-//! tenant's verified record.
+//! Audit packs, and the evidence for one control: the model of a tenant's verified record, as
+//! tables, figures and a report.
 //!
-//! Invariant: they depend on the file alone, and not on the policy or the clock, so a verifier can
-//! compare them with those in the file byte for byte.
-//!
-//! **This module is layout 1, and is frozen:** one changed letter would turn the files that
-//! auditors keep into forgeries. So it has its own texts, stylesheet, escaping, rule descriptions
-//! and control mappings, and takes only data and dates from the rest of the crate.
-//! `cluster/e2e/tests/conventions/audit_layout.rs` checks both. Other output needs a new
-//! [`AUDIT_LAYOUT`] beside this one.
+//! Invariant: the tables depend on the file alone, and not on the policy or the clock. They are
+//! layout 2 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
+//! Figures and the report are in no file, and may change freely.
 
-mod agents;
-mod approvals;
 mod builder;
-mod calls;
-mod chain;
-mod changes;
-mod charts;
-mod contents;
-mod control;
-mod describe;
-mod escape;
-mod excerpt;
+mod concerns;
+mod extent;
 mod figures;
-mod gaps;
-mod period;
 mod report;
-mod responses;
-mod rules;
 mod sample;
-mod scope;
-mod table;
+mod tables;
+
+use proofline_proofs::{EntryIndex, EventRun, LogSegment, RecordProof, TreeSize};
+use proofline_proto::v1;
 
 pub(crate) use self::builder::AuditBuilder;
-pub use self::contents::Audit;
 pub use self::figures::Figure;
-pub(crate) use self::report::{REPORT_NAME, STYLE};
-pub use self::scope::AUDIT_LAYOUT;
-pub(crate) use self::scope::{control_query, pack_query};
+pub(crate) use self::report::STYLE;
+use self::sample::SampledAction;
+use self::tables::{CallRows, ChangeRows, time};
+use crate::control::{Control, Topic};
+use crate::layout1::period;
+use crate::model::{
+    Agents, Approvals, Containments, Gap, Grants, Incident, Incidents, Reach, ReachTally,
+    RuleHistory,
+};
+
+/// The version of the tables that an export writes.
+pub const AUDIT_LAYOUT: u32 = 2;
+
+/// The tables and figures of an audit pack, or of the evidence for one control, rebuilt from the
+/// verified entries of its file.
+#[derive(Clone, Debug, Default)]
+pub struct Audit {
+    scope: v1::AuditScope,
+    query: v1::TenantQuery,
+    controls: Vec<Control>,
+    topics: Vec<Topic>,
+    proof: RecordProof,
+    exported_unix_ns: u64,
+
+    rules: RuleHistory,
+    grants: Grants,
+    agents: Agents,
+    approvals: Approvals,
+    containments: Containments,
+    incidents: Incidents,
+    reach: ReachTally,
+    gaps: Vec<Gap>,
+    calls: CallRows,
+    changes: ChangeRows,
+    sample: Vec<SampledAction>,
+
+    /// The origin of the ledger's first log.
+    ledger: String,
+    /// When the oldest log of the file began.
+    founded_unix_ns: u64,
+    has_own_entry: bool,
+    has_collector: bool,
+    /// The entries that the tables are about.
+    evidence: Vec<EntryIndex>,
+    with_content: Vec<EntryIndex>,
+    /// The period's entries, apart from the events that the proof counts.
+    uncounted: Vec<EventRun>,
+}
+
+impl Audit {
+    /// Says what the file is about, as in "Audit pack of tenant acme, 2026-Q4".
+    #[must_use]
+    pub fn title(&self) -> String {
+        let subject = if self.scope.pack {
+            "Audit pack".to_owned()
+        } else {
+            format!("Evidence for {}", self.scope.controls.join(", "))
+        };
+
+        let title = format!("{subject} of tenant {}", self.query.tenant_id);
+        match period::name(&self.query) {
+            Some(name) => format!("{title}, {name}"),
+            None => title,
+        }
+    }
+
+    /// Describes the bounds of the period. One without an end stops where the evidence does.
+    #[must_use]
+    pub fn period(&self) -> String {
+        let bounds = period::bounds(&self.query);
+        if self.has_end() {
+            bounds
+        } else {
+            format!("{bounds}, through {}", time(self.proof.covered_unix_ns))
+        }
+    }
+
+    /// Returns what the file is about.
+    #[must_use]
+    pub fn scope(&self) -> &v1::AuditScope {
+        &self.scope
+    }
+
+    /// Returns the part of the period in each log of the file.
+    #[must_use]
+    pub fn segments(&self) -> &[LogSegment] {
+        &self.proof.segments
+    }
+
+    /// Returns the state commitment of the newest log, and the size that it covers.
+    #[must_use]
+    pub fn commitment(&self) -> Option<(EntryIndex, TreeSize)> {
+        self.proof.commitment
+    }
+
+    /// Returns the number of pages in the file.
+    #[must_use]
+    pub fn pages(&self) -> u64 {
+        self.proof.pages
+    }
+
+    /// Returns the number of entries that are evidence, apart from those that only support a proof.
+    #[must_use]
+    pub fn evidence_entries(&self) -> u64 {
+        self.evidence.len() as u64
+    }
+
+    /// Returns the number of actions that the sample is drawn from.
+    #[must_use]
+    pub fn population(&self) -> u64 {
+        self.proof.population
+    }
+
+    /// Returns the entries whose content belongs in the file: the chains of a pack's sample, or the
+    /// evidence for a control.
+    #[must_use]
+    pub fn entries_with_content(&self) -> &[EntryIndex] {
+        if self.scope.pack {
+            &self.with_content
+        } else {
+            &self.evidence
+        }
+    }
+
+    /// Returns whether the tables have nothing, apart from gaps that no entry reports.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        let topics = self.topics.iter().filter(|topic| **topic != Topic::Gaps);
+        self.evidence.is_empty()
+            && topics
+                .flat_map(|topic| self.tables_of(*topic))
+                .all(|table| table.rows.is_empty())
+    }
+
+    /// Returns the name and the content of each table, as they are in a file of [`AUDIT_LAYOUT`].
+    pub fn members(&self) -> impl Iterator<Item = (String, String)> {
+        let of_topics = self.topics.iter().flat_map(|topic| self.tables_of(*topic));
+        let sample = self
+            .scope
+            .sample
+            .iter()
+            .map(|_| sample::table(&self.sample));
+        of_topics
+            .chain(sample)
+            .map(|table| (table.path(), table.csv()))
+    }
+
+    pub(crate) fn proof(&self) -> &RecordProof {
+        &self.proof
+    }
+
+    /// Returns whether the file holds every event of the period.
+    pub(crate) fn has_every_event(&self) -> bool {
+        self.topics.contains(&Topic::Events)
+    }
+
+    /// Returns all entries of the period that the file has or counts.
+    pub(crate) fn dated_entries(&self) -> Vec<EventRun> {
+        [self.proof.context.events.as_slice(), &self.uncounted].concat()
+    }
+
+    fn has_end(&self) -> bool {
+        self.query.to_unix_ns != 0 || self.query.to_index != 0
+    }
+
+    /// Returns the time up to which the file covers the period.
+    fn end_ns(&self) -> u64 {
+        self.proof.context.end.unix_ns
+    }
+
+    /// Returns the incidents that were open at some time in the period.
+    fn open_incidents(&self) -> Vec<&Incident> {
+        self.incidents.since(self.proof.context.start.index)
+    }
+
+    fn subjects_of<'a>(&'a self, incident: &'a Incident) -> impl Iterator<Item = &'a v1::Target> {
+        let ids = incident.summary.containments.iter();
+        ids.filter_map(|id| self.containments.get(*id)?.subject())
+    }
+
+    fn reach_of(&self, incident: &Incident) -> Reach {
+        self.reach.of(self.subjects_of(incident))
+    }
+}

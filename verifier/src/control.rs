@@ -1,12 +1,13 @@
-//! Maps compliance controls to the entries that are evidence for them. Reports and commands share
-//! this table; audit files have their own.
+//! Maps compliance controls to the entries that are evidence for them. Each control's rules and
+//! topics decide which tables its audit file has, so they change only with the layout.
 //!
 //! It points a reviewer to relevant entries; it does not assert that a control is met. Control
 //! names are their publishers'; the descriptions are ours.
 
-use proofline_proto::v1::{self, EntryKind, FindingKind};
+use std::collections::BTreeSet;
 
-use crate::{audit, completeness::kinds_of, entry::LogEntry};
+use proofline_proofs::{LogEntry, kinds_of};
+use proofline_proto::v1::{self, EntryKind, FindingKind};
 
 /// The id prefix of the ledger's built-in findings, which no rule produces.
 pub(crate) const BUILT_IN: &str = "built-in/";
@@ -33,7 +34,16 @@ pub fn shipped_rules() -> impl Iterator<Item = (&'static str, Vec<&'static str>)
         .map(|(id, codes)| (id, codes.split(',').collect()))
 }
 
+/// Returns the description of one of the ledger's built-in findings; `None` for any other id.
+#[must_use]
+pub fn built_in_description(id: &str) -> Option<&'static str> {
+    rule_description(id).filter(|_| id.starts_with(BUILT_IN))
+}
+
 /// Returns the description of a shipped rule or built-in finding; `None` for any other id.
+///
+/// A tenant's own rule may have the id of a shipped one. So describe a finding by the rules that
+/// were activated, and by [`built_in_description`].
 #[must_use]
 pub fn rule_description(rule_id: &str) -> Option<&'static str> {
     DESCRIPTIONS
@@ -108,6 +118,12 @@ impl Topic {
         ("events", Self::Events),
     ];
 
+    /// Returns the topics of an audit pack, which counts the events instead of holding each.
+    pub(crate) fn of_pack() -> impl Iterator<Item = Self> {
+        let all = Self::ALL.into_iter().map(|(_, topic)| topic);
+        all.filter(|topic| *topic != Self::Events)
+    }
+
     /// Returns the kind of its entries. Agents come from the counts of the activity, and from
     /// changes.
     pub(crate) fn kind(self) -> Option<EntryKind> {
@@ -154,7 +170,7 @@ pub fn pack_scope(
         .map(|control| control.id.to_owned())
         .collect();
     v1::AuditScope {
-        query: Some(audit::pack_query(period)),
+        query: Some(query_for(period, &Vec::from_iter(Topic::of_pack()))),
         controls,
         pack: true,
         sample,
@@ -166,9 +182,41 @@ pub fn pack_scope(
 #[must_use]
 pub fn control_scope(period: v1::TenantQuery, control: &Control) -> v1::AuditScope {
     v1::AuditScope {
-        query: Some(audit::control_query(period, control.id)),
+        query: Some(query_for(period, &control.topics())),
         controls: vec![control.id.to_owned()],
         ..Default::default()
+    }
+}
+
+/// Returns the query that proves the tables of some topics.
+pub(crate) fn query_for(period: v1::TenantQuery, topics: &[Topic]) -> v1::TenantQuery {
+    // Changes say which rules and collectors there were, and so whether anything could have been
+    // found.
+    let mut kinds = BTreeSet::from([EntryKind::Change]);
+    let mut activity = false;
+    for topic in topics {
+        kinds.extend(topic.kind());
+        kinds.extend(match topic {
+            Topic::Incidents => &[EntryKind::Containment][..],
+            Topic::Events => &[
+                EntryKind::Approval,
+                EntryKind::Containment,
+                EntryKind::Incident,
+                EntryKind::Gap,
+                EntryKind::Seal,
+            ],
+            _ => &[],
+        });
+        activity |= matches!(
+            topic,
+            Topic::Agents | Topic::Access | Topic::Gaps | Topic::Events
+        );
+    }
+
+    v1::TenantQuery {
+        kinds: kinds.into_iter().map(Into::into).collect(),
+        activity,
+        ..period
     }
 }
 
@@ -233,6 +281,12 @@ impl Control {
     pub fn takes_rule(&self, rule_id: &str) -> bool {
         self.takes(&[rule_id])
             || shipped_rules().any(|(id, codes)| id == rule_id && self.takes(&codes))
+    }
+
+    /// Returns whether the findings of an activated rule are evidence for the control.
+    pub(crate) fn takes_coded(&self, rule_id: &str, codes: &[String]) -> bool {
+        let codes: Vec<_> = codes.iter().map(String::as_str).chain([rule_id]).collect();
+        self.rules == ControlRules::EveryEntry || self.takes(&codes)
     }
 
     /// Returns whether the findings of a rule with these codes are evidence for the control. A

@@ -5,17 +5,15 @@
 //! [`event_detail`] in two columns.
 
 mod content;
-mod quantity;
 
+use proofline_proofs::{EntryKeys, LogEntry, command_in_words};
 use proofline_proto::v1::{self, command::Action, event::Body as EventBody};
 use prost::Message as _;
 use v1::entry_core::Body;
 
 pub use self::content::{ContentText, dropped};
-pub use self::quantity::{Quantities, QuantityTally, grouped};
-use crate::completeness::EntryKeys;
-use crate::entry::LogEntry;
-use crate::registry::command_in_words;
+use crate::model::{Currency, SECOND_NS};
+pub use crate::model::{Quantities, QuantityTally, grouped};
 
 /// Describes an entry's action, its target and any amount of money.
 #[must_use]
@@ -39,7 +37,8 @@ pub fn entry(entry: &LogEntry) -> String {
 #[must_use]
 pub fn event_summary(body: &EventBody) -> String {
     let kind_and_detail = || format!("{} {}", event_kind(body), event_detail(body));
-    let records = quantity::records(Quantities::of(body).records)
+    let records = Quantities::of(body)
+        .records_phrase()
         .map(|records| format!(", {records}"))
         .unwrap_or_default();
     match body {
@@ -52,7 +51,7 @@ pub fn event_summary(body: &EventBody) -> String {
             phrase(
                 tool.unwrap_or_else(|| verb(intent.verb())),
                 intent.resources.iter(),
-                intent.amount_minor,
+                money(intent.amount_minor, &intent.currency),
             )
         }
         EventBody::ActionOutcome(event) => {
@@ -63,13 +62,13 @@ pub fn event_summary(body: &EventBody) -> String {
             phrase(
                 format!("outcome: {}", outcome(event.status(), &event.error_type)),
                 resources,
-                event.amount_minor,
+                money(event.amount_minor, &event.currency),
             ) + &records
         }
         EventBody::DataAccess(access) => {
-            phrase(verb(access.verb()), access.resource.iter(), 0) + &records
+            phrase(verb(access.verb()), access.resource.iter(), None) + &records
         }
-        EventBody::CredentialUsed(used) => phrase(kind_and_detail(), used.target.iter(), 0),
+        EventBody::CredentialUsed(used) => phrase(kind_and_detail(), used.target.iter(), None),
         _ => kind_and_detail().trim_end().to_owned(),
     }
 }
@@ -120,7 +119,7 @@ pub fn event_detail(body: &EventBody) -> String {
         EventBody::ApprovalRequested(event) => subject(&event.requester),
         EventBody::ApprovalResolved(event) => {
             format!(
-                "{} {}",
+                "{} {} (reported, not signed)",
                 subject(&event.approver),
                 verdict_label(event.verdict())
             )
@@ -246,7 +245,11 @@ fn of_event(body: &EventBody) -> String {
                 .into_iter()
                 .find(|name| !name.is_empty())
                 .unwrap_or_default();
-            joined([what, &uris(&event.resources), &amount(event.amount_minor)])
+            joined([
+                what,
+                &uris(&event.resources),
+                &amount(event.amount_minor, &event.currency),
+            ])
         }
         EventBody::ActionOutcome(event) => {
             let touched = uris(
@@ -259,7 +262,7 @@ fn of_event(body: &EventBody) -> String {
                 "outcome:",
                 &named(event.status().as_str_name(), "OUTCOME_STATUS_"),
                 &touched,
-                &amount(event.amount_minor),
+                &amount(event.amount_minor, &event.currency),
             ])
         }
         EventBody::DataAccess(event) => joined([
@@ -283,6 +286,7 @@ fn of_event(body: &EventBody) -> String {
         EventBody::ToolDefined(event) => joined([kind, &event.server_id, &event.name]),
         EventBody::AgentSeen(event) => joined([kind, &event.description]),
         EventBody::Annotation(event) => joined([kind, &event.key, &event.value]),
+        EventBody::ApprovalResolved(_) => joined([kind, "(reported, not signed)"]),
         _ => kind.to_owned(),
     }
 }
@@ -295,12 +299,31 @@ fn uris<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> String {
         .join(", ")
 }
 
-/// Events do not say in which currency an amount is.
-fn amount(minor: u64) -> String {
-    if minor == 0 {
-        String::new()
-    } else {
-        format!("({minor} minor units)")
+/// Formats an amount of money in its currency, or in minor units if `currency` names none. Returns
+/// `None` for no money.
+#[must_use]
+pub fn money(minor: u64, currency: &str) -> Option<String> {
+    match Currency::parse(currency) {
+        _ if minor == 0 => None,
+        Some(currency) => Some(currency.format(minor)),
+        None => Some(format!("{minor} minor units")),
+    }
+}
+
+fn amount(minor: u64, currency: &str) -> String {
+    money(minor, currency).map_or_else(String::new, |money| format!("({money})"))
+}
+
+/// Formats nanoseconds with their two largest units, as in "3 h 20 min". Audit tables use it, so it
+/// changes only with their layout.
+#[must_use]
+pub fn duration(nanoseconds: u64) -> String {
+    let seconds = nanoseconds / SECOND_NS;
+    match (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60) {
+        (0, 0, 0) => format!("{seconds} s"),
+        (0, 0, minutes) => format!("{minutes} min"),
+        (0, hours, minutes) => format!("{hours} h {minutes} min"),
+        (days, hours, _) => format!("{days} d {hours} h"),
     }
 }
 
@@ -389,12 +412,11 @@ fn verb(verb: v1::ActionVerb) -> String {
     verb.label().to_ascii_lowercase().replace('_', " ")
 }
 
-/// Names the first record, how many more there are, and the money. Events do not say in which
-/// currency that is.
+/// Names the first record, how many more there are, and the money.
 fn phrase<'a>(
     what: String,
     mut resources: impl Iterator<Item = &'a v1::Resource>,
-    amount_minor: u64,
+    money: Option<String>,
 ) -> String {
     let first = resources
         .next()
@@ -404,10 +426,7 @@ fn phrase<'a>(
         .filter(|more| *more > 0)
         .map(|more| format!(" +{more}"))
         .unwrap_or_default();
-    let amount = Some(amount_minor)
-        .filter(|amount| *amount > 0)
-        .map(|amount| format!(", {amount} minor units"))
-        .unwrap_or_default();
+    let amount = money.map_or_else(String::new, |money| format!(", {money}"));
     format!("{what}{first}{more}{amount}")
 }
 

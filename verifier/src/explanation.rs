@@ -1,12 +1,10 @@
 //! One action, from the prompt to its outcome: which links of the chain are on record, and which
 //! are absent.
 
+use proofline_proofs::{EntryIndex, LogEntry};
 use proofline_proto::v1;
 use thiserror::Error;
 use v1::event::Body;
-
-use crate::coordinate::EntryIndex;
-use crate::entry::LogEntry;
 
 /// A link of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,6 +4,7 @@
 //! escaped, so that it cannot become markup, or reverse or hide the text around it.
 
 mod appendix;
+mod basis;
 mod content;
 mod findings;
 mod graph;
@@ -14,17 +15,16 @@ mod unverified;
 
 use std::collections::BTreeSet;
 
+use proofline_proofs::{
+    DisclosedPayloads, EntryKeys, EvidenceKind, HeldCheckpoint, Integrity, LogEntry, Policy,
+};
 use proofline_proto::v1::event::Body as EventBody;
 
 use crate::audit::{self, Audit};
-use crate::completeness::{EntryKeys, LineageQuery};
-use crate::consistency::HeldCheckpoint;
-use crate::coverage::Watch;
-use crate::entry::LogEntry;
-use crate::evidence::{DisclosedPayloads, Subject, verify_with_entries};
-use crate::markup::{page, safe};
-use crate::policy::Policy;
-use crate::report::{EvidenceKind, Integrity, Report, UNPROVEN};
+use crate::markup::{page, safe, sentence, whole};
+use crate::model::{RuleHistory, Watch};
+use crate::report::{Report, UNPROVEN};
+use crate::verify::{Contents, verify_with_entries};
 use findings::Findings;
 use graph::LineageGraph;
 use mapping::EntryCounts;
@@ -68,24 +68,68 @@ impl HtmlReport {
         policy: &Policy,
         held: Option<&HeldCheckpoint>,
     ) -> Report {
+        self.add(name, file, policy, held).0
+    }
+
+    /// Verifies a file, and returns what a reader would open, by relative path: the report, the
+    /// tables of an audit, and each trusted timestamp with the text that it covers. For a file that
+    /// is not verified, that is only a report which says so.
+    #[must_use]
+    pub fn unpack(
+        name: &str,
+        file: &[u8],
+        policy: &Policy,
+        held: Option<&HeldCheckpoint>,
+    ) -> (Report, Vec<(String, Vec<u8>)>) {
+        let mut page = Self::default();
+        let (report, contents) = page.add(name, file, policy, held);
+
+        let page = page.render().map(|page| ("report.html".to_owned(), page));
+        let tables = contents.audit.iter().flat_map(Audit::members);
+        let mut files: Vec<_> = page
+            .into_iter()
+            .chain(tables)
+            .map(|(name, text)| (name, text.into_bytes()))
+            .collect();
+
+        let timestamps = contents
+            .attestations
+            .into_iter()
+            .filter(|attestation| !attestation.token.is_empty());
+        for (timestamp, number) in timestamps.zip(1..) {
+            let text = timestamp.checkpoint.note_text();
+            files.push((format!("timestamps/{number:06}.txt"), text.into_bytes()));
+            files.push((format!("timestamps/{number:06}.tst"), timestamp.token));
+        }
+        (report, files)
+    }
+
+    fn add(
+        &mut self,
+        name: &str,
+        file: &[u8],
+        policy: &Policy,
+        held: Option<&HeldCheckpoint>,
+    ) -> (Report, Contents) {
         let mut content = ReportContent::default();
-        let (report, subject) =
+        let (report, contents) =
             verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
+
         let name = file_name(name);
         let payloads = DisclosedPayloads::open(file);
-        self.articles.push(match (report.integrity(), &subject) {
-            (Integrity::Verified, Some(Subject::Audit(audit))) => {
-                content.audit_article(name, &report, audit, payloads.as_ref())
-            }
-            (Integrity::Verified, Some(Subject::Query(question))) => {
-                content.article(name, &report, Some(question), payloads.as_ref())
-            }
-            (Integrity::Verified, None) => content.article(name, &report, None, payloads.as_ref()),
-            (Integrity::Undecided | Integrity::ProvenWrong, _) => {
-                unverified::article(name, &report)
-            }
-        });
-        report
+        self.articles
+            .push(match (report.integrity(), &contents.audit) {
+                (Integrity::Verified, Some(audit)) => {
+                    content.audit_article(name, &report, audit, payloads.as_ref())
+                }
+                (Integrity::Verified, None) => {
+                    content.article(name, &report, &contents, payloads.as_ref())
+                }
+                (Integrity::Undecided | Integrity::ProvenWrong, _) => {
+                    unverified::article(name, &report)
+                }
+            });
+        (report, contents)
     }
 
     /// Adds a section for a file that is not verified, such as an unreadable one.
@@ -106,7 +150,7 @@ impl HtmlReport {
         (!self.articles.is_empty()).then(|| {
             page(
                 "Evidence report",
-                &[STYLE, audit::STYLE].concat(),
+                &(STYLE.to_owned() + &audit::STYLE.concat()),
                 &self.body(),
             )
         })
@@ -170,10 +214,11 @@ impl ReportContent {
         mut self,
         name: &str,
         report: &Report,
-        question: Option<&LineageQuery>,
+        contents: &Contents,
         payloads: Option<&DisclosedPayloads<'_>>,
     ) -> String {
         self.merge_duplicates();
+        let question = contents.question.as_ref();
         let shown = self.display_options();
         let kind = report.kind.map_or("", EvidenceKind::as_str);
         let warnings: String = report
@@ -191,9 +236,10 @@ impl ReportContent {
             summary::badges(report, question, self.tally.entries == 0),
             self.summary.paragraph(report, question, shown),
             warnings,
-            self.render_tables(shown, payloads),
+            basis::section(report),
+            self.render_tables(shown, payloads, &contents.rules),
             self.lineage(),
-            self.tally.mapping(&self.findings),
+            self.tally.mapping(&self.findings, &contents.rules),
             appendix::appendix(report),
             "</article>\n".to_owned(),
         ]
@@ -217,30 +263,22 @@ impl ReportContent {
             timeline::timeline(&self.rows, self.omitted, self.display_options(), payloads)
         });
 
-        // The audit's own article already shows its caveats and what it leaves unproven.
-        let own = audit.caveats();
-        let unproven = audit.unproven();
-        let warnings = report
+        // The audit's own article shows its caveats, and what is unproven.
+        let caveats = audit.caveats();
+        let warnings: String = report
             .warnings
             .iter()
-            .filter(|warning| !own.contains(warning));
-        let warnings = warnings.chain(
-            report
-                .facts
-                .iter()
-                .filter(|fact| fact.name == UNPROVEN)
-                .map(|fact| &fact.value)
-                .filter(|reason| !unproven.contains(reason)),
-        );
-        let warnings: String = warnings
-            .map(|warning| format!("<p class=\"deny\">{}</p>", safe(warning)))
+            .filter(|warning| !caveats.contains(warning))
+            .map(|warning| format!("<p class=\"deny\">{}</p>", whole(&sentence(warning))))
             .collect();
+        let unproven = report.facts.iter().filter(|fact| fact.name == UNPROVEN);
+        let doubts: Vec<_> = unproven.map(|fact| fact.value.as_str()).collect();
 
         format!(
             "<article><p class=\"note\"><span class=\"verdict good\">Integrity: \
              verified</span>Rebuilt from the entries of {}</p>{warnings}{}{}{}</article>\n",
             safe(name),
-            audit.article(),
+            audit.article(&basis::section(report), &doubts),
             timeline.unwrap_or_default(),
             appendix::appendix(report)
         )
@@ -264,14 +302,15 @@ impl ReportContent {
         &self,
         options: DisplayOptions,
         payloads: Option<&DisclosedPayloads<'_>>,
+        rules: &RuleHistory,
     ) -> String {
         if self.rows.is_empty() {
             return String::new();
         }
         [
-            self.findings.denials(options),
+            self.findings.denials(options, rules),
             timeline::timeline(&self.rows, self.omitted, options, payloads),
-            self.findings.by_rule(),
+            self.findings.by_rule(rules),
         ]
         .concat()
     }

@@ -1,9 +1,10 @@
 //! JSON reports: schema `proofline.verify/v1`, described in docs/reference/formats.md. Every 64-bit
 //! number is a string.
 
+use proofline_proofs::{Check, Completeness, EvidenceKind, Integrity, NotProven, Outcome};
 use serde_json::{Value, json};
 
-use crate::report::{Check, Completeness, EvidenceKind, Fact, Integrity, NotProven, Outcome};
+use crate::report::Fact;
 use crate::reports::{FileReport, FileReports};
 
 /// Name and version of the document.

@@ -22,6 +22,11 @@ pub(crate) fn safe(text: &str) -> String {
     markup(&terminal::escape(&shown)) + &more
 }
 
+/// Like [`safe`], for text of a bounded length that must be read to its end.
+pub(crate) fn whole(text: &str) -> String {
+    markup(&terminal::escape(text))
+}
+
 /// Wraps a report in a page that allows nothing but its own style.
 pub(crate) fn page(title: &str, style: &str, body: &str) -> String {
     let (title, style_hash) = (safe(title), STANDARD.encode(Sha256::digest(style)));
@@ -68,4 +73,14 @@ fn markup(text: &str) -> String {
 /// Formats a count with its noun: "1 finding", "2 findings".
 pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
+}
+
+pub(crate) fn capitalised(text: &str) -> String {
+    let mut characters = text.chars();
+    let first = characters.next().map(|first| first.to_ascii_uppercase());
+    first.into_iter().chain(characters).collect()
+}
+
+pub(crate) fn sentence(text: &str) -> String {
+    capitalised(text) + "."
 }

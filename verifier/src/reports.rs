@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use crate::report::{Integrity, Report};
+use proofline_proofs::Integrity;
+
+use crate::report::Report;
 use crate::terminal::escape;
 
 /// The report on one file.

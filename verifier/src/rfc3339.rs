@@ -38,14 +38,15 @@ pub(crate) fn day_in_words(unix_ns: u64) -> String {
     format!("{day} {} {year}", month_name(month))
 }
 
+/// Names a day where the year is known, as in "14 Nov".
+pub(crate) fn day_and_month(unix_ns: u64) -> String {
+    let (month, day) = month_and_day(unix_ns);
+    format!("{day} {}", month_name(month).get(..3).unwrap_or_default())
+}
+
 /// Names a time in nanoseconds where the year is known, as in "14 Nov 22:13:20".
 pub(crate) fn day_and_time(unix_ns: u64) -> String {
-    let (month, day) = month_and_day(unix_ns);
-    format!(
-        "{day} {} {}",
-        month_name(month).get(..3).unwrap_or_default(),
-        time_of_day(unix_ns)
-    )
+    format!("{} {}", day_and_month(unix_ns), time_of_day(unix_ns))
 }
 
 /// Returns the month and the day of a time in nanoseconds, both counted from 1.

@@ -186,5 +186,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
     output
 }
 
+/// Serves `proofline console` until it is dropped, without catching signals.
+pub(crate) async fn serve_console(Arguments { global, command }: Arguments) -> Result<()> {
+    let Command::Console(arguments) = command else {
+        anyhow::bail!("the command is not `console`");
+    };
+    console::serve(arguments, || crate::connection::open(&global)).await
+}
+
 #[cfg(test)]
 mod tests;

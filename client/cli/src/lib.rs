@@ -62,6 +62,14 @@ pub fn capture(line: &[&str]) -> CapturedOutput {
     })
 }
 
+/// Serves the console of a command line until it is dropped, for tests.
+///
+/// # Errors
+/// If the line is invalid, or the console cannot serve.
+pub async fn serve_console(line: &[String]) -> anyhow::Result<()> {
+    command::serve_console(Arguments::from_line(Arguments::command(), line)?).await
+}
+
 fn run_and_report(arguments: Arguments) -> Exit {
     let format = arguments.global.output;
     match run(arguments) {

@@ -167,4 +167,5 @@ export const INTENT = {
   6: field("Records", "number"),
   7: choice("Destination", "Internal", "External"),
   8: field("Amount, in minor units", "number"),
+  9: field("Currency"),
 };

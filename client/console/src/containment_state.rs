@@ -243,7 +243,7 @@ impl Loadable<ContainmentIndex> {
 
         html! {
             (html::table(
-                &["Session", "Actor", "Last event", "Status (unverified)"],
+                &["Session", "Actor", "Last event", "Reported status"],
                 lineage.none(none),
                 rows,
             ))
@@ -264,7 +264,8 @@ pub(crate) fn continuing(at: &RequestContext, verb: &str, sessions: &[&str]) -> 
                 Tone::Bad,
                 html! {
                     strong { "These sessions " (verb) ". " }
-                    "Only the agent itself reported that they use the credential, which stops a session from apply version 3 on."
+                    "Only the agent itself reported that they use the credential, which stops a \
+                     session from apply version 3 on."
                 },
             ))
             ul {

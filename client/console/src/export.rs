@@ -46,9 +46,19 @@ pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
             .await?;
         (format!("{index}.tlog-proof"), status)
     } else if at.query.get("audit").is_some() {
-        let name = format!("{}-{}.audit.zip", at.tenant, at.query.text("period").trim());
+        let choices = audit_choices(at)?;
+        let extension = if choices.is_report {
+            "report.html"
+        } else {
+            "audit.zip"
+        };
+        let name = format!(
+            "{}-{}.{extension}",
+            at.tenant,
+            at.query.text("period").trim()
+        );
         let status = operations
-            .export_audit(connection, audit_choices(at)?, path.clone())
+            .export_audit(connection, choices, path.clone())
             .await?;
         (name, status)
     } else {
@@ -93,6 +103,7 @@ fn audit_choices(at: &RequestContext) -> Result<AuditChoices> {
         frameworks: at.query.all("framework"),
         sample: size.map(|size| (size, at.query.text("seed").to_owned())),
         purpose: at.query.text("purpose").to_owned(),
+        is_report: at.query.get("report").is_some(),
     })
 }
 

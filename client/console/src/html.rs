@@ -213,12 +213,33 @@ pub(crate) fn panel(title: &str, basis: Markup, body: Markup) -> Markup {
 
 /// A table, or the message if it has no rows.
 pub(crate) fn table(headings: &[&str], none: &str, rows: Markup) -> Markup {
+    brief_table(headings, &[], none, rows)
+}
+
+/// Like [`table`], but a phone leaves out some columns, so that those which decide need no
+/// scrolling.
+pub(crate) fn brief_table(
+    headings: &[&str],
+    left_out: &[&str],
+    none: &str,
+    rows: Markup,
+) -> Markup {
     if rows.0.is_empty() {
         return empty(none);
     }
 
+    let mut classes = Vec::from_iter((headings.len() > 3).then(|| "wide".to_owned()));
+    classes.extend((!left_out.is_empty()).then(|| "brief".to_owned()));
+    for (heading, column) in headings.iter().zip(1..) {
+        classes.extend(
+            left_out
+                .contains(heading)
+                .then(|| format!("without-{column}")),
+        );
+    }
+
     html! {
-        table.wide[headings.len() > 3] {
+        table class=(classes.join(" ")) {
             thead {
                 tr {
                     @for heading in headings {
@@ -312,6 +333,15 @@ impl RequestContext {
 
     /// The verdict on an event, and the rules that matched.
     pub(crate) fn verdict(&self, entry: &LogEntry) -> Markup {
+        self.verdict_with(entry, |_| true)
+    }
+
+    /// Like [`Self::verdict`], with only some of the findings.
+    pub(crate) fn verdict_with(
+        &self,
+        entry: &LogEntry,
+        is_shown: fn(&&v1::Finding) -> bool,
+    ) -> Markup {
         let Some(decision) = &entry.decision else {
             return html! {};
         };
@@ -324,7 +354,7 @@ impl RequestContext {
                 Verdict::RequireApproval => (badge(Tone::Open, "approval required")),
                 Verdict::StepUp => (badge(Tone::Open, "sign-in required")),
             }
-            @for finding in &decision.findings {
+            @for finding in decision.findings.iter().filter(is_shown) {
                 " "
                 small { (self.name(Dimension::Rule, &finding.rule_id)) }
             }
@@ -464,11 +494,10 @@ pub(crate) fn basis(basis: &Basis) -> Markup {
             node: endpoint,
             size,
         } => html! {
-            "Unverified (" (node(endpoint))
+            "From " (node(endpoint))
             @if let Some(size) = size {
                 ", entry " (size.saturating_sub(1))
             }
-            ")"
         },
     }
 }

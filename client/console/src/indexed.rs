@@ -73,7 +73,7 @@ impl<T> IndexPart<T> {
         html! {
             @if let Self::Ready(result) = self {
                 span.basis {
-                    "Unverified (index, entry " (result.coverage.size.saturating_sub(1)) ")"
+                    "From the index, entry " (result.coverage.size.saturating_sub(1))
                 }
             }
         }

@@ -327,6 +327,7 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
                     @if let Some(signed) = signed {
                         " " (html::ago(signed))
                     }
+                    span { "Parts without a green badge are unverified." }
                 }
                 Some(Err(_)) => (badge(Tone::Bad, "No verified checkpoint")),
                 None => {}
@@ -353,9 +354,8 @@ fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
                 }
             }
             p.muted {
-                "Green means that this console verified a proof against its trust policy. \
-                 \"Unverified\" means that it comes from one node or from this console's index, \
-                 without a proof. "
+                "Green means that this console verified a proof against its trust policy. What \
+                 comes from one node, or from this console's index, has no proof. "
                 "Times are in UTC. Your queries are recorded in the log."
             }
         }

@@ -45,10 +45,7 @@ mod view;
 use std::{net::Ipv4Addr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
-use tokio::{
-    net::TcpListener,
-    signal::unix::{SignalKind, signal},
-};
+use tokio::net::TcpListener;
 
 use self::{
     auth::{AuthGate, Entrance, LaunchGate, SignInGate},
@@ -77,8 +74,8 @@ pub fn open_running(launch: &LaunchOptions, profile: Option<&Path>) -> Result<bo
         .is_some())
 }
 
-/// Serves the console until SIGINT or SIGTERM. The runtime's workers run [`Operations`], and need
-/// the stack for that.
+/// Serves the console until it fails, or is dropped. The runtime's workers run [`Operations`], and
+/// need the stack for that.
 pub async fn serve(
     LaunchOptions {
         directory,
@@ -165,8 +162,6 @@ pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Resu
 }
 
 async fn run(gate: &AuthGate, serving: impl Future<Output = Result<()>>) -> Result<()> {
-    let mut interrupted = signal(SignalKind::interrupt())?;
-    let mut terminated = signal(SignalKind::terminate())?;
     let sweeping = async {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
@@ -176,8 +171,6 @@ async fn run(gate: &AuthGate, serving: impl Future<Output = Result<()>>) -> Resu
 
     tokio::select! {
         served = serving => served,
-        _ = interrupted.recv() => Ok(()),
-        _ = terminated.recv() => Ok(()),
         () = sweeping => Ok(()),
     }
 }

@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use proofline_proto::v1::{self, Dimension, Verdict, command::Action, event::Body};
-use proofline_verifier::{EntryKeys, LogEntry};
+use proofline_verifier::{
+    EntryKeys, LogEntry,
+    model::{ActivityClass, ApprovalAnswer, call},
+};
 use proofline_views::{
-    action::is_action,
     clock::HOUR_NS,
     entry::{command_of, happened, operator_decision},
 };
@@ -294,26 +296,21 @@ impl TenantBatch {
         actor: Actor,
         zero: Counts,
     ) -> Counts {
-        let verdict = if is_action(entry) {
-            entry.decision.as_ref().map(v1::Decision::verdict)
-        } else {
-            None
-        };
+        let class = call::class(entry);
         let mut counts = Counts {
-            actions: verdict.is_some().into(),
-            denied: (verdict == Some(Verdict::Deny)).into(),
-            held: matches!(verdict, Some(Verdict::RequireApproval | Verdict::StepUp)).into(),
+            actions: class.is_some().into(),
+            denied: (class == Some(ActivityClass::Denied)).into(),
+            held: (class == Some(ActivityClass::Held)).into(),
             incidents: matches!(command, Some(Action::OpenIncident(_))).into(),
             ..zero
         };
 
         let hour = zero.last_unix_ns / HOUR_NS;
         let action = counts;
-        for finding in entry
-            .decision
-            .iter()
-            .flat_map(|decision| &decision.findings)
-        {
+        // A repeated report copies the findings of the first. It has its own only if it was still
+        // in time to block the call.
+        let is_copy = entry.same_call_as().is_some() && !call::was_blocked(entry);
+        for finding in call::findings(entry).filter(|_| !is_copy) {
             let found = Counts {
                 findings: 1,
                 severity: finding.severity(),
@@ -367,18 +364,13 @@ impl SessionChange {
 }
 
 fn answer(command: &Action) -> Option<(u64, Answer)> {
-    match command {
-        Action::ResolveApproval(command) => Some((
-            command.intent_index,
-            if command.verdict() == Verdict::Allow {
-                Answer::Approved
-            } else {
-                Answer::Denied
-            },
-        )),
-        Action::WithdrawApproval(command) => Some((command.intent_index, Answer::Withdrawn)),
-        _ => None,
-    }
+    let (intent_index, answer) = ApprovalAnswer::of(command)?;
+    let answer = match answer {
+        ApprovalAnswer::Approved => Answer::Approved,
+        ApprovalAnswer::Refused => Answer::Denied,
+        ApprovalAnswer::Withdrawn => Answer::Withdrawn,
+    };
+    Some((intent_index, answer))
 }
 
 /// Returns the id of an event's purpose or workflow. A purpose that is only declared in words is

@@ -36,7 +36,8 @@ CREATE TABLE requests (
   tenant INTEGER, intent_index INTEGER, committed_ns INTEGER NOT NULL, session INTEGER, agent INTEGER, person INTEGER, tool INTEGER,
   PRIMARY KEY (tenant, intent_index)
 ) WITHOUT ROWID;
+-- The last answer to each request.
 CREATE TABLE answers (
   tenant INTEGER, entry_index INTEGER, intent_index INTEGER NOT NULL, committed_ns INTEGER NOT NULL, answer INTEGER NOT NULL,
-  operator INTEGER, PRIMARY KEY (tenant, entry_index)
+  operator INTEGER, PRIMARY KEY (tenant, entry_index), UNIQUE (tenant, intent_index)
 ) WITHOUT ROWID;

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A file of another version is rebuilt.
-const SCHEMA_VERSION: u32 = 1;
+const SCHEMA_VERSION: u32 = 2;
 const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA cache_size = -98304;
     PRAGMA wal_autocheckpoint = 16384; PRAGMA journal_size_limit = 134217728; PRAGMA temp_store = MEMORY;";
 
@@ -451,7 +451,7 @@ impl<'a> TenantWriter<'a> {
                 self.id(answer.operator)
             ];
             self.database
-                .prepare_cached("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)")?
+                .prepare_cached("INSERT OR REPLACE INTO answers VALUES (?, ?, ?, ?, ?, ?)")?
                 .execute(row)?;
         }
         Ok(())

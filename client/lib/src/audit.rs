@@ -1,5 +1,6 @@
 //! Reading a ledger with proofs: entries, lineage, reviews, evidence files, archives and backups.
 
+mod attestations;
 pub(crate) mod audit_export;
 pub(crate) mod backup;
 pub(crate) mod checkpoint_store;
@@ -14,6 +15,7 @@ pub(crate) mod node_policy;
 pub(crate) mod proof_export;
 pub(crate) mod review;
 pub(crate) mod successor_policy;
+mod tenant_record;
 pub(crate) mod tile;
 pub(crate) mod tile_archive;
 mod verified_append;

@@ -2,8 +2,10 @@
 
 use anyhow::Result;
 use proofline_client::Link;
-use proofline_proto::v1::{self, Verdict, event::Body};
-use proofline_verifier::LogEntry;
+use proofline_proto::v1::{self, event::Body};
+pub(crate) use proofline_verifier::model::call::has_run;
+pub use proofline_verifier::model::call::{event_body, is_blocked};
+use proofline_verifier::{LogEntry, model::call::was_blocked};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -38,10 +40,10 @@ pub enum Reach {
 impl Action<'_> {
     pub fn reach(&self) -> Reach {
         let report = self.outcome.as_ref().map(|outcome| outcome.report);
-        let was_blocked = is_blocked(self.entry)
+        let is_stopped = was_blocked(self.entry)
             || report.is_some_and(|report| report.status() == v1::OutcomeStatus::Denied);
 
-        match (was_blocked, report.is_some_and(has_run)) {
+        match (is_stopped, report.is_some_and(has_run)) {
             (false, _) => Reach::Reached,
             (true, false) => Reach::Blocked,
             (true, true) => Reach::RanDespiteBlock,
@@ -50,7 +52,7 @@ impl Action<'_> {
 
     /// Returns whether the agent reported that the action ran although the ledger did not allow it.
     pub fn ran_despite_block(&self) -> bool {
-        is_blocked(self.entry)
+        was_blocked(self.entry)
             && self
                 .outcome
                 .as_ref()
@@ -64,17 +66,6 @@ impl Action<'_> {
             && !is_blocked(self.entry)
             && !is_history(self.entry)
     }
-}
-
-/// Returns whether an outcome shows that its action ran: it succeeded, or its program gave an exit
-/// code.
-pub(crate) fn has_run(outcome: &v1::ActionOutcome) -> bool {
-    outcome.status() == v1::OutcomeStatus::Succeeded
-        || outcome.error_type.starts_with(proofline_ledger::EXIT_CODE)
-}
-
-pub fn event_body(entry: &LogEntry) -> Option<&Body> {
-    entry.event.as_ref()?.body.as_ref()
 }
 
 /// Returns whether an entry is the first report of something that an agent did or attempted.
@@ -91,13 +82,6 @@ pub fn is_action(entry: &LogEntry) -> bool {
         )
     );
     acts && entry.same_call_as().is_none()
-}
-
-/// Returns whether the ledger judged an entry, and did not allow it.
-pub fn is_blocked(entry: &LogEntry) -> bool {
-    entry.decision.as_ref().is_some_and(|decision| {
-        !matches!(decision.verdict(), Verdict::Allow | Verdict::Unspecified)
-    })
 }
 
 /// Returns whether an entry is an event that was reported as history. It has findings, and no

@@ -5,16 +5,13 @@ mod call;
 mod scope;
 mod targets;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use proofline_client::{Link, SessionName};
-use proofline_ledger::limits::APPROVAL_WAITS_NS;
 use proofline_proto::v1::{self, Verdict, command::Action};
 use proofline_verifier::LogEntry;
+pub use proofline_verifier::model::{ApprovalState, StaleReason};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -66,35 +63,6 @@ deref_to_message!(Approval, request, v1::Approval);
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ApprovalList {
     pub approvals: Vec<Approval>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ApprovalState {
-    Pending,
-    /// It was never answered, and nothing waits for it.
-    Stale(StaleReason),
-    /// It was granted or denied, and that answer is unused.
-    Resolved {
-        verdict: Verdict,
-        expires_unix_ns: u64,
-    },
-    Withdrawn {
-        by_index: u64,
-    },
-    Used {
-        by_index: u64,
-    },
-}
-
-/// Why nothing waits for an unanswered request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StaleReason {
-    /// The event happened long before the ledger recorded it.
-    Imported,
-    /// It got no answer within a day.
-    Expired,
-    /// The action, its run or its session ended with this entry.
-    Finished(u64),
 }
 
 /// Lists a tenant's requests, without reading their arguments. The active ones are those without an
@@ -245,6 +213,28 @@ impl Approval {
         ApprovalState::at(self, now_ns())
     }
 
+    /// Describes the state now.
+    pub fn state_in_words(&self) -> String {
+        match self.state() {
+            ApprovalState::Pending => "waits".to_owned(),
+            ApprovalState::Stale(StaleReason::Imported) => "imported".to_owned(),
+            ApprovalState::Stale(StaleReason::Expired) => "expired".to_owned(),
+            ApprovalState::Stale(StaleReason::Finished(index)) => format!("over by entry {index}"),
+            ApprovalState::Resolved {
+                verdict,
+                expires_unix_ns,
+            } => {
+                format!(
+                    "{} until {}",
+                    describe::verdict(verdict),
+                    describe::time(expires_unix_ns)
+                )
+            }
+            ApprovalState::Withdrawn { by_index } => format!("withdrawn by entry {by_index}"),
+            ApprovalState::Used { by_index } => format!("used by entry {by_index}"),
+        }
+    }
+
     /// Says who answered the request and who withdrew the answer, when, and why.
     pub fn answers(&self) -> Vec<String> {
         let resolved = if self.verdict() == Verdict::Allow {
@@ -268,64 +258,6 @@ impl Approval {
 
     pub fn is_pending(&self) -> bool {
         self.state() == ApprovalState::Pending
-    }
-}
-
-impl ApprovalState {
-    fn at(request: &v1::Approval, now_ns: u64) -> Self {
-        // Nodes of earlier releases do not report when the event happened.
-        let is_imported = request.observed_unix_ns != 0
-            && request
-                .asked_unix_ns
-                .saturating_sub(request.observed_unix_ns)
-                > APPROVAL_WAITS_NS;
-
-        match request.verdict() {
-            Verdict::Unspecified if is_imported => Self::Stale(StaleReason::Imported),
-            Verdict::Unspecified if request.over_by_index != 0 => {
-                Self::Stale(StaleReason::Finished(request.over_by_index))
-            }
-            Verdict::Unspecified
-                if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS =>
-            {
-                Self::Stale(StaleReason::Expired)
-            }
-            Verdict::Unspecified => Self::Pending,
-            _ if request.withdrawn_index != 0 => Self::Withdrawn {
-                by_index: request.withdrawn_index,
-            },
-            _ if request.used_by_index != 0 => Self::Used {
-                by_index: request.used_by_index,
-            },
-            verdict => Self::Resolved {
-                verdict,
-                expires_unix_ns: request.expires_unix_ns,
-            },
-        }
-    }
-}
-
-impl fmt::Display for ApprovalState {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Pending => out.write_str("waits"),
-            Self::Stale(StaleReason::Imported) => out.write_str("imported"),
-            Self::Stale(StaleReason::Expired) => out.write_str("expired"),
-            Self::Stale(StaleReason::Finished(index)) => write!(out, "over by entry {index}"),
-            Self::Resolved {
-                verdict,
-                expires_unix_ns,
-            } => {
-                write!(
-                    out,
-                    "{} until {}",
-                    describe::verdict(*verdict),
-                    describe::time(*expires_unix_ns)
-                )
-            }
-            Self::Withdrawn { by_index } => write!(out, "withdrawn by entry {by_index}"),
-            Self::Used { by_index } => write!(out, "used by entry {by_index}"),
-        }
     }
 }
 
@@ -390,89 +322,6 @@ impl PendingApprovals {
             refetched
                 .into_iter()
                 .map(|approval| (approval.intent_index, approval)),
-        );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: u64 = 2 * APPROVAL_WAITS_NS;
-
-    fn request(observed_unix_ns: u64, over_by_index: u64) -> v1::Approval {
-        v1::Approval {
-            asked_unix_ns: NOW,
-            observed_unix_ns,
-            over_by_index,
-            ..Default::default()
-        }
-    }
-
-    #[test]
-    fn unanswered_request_is_pending_until_stale() {
-        let earlier_release = 0;
-        for (request, now, expected) in [
-            (request(NOW, 0), NOW, ApprovalState::Pending),
-            (request(earlier_release, 0), NOW, ApprovalState::Pending),
-            (
-                request(1, 0),
-                NOW,
-                ApprovalState::Stale(StaleReason::Imported),
-            ),
-            (
-                request(1, 7),
-                NOW,
-                ApprovalState::Stale(StaleReason::Imported),
-            ),
-            (
-                request(NOW, 7),
-                NOW,
-                ApprovalState::Stale(StaleReason::Finished(7)),
-            ),
-            (
-                request(NOW, 0),
-                NOW + APPROVAL_WAITS_NS + 1,
-                ApprovalState::Stale(StaleReason::Expired),
-            ),
-        ] {
-            assert_eq!(ApprovalState::at(&request, now), expected, "{request:?}");
-        }
-    }
-
-    #[test]
-    fn answered_request_is_never_stale() {
-        let granted = v1::Approval {
-            verdict: Verdict::Allow.into(),
-            expires_unix_ns: 5,
-            ..request(1, 0)
-        };
-        assert_eq!(
-            ApprovalState::at(&granted, NOW),
-            ApprovalState::Resolved {
-                verdict: Verdict::Allow,
-                expires_unix_ns: 5
-            }
-        );
-        assert_eq!(
-            ApprovalState::at(
-                &v1::Approval {
-                    used_by_index: 8,
-                    ..granted.clone()
-                },
-                NOW
-            ),
-            ApprovalState::Used { by_index: 8 }
-        );
-        assert_eq!(
-            ApprovalState::at(
-                &v1::Approval {
-                    withdrawn_index: 9,
-                    ..granted
-                },
-                NOW
-            ),
-            ApprovalState::Withdrawn { by_index: 9 }
         );
     }
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use proofline_client::Link;
 use proofline_proto::v1::{self, Dimension, IncidentStage, LineageDirection, command::Action};
-use proofline_verifier::LogEntry;
+use proofline_verifier::{LogEntry, model};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::{
     basis::WithBasis,
+    clock::now_ns,
     connection::{Connection, Listing},
     containment::{self, Containment},
     entry::command_of,
@@ -34,9 +35,15 @@ pub const STAGES: [(&str, IncidentStage); 8] = [
 
 /// An incident with the stages that it has reached.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
-pub struct Incident(Proto<v1::IncidentSummary>);
+pub struct Incident {
+    #[serde(flatten)]
+    summary: Proto<v1::IncidentSummary>,
+    /// The stages that it reached after their deadlines, or that are overdue, by their names on the
+    /// command line.
+    pub missed_deadlines: Vec<&'static str>,
+}
 
-deref_to_message!(Incident, 0, v1::IncidentSummary);
+deref_to_message!(Incident, summary, v1::IncidentSummary);
 
 /// The incidents of a tenant.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -73,7 +80,7 @@ pub async fn list(
         .all_pages(call, |page| (page.incidents, page.next_after))
         .await?;
     Ok(connection.reported(IncidentList {
-        incidents: summaries.into_iter().map(Proto).map(Incident).collect(),
+        incidents: summaries.into_iter().map(Incident::new).collect(),
     }))
 }
 
@@ -139,6 +146,15 @@ pub fn is_changed_by(entry: &LogEntry) -> bool {
 }
 
 impl Incident {
+    fn new(summary: v1::IncidentSummary) -> Self {
+        let stages = model::stages(&summary, now_ns()).zip(STAGES);
+        let missed = stages.filter_map(|(status, (name, _))| status.late_ns.map(|_| name));
+        Self {
+            missed_deadlines: missed.collect(),
+            summary: Proto(summary),
+        }
+    }
+
     /// Returns `None` for an id that a containment names, but that no command has opened yet.
     pub fn opened(&self) -> Option<&v1::IncidentStep> {
         self.steps.first()

@@ -243,6 +243,8 @@ pub struct BlastRadius {
     pub records: Decimal,
     /// The money that outcomes report as paid, in minor units.
     pub amount_minor: Decimal,
+    /// The currency of that money. Null if the outcomes name none, or several.
+    pub currency: Option<String>,
     pub summary: QueryResult,
 }
 
@@ -381,6 +383,7 @@ impl BlastRadiusBuilder {
             blocked,
             records: total.records.into(),
             amount_minor: total.amount_minor.into(),
+            currency: total.currency.map(|currency| currency.to_string()),
             summary,
         }
     }

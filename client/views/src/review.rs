@@ -2,6 +2,7 @@
 
 mod access;
 mod coverage;
+mod grants;
 mod purpose;
 mod unexplained;
 
@@ -18,6 +19,7 @@ use serde::Serialize;
 pub use self::{
     access::{AccessReport, AuthorityReport, CredentialReport, UsageReport, access, authority},
     coverage::{CollectorReport, CoverageReport, collector_gaps, coverage},
+    grants::{TenantGrants, WITHOUT_HISTORY},
     purpose::{PurposeProposal, StoppedCall, propose as propose_purpose},
     unexplained::{
         ActorKind, INTENT_WINDOW_S, TenantCollectors, UnexplainedAccess, UnexplainedAccesses,

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use proofline_client::Link;
 use proofline_ledger::{BundleFile, Mode, Rule, RuleProblem, RuleSet, unpack_bundle};
 use proofline_proto::v1::{self, Dimension};
-use proofline_verifier::{LogEntry, escape, rule_description};
+use proofline_verifier::{LogEntry, built_in_description, escape, rule_description};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -245,7 +245,7 @@ pub struct RuleDescriptions(BTreeMap<String, String>);
 
 impl RuleDescriptions {
     /// Fetches the active rules. If the caller may not read them, or the request times out, only
-    /// the shipped rules have descriptions.
+    /// the built-in findings have descriptions.
     pub async fn in_force(connection: &Connection) -> Self {
         let set = activated(None, &connection.with_short_timeout())
             .await
@@ -265,11 +265,10 @@ impl RuleDescriptions {
 
     /// Returns what a finding means, or the empty string.
     pub fn of(&self, rule_id: &str) -> &str {
-        // A rule without a description may have the id of a shipped rule, and mean something else.
         self.0
             .get(rule_id)
             .map(String::as_str)
-            .or_else(|| rule_description(rule_id))
+            .or_else(|| built_in_description(rule_id))
             .unwrap_or_default()
     }
 }

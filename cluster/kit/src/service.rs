@@ -71,6 +71,7 @@ impl Drop for Service {
 fn runtime() -> Runtime {
     Builder::new_multi_thread()
         .worker_threads(WORKER_THREADS)
+        .thread_stack_size(STACK_BYTES)
         .enable_all()
         .on_thread_start(clock::inheritance())
         .build()

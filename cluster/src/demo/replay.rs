@@ -299,6 +299,7 @@ impl Session<'_> {
             arguments: &action.arguments,
         };
         let meaning = classifier.intend(&tool_call);
+        let currency = meaning.intent.currency.clone();
         let intent = self.report(
             call.started_ns,
             Body::ActionIntent(meaning.intent),
@@ -323,6 +324,7 @@ impl Session<'_> {
             records: effects.records,
             accesses: effects.accesses,
             amount_minor: effects.amount_minor,
+            currency,
             duration_ms: call.duration_ms,
             ..Default::default()
         };

@@ -17,6 +17,7 @@ use crate::crypto::hash::Hash;
 use crate::events::facts::Observation;
 use crate::events::loss_reports;
 use crate::ids::EntryIndex;
+use crate::index::entry_kinds::{RAN_DESPITE_BLOCK, is_ran_despite_block};
 use crate::limits::{APPROVAL_WAITS_NS, FACTS_KEPT_BYTES_MAX, FINDINGS_MAX, OBSERVED_GAP_MAX_NS};
 use crate::model::event::age_ns;
 use crate::model::target;
@@ -153,6 +154,10 @@ impl DecisionBuilder<'_> {
             self.findings
                 .push(built_in("built-in/observed-time-gap", v1::Severity::Info));
         }
+        if observed.ran_despite_block && Feature::RanDespiteBlock.is_in(ledger.log.version) {
+            self.findings
+                .push(built_in(RAN_DESPITE_BLOCK, v1::Severity::High));
+        }
         if loss_reports::of(self.event).is_some() {
             self.findings
                 .push(built_in(loss_reports::RULE, v1::Severity::High));
@@ -177,13 +182,13 @@ impl DecisionBuilder<'_> {
         self.findings.extend(repeated);
     }
 
-    /// Sorts the findings by rule. If they exceed the limit per entry, keeps those with a
-    /// containment first, and then the most severe.
+    /// Sorts the findings by rule. If they exceed the limit per entry, keeps those that an
+    /// audit lists first, and then the most severe.
     fn bound_findings(&mut self) {
         if self.findings.len() > FINDINGS_MAX {
             self.findings.sort_by_key(|finding| {
                 (
-                    std::cmp::Reverse(finding.containment_id != 0),
+                    std::cmp::Reverse(finding.containment_id != 0 || is_ran_despite_block(finding)),
                     std::cmp::Reverse(finding.severity),
                 )
             });

@@ -94,6 +94,8 @@ pub(crate) struct Observation<'a> {
     ends_turn: bool,
     /// For an outcome, the intent that it takes off the list of unresolved ones.
     resolves: Option<EntryIndex>,
+    /// Whether it is an outcome which shows that a denied or held call ran.
+    pub(crate) ran_despite_block: bool,
     /// For a duplicate report of a call, the first report.
     pub(crate) first: Option<FirstReport>,
     now: UnixNanos,
@@ -124,6 +126,7 @@ pub(crate) fn observe<'a, S: Store>(
     let intent = intents::of_outcome(ledger, writes, event, &tenant)?;
     let first = calls::first_report(ledger, writes, event, &tenant, intent.as_ref())?;
     let act = summarize(event, intent.as_ref(), first.as_ref(), version);
+    let has_run = matches!(&event.body, Some(v1::event::Body::ActionOutcome(outcome)) if calls::has_run(outcome));
 
     // 2. The event itself.
     let mut facts = recycled_facts(ledger);
@@ -203,6 +206,7 @@ pub(crate) fn observe<'a, S: Store>(
         scope,
         has_failed: act.has_failed() && !act.is_duplicate,
         ends_turn: act.ends_turn,
+        ran_despite_block: has_run && intent.as_ref().is_some_and(|intent| intent.was_blocked),
         resolves: intent.map(|intent| intent.resolves()),
         first,
         now,

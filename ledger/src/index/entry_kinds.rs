@@ -11,13 +11,16 @@ use v1::event::Body as EventBody;
 use v1::{EntryKind, FindingKind, Verdict};
 
 use crate::model::erasure_scope::UPGRADE_KEY;
-use crate::model::event::is_identifier;
+use crate::model::event::{is_identifier, is_unasked};
 use crate::storage::key;
 use crate::storage::row::{self, ErasureRow, HeadRow};
 use crate::storage::store::{Store, StoreFault, Table};
 
 /// The tenant of entries that apply to all tenants.
 pub(crate) const ALL_TENANTS: &str = "*";
+
+/// The built-in finding on an outcome which shows that a denied or held call ran.
+pub(crate) const RAN_DESPITE_BLOCK: &str = "built-in/ran-despite-block";
 
 /// A set of kinds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -96,6 +99,14 @@ pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> Kind
             by_rules().any(|finding| finding.containment_id != 0),
         )
         .with(EntryKind::Gap, is_gap)
+        .with(
+            EntryKind::RanDespiteBlock,
+            decision.findings.iter().any(is_ran_despite_block),
+        )
+}
+
+pub(crate) fn is_ran_despite_block(finding: &v1::Finding) -> bool {
+    finding.kind() == FindingKind::BuiltIn && finding.rule_id == RAN_DESPITE_BLOCK
 }
 
 /// Replaces `value` with the activity of an event: verdict, agent, purpose and tool, each on a
@@ -107,18 +118,13 @@ pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: 
         .map_or("", |agent| &agent.agent_id);
     let (class, purpose, tool) = match &event.body {
         Some(EventBody::ActionIntent(intent)) if decision.same_call_as == 0 => {
-            let is_unasked = event.history
-                || event
-                    .correlation
-                    .as_ref()
-                    .is_some_and(|correlation| correlation.protocol == "otlp");
             let purpose = if decision.purpose_id.is_empty() {
                 attribution.map_or("", |attribution| &attribution.purpose_id)
             } else {
                 &decision.purpose_id
             };
             (
-                if is_unasked {
+                if is_unasked(event) {
                     "UNASKED"
                 } else {
                     decision.verdict().label()
@@ -154,6 +160,9 @@ pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)>
                 .tenant_id,
             EntryKind::Read,
         ),
+        Body::AccessRecorded(access) if access.kind() == v1::AccessKind::Attestation => {
+            (ALL_TENANTS.to_owned(), EntryKind::Attestation)
+        }
         Body::Event(_)
         | Body::Rejection(_)
         | Body::Genesis(_)

@@ -95,8 +95,10 @@ pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), Question
 /// Says what is wrong with a query for a tenant's record; `None` if it is valid.
 #[must_use]
 pub fn tenant_query_problem(query: &v1::TenantQuery) -> Option<&'static str> {
+    // Queries are recorded, and a node of an earlier release would refuse a later kind.
     let is_kind = |kind: &i32| {
-        v1::EntryKind::try_from(*kind).is_ok_and(|kind| kind != v1::EntryKind::Unspecified)
+        let asked = i32::from(v1::EntryKind::Unspecified) + 1..=i32::from(v1::EntryKind::Read);
+        asked.contains(kind)
     };
     let is_backwards = |from: u64, to: u64| to != 0 && to < from;
 

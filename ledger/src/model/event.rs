@@ -171,7 +171,7 @@ type Check = fn(&v1::Event) -> bool;
 
 /// The checks in order, each with its field and requirement. Field names are recorded in entries,
 /// so changing a name or the order needs a new apply version.
-const PARTS: [(&str, Check); 19] = [
+const PARTS: [(&str, Check); 20] = [
     ("event_id: 16 bytes", |event| event.event_id.len() == 16),
     ("tenant_id: an id", |event| is_identifier(&event.tenant_id)),
     ("vantage: one of the contract's", |event| {
@@ -250,6 +250,10 @@ const PARTS: [(&str, Check); 19] = [
         !event.history || event.observed_unix_ns != 0
     }),
     (LOSS_REPORT, is_well_formed_loss_report),
+    (
+        "currency: three capital letters, or none",
+        has_valid_currency,
+    ),
 ];
 
 /// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id
@@ -261,6 +265,30 @@ pub fn misformed(event: &v1::Event) -> Option<&'static str> {
         .iter()
         .find(|(_, is_valid)| !is_valid(event))
         .map(|(part, _)| *part)
+}
+
+/// The telemetry protocol. It reports calls after the fact, so nothing runs on its verdict.
+pub(crate) const TELEMETRY: &str = "otlp";
+
+/// Returns whether an event reports a call only after it ran, so that its verdict stops nothing.
+pub(crate) fn is_unasked(event: &v1::Event) -> bool {
+    let correlation = event.correlation.as_ref();
+    event.history || correlation.is_some_and(|correlation| correlation.protocol == TELEMETRY)
+}
+
+fn has_valid_currency(event: &v1::Event) -> bool {
+    let currency = match &event.body {
+        Some(v1::event::Body::ActionIntent(intent)) => &intent.currency,
+        Some(v1::event::Body::ActionOutcome(outcome)) => &outcome.currency,
+        _ => return true,
+    };
+    currency.is_empty() || is_currency(currency)
+}
+
+/// Returns whether a text has the form of a currency code of ISO 4217.
+#[must_use]
+pub fn is_currency(code: &str) -> bool {
+    code.len() == 3 && code.bytes().all(|letter| letter.is_ascii_uppercase())
 }
 
 fn field_of(part: &'static str) -> &'static str {

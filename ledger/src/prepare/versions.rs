@@ -21,6 +21,7 @@ fn needed(item: &PreparedItem) -> u32 {
                 Feature::PayloadBatchAudit.version()
             }
             AccessKind::TenantRecord => Feature::EntryKinds.version(),
+            AccessKind::Attestation => Feature::Attestations.version(),
             AccessKind::LogRead => Feature::ReadAudit.version(),
             AccessKind::Membership => Feature::MembershipAudit.version(),
             AccessKind::Unspecified

@@ -6,6 +6,7 @@
 //! locally. Invariant: rows and roots are derived from the entries alone. It does not decide when
 //! to commit or whom to trust.
 
+mod attestations;
 mod commitment;
 mod counts;
 mod index;
@@ -18,6 +19,7 @@ mod reach;
 mod tenant_record;
 
 pub use self::{
+    attestations::attestations,
     commitment::{CommitmentAt, newest_commitment, next_commitment},
     counts::count_keys,
     index::{KeyIndex, confirmed_commitment, indexed_commitment},

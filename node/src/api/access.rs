@@ -57,6 +57,8 @@ pub enum Rpc {
     GetReceipt,
     /// `Audit.GetConsistencyProof`
     GetConsistencyProof,
+    /// `Audit.ListAttestations`
+    ListAttestations,
     /// `Audit.GetSessionProof`
     GetSessionProof,
     /// `Audit.GetFacts`
@@ -187,7 +189,7 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 74] = [
+    pub const ALL: [Self; 75] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -207,6 +209,7 @@ impl Rpc {
         Self::ProveOwnEntry,
         Self::GetReceipt,
         Self::GetConsistencyProof,
+        Self::ListAttestations,
         Self::GetSessionProof,
         Self::GetFacts,
         Self::GetRegistrations,
@@ -286,6 +289,7 @@ impl Rpc {
             | Self::GetInclusionProof
             | Self::GetReceipt
             | Self::GetConsistencyProof
+            | Self::ListAttestations
             | Self::ListLogs
             | Self::GetOwnRoles
             | Self::ListMembers

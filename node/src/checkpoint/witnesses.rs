@@ -116,6 +116,10 @@ impl Witness {
         Ok(witnesses)
     }
 
+    pub(crate) fn key(&self) -> &VerifierKey {
+        &self.key
+    }
+
     fn new(entry: &WitnessEntry, plaintext: PlaintextPolicy) -> Result<Self, WitnessError> {
         let key = VerifierKey::parse(&entry.key).map_err(|source| WitnessError::Key {
             key: entry.key.clone(),

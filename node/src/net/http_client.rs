@@ -1,5 +1,5 @@
-//! The HTTP client for outlets and witnesses: requests have a timeout, and responses have a size
-//! limit.
+//! The HTTP client for outlets, witnesses and timestamp authorities: requests have a timeout, and
+//! responses have a size limit.
 
 use std::{
     error::Error as _,
@@ -169,6 +169,31 @@ impl HttpClient {
         .await
     }
 
+    /// Posts bytes of a content type, and reads at most `bytes_max` of the response. The URL may be
+    /// plain HTTP, so the caller must authenticate the response.
+    pub(crate) async fn post(
+        &self,
+        url: Url,
+        (content_type, body): (&str, Vec<u8>),
+        bytes_max: usize,
+    ) -> Result<HttpResponse, HttpError> {
+        let exchange = async {
+            let request = self
+                .client
+                .post(url)
+                .header(header::CONTENT_TYPE, content_type);
+            let response = request.body(body).send().await?;
+            Ok(HttpResponse {
+                status: response.status().as_u16(),
+                retry_after: None,
+                body: read(response, bytes_max).await,
+            })
+        };
+        tokio::time::timeout(self.timeout, exchange)
+            .await
+            .unwrap_or(Err(HttpError::Timeout(self.timeout)))
+    }
+
     async fn attempt(
         &self,
         url: &Url,
@@ -197,7 +222,7 @@ impl HttpClient {
             .and_then(|value| value.to_str().ok())
             .and_then(retry_after);
         let body = if reads(status) {
-            read(response).await
+            read(response, RESPONSE_BYTES_MAX).await
         } else {
             None
         };
@@ -209,9 +234,9 @@ impl HttpClient {
     }
 }
 
-async fn read(response: reqwest::Response) -> Option<Bytes> {
+async fn read(response: reqwest::Response, bytes_max: usize) -> Option<Bytes> {
     Some(
-        Limited::new(reqwest::Body::from(response), RESPONSE_BYTES_MAX)
+        Limited::new(reqwest::Body::from(response), bytes_max)
             .collect()
             .await
             .ok()?

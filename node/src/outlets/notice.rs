@@ -4,7 +4,7 @@
 use proofline_ledger::{QueuedMessage, limits::APPROVAL_WAITS_NS};
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
 use proofline_proto::{console::ConsoleLinks, shell::quote};
-use proofline_verifier::{escape, rfc3339_of_nanoseconds, rule_description};
+use proofline_verifier::{built_in_description, escape, rfc3339_of_nanoseconds};
 use serde::Serialize;
 
 use super::{
@@ -103,11 +103,7 @@ fn data<'a>(
     let is_approval_request = signal.kind() == SignalKind::ApprovalWaits;
     let resources = resources(event);
     let description = match signal.rule_description.as_str() {
-        // Only for built-in findings: a custom rule without a description may share the id of a
-        // shipped rule, and mean something else.
-        "" if signal.rule_id.starts_with("built-in/") => {
-            rule_description(&signal.rule_id).unwrap_or_default()
-        }
+        "" => built_in_description(&signal.rule_id).unwrap_or_default(),
         own => own,
     };
 

@@ -1,7 +1,8 @@
-//! When a node publishes checkpoints and proposes state commitments.
+//! When a node publishes checkpoints, proposes state commitments and records attestations.
 
 use proofline_ledger::{TreeSize, listing, note_size};
 
+use super::attester;
 use crate::{
     checkpoint::publisher,
     config::Config,
@@ -20,11 +21,12 @@ pub(super) enum PublishMode {
     OnRequest(Schedule),
 }
 
-/// The schedules of the publisher and the indexer.
+/// The schedules of the publisher, the indexer and the attester.
 pub(super) struct Schedules {
     pub(super) checkpoints: Schedule,
     pub(super) commitments: Schedule,
-    /// The task that drives the two, unless they are periodic.
+    pub(super) attestations: Schedule,
+    /// The task that drives them, unless they are periodic.
     pub(super) driver: Option<Driver>,
 }
 
@@ -32,6 +34,7 @@ pub(super) struct Driver {
     requests: Schedule,
     checkpoint: Trigger,
     commitment: Trigger,
+    attestation: Trigger,
 }
 
 impl PublishMode {
@@ -41,19 +44,23 @@ impl PublishMode {
             return Schedules {
                 checkpoints: Schedule::every(publisher::PERIOD),
                 commitments,
+                attestations: Schedule::every(attester::PERIOD),
                 driver: None,
             };
         };
 
         let (checkpoints, checkpoint) = Schedule::on_request();
         let (commitments, commitment) = Schedule::on_request();
+        let (attestations, attestation) = Schedule::on_request();
         Schedules {
             checkpoints,
             commitments,
+            attestations,
             driver: Some(Driver {
                 requests,
                 checkpoint,
                 commitment,
+                attestation,
             }),
         }
     }
@@ -87,6 +94,7 @@ impl Driver {
         // A commitment is proposed only after the indexer has seen a checkpoint over the previous
         // one.
         self.publish_checkpoint(context).await?;
+        self.attestation.run().await.then_some(())?;
         self.run_indexer().await?;
         self.run_indexer().await?;
 

@@ -8,8 +8,8 @@
 use std::{cell::RefCell, collections::BTreeMap};
 
 use proofline_verifier::{
-    ConsistencyProof, FileReport, HeldCheckpoint, HtmlReport, Integrity, Policy, escape,
-    verify_cose_receipt,
+    ConsistencyProof, FileReport, HeldCheckpoint, HtmlReport, Integrity, Policy, TimestampRoots,
+    escape, verify_cose_receipt,
 };
 use serde_json::{Value, json};
 
@@ -19,7 +19,8 @@ const POLICY: u32 = 1;
 const CHECKPOINT: u32 = 2;
 const CONSISTENCY_PROOF: u32 = 3;
 const ENTRY: u32 = 4;
-const NAME: u32 = 5;
+const TIMESTAMP_ROOTS: u32 = 5;
+const NAME: u32 = 6;
 
 thread_local! {
     static SLOTS: RefCell<BTreeMap<u32, Vec<u8>>> = RefCell::default();
@@ -57,6 +58,12 @@ fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
     let mut take = |number| slots.remove(&number);
     let policy = Policy::parse(&take(POLICY).unwrap_or_default())
         .map_err(|error| format!("The policy cannot be read: {error}"))?;
+
+    let roots = take(TIMESTAMP_ROOTS)
+        .map(|file| TimestampRoots::parse(&file))
+        .transpose();
+    let roots = roots.map_err(|error| format!("The timestamp roots cannot be read: {error}"))?;
+    let policy = policy.with_timestamp_roots(roots.unwrap_or_default());
 
     let proof = take(CONSISTENCY_PROOF)
         .map(|text| ConsistencyProof::parse(&text))

@@ -1,256 +1,268 @@
 //! Builds an audit from the entries of a verified record, in log order.
 
+use proofline_proofs::{
+    Activity, EntryKinds, EventRun, LogEntry, Moment, Placement, RecordProof, Unproven, action_of,
+};
+use proofline_proto::logs;
 use proofline_proto::v1::{self, EntryKind, command::Action, entry_core::Body};
 use prost::bytes::Bytes;
 
-use super::agents::Agents;
-use super::approvals::Approvals;
-use super::calls::{Calls, rule_findings};
-use super::changes::Changes;
-use super::contents::{Audit, Tables};
-use super::control::{Control, Topic};
-use super::excerpt::PayloadReader;
-use super::gaps::Gaps;
-use super::responses::Responses;
-use super::rules::RuleHistory;
-use super::sample::Sessions;
-use crate::completeness::{Activity, EntryKinds, Placement, RecordProof, Unproven, action_of};
-use crate::coordinate::EntryIndex;
-use crate::entry::LogEntry;
+use super::Audit;
+use super::sample::{PayloadReader, Sessions};
+use crate::control::{Control, Topic};
+use crate::model::call::{self, BlockedCalls, RanDespiteBlock};
+use crate::model::{Gaps, Grants, RuleHistory};
 
 #[derive(Debug)]
 pub(crate) struct AuditBuilder {
-    scope: v1::AuditScope,
-    query: v1::TenantQuery,
-    controls: Vec<Control>,
-    topics: Vec<Topic>,
-    proof: RecordProof,
-    rules: RuleHistory,
-    agents: Agents,
-    approvals: Approvals,
-    calls: Calls,
-    responses: Responses,
-    changes: Changes,
+    audit: Audit,
+    blocked: BlockedCalls,
     gaps: Gaps,
     sessions: Sessions,
-    /// The origin and the earliest true time of the oldest genesis.
-    ledger: Option<(String, u64)>,
-    has_own_entry: bool,
-    has_collector: bool,
-    evidence: Vec<EntryIndex>,
+    /// Since when no rule is in force; 0 for since the ledger began.
+    without_rules_since: Option<u64>,
 }
 
 impl AuditBuilder {
-    pub(crate) fn new(scope: v1::AuditScope, proof: RecordProof) -> Self {
+    /// `exported_unix_ns` is the exporter's claim. It decides only whether a record that stops
+    /// early is open or cut short.
+    pub(crate) fn new(scope: v1::AuditScope, proof: RecordProof, exported_unix_ns: u64) -> Self {
         let controls: Vec<_> = scope
             .controls
             .iter()
             .filter_map(|id| Control::find(id))
             .collect();
-        // Without an earlier log, what seems absent is unknown.
-        let lacks_history = proof
-            .unproven_before
-            .iter()
-            .chain(&proof.unproven)
-            .any(|stretch| matches!(stretch, Unproven::Log(_)));
-        Self {
+        let mut topics = Vec::new();
+        let named = controls.iter().flat_map(Control::topics);
+        for topic in named
+            .filter(|_| !scope.pack)
+            .chain(Topic::of_pack().filter(|_| scope.pack))
+        {
+            topics.extend((!topics.contains(&topic)).then_some(topic));
+        }
+
+        let mut audit = Audit {
             query: scope.query.clone().unwrap_or_default(),
-            topics: if scope.pack {
-                Topic::of_pack().collect()
-            } else {
-                controls
-                    .iter()
-                    .flat_map(|control| control.topics.clone())
-                    .collect()
-            },
             scope,
             controls,
+            topics,
             proof,
-            rules: if lacks_history {
-                RuleHistory::unknown()
-            } else {
-                RuleHistory::default()
-            },
-            agents: if lacks_history {
-                Agents::without_history()
-            } else {
-                Agents::default()
-            },
-            approvals: Approvals::default(),
-            calls: Calls::default(),
-            responses: Responses::default(),
-            changes: Changes::default(),
+            exported_unix_ns,
+            ..Audit::default()
+        };
+
+        // Without an earlier log, what seems absent is unknown.
+        if audit.lacks_earlier_log() {
+            audit.rules = RuleHistory::unknown();
+            audit.grants = Grants::unknown();
+        }
+        Self {
+            without_rules_since: audit.rules.has_no_rules().then_some(0),
+            audit,
+            blocked: BlockedCalls::default(),
             gaps: Gaps::default(),
             sessions: Sessions::default(),
-            ledger: None,
-            has_own_entry: false,
-            has_collector: false,
-            evidence: Vec::new(),
         }
     }
 
     /// Adds the next entry, and returns whether it is evidence for the file's topics. Other entries
     /// only support a proof or a table.
     pub(crate) fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> bool {
-        let (EntryKinds { tenant, kinds }, placement) = (
-            EntryKinds::of(entry, exact),
-            self.proof.placement(entry, &self.query),
-        );
-        if let (Body::Genesis(genesis), None) = (&entry.body, &self.ledger) {
-            self.ledger = Some((
-                proofline_proto::logs::split(&genesis.origin).0.to_owned(),
-                self.proof.earliest(entry),
-            ));
+        let EntryKinds { tenant, kinds, .. } = EntryKinds::of(entry, exact);
+        let audit = &mut self.audit;
+        let placement = audit.proof.placement(entry, &audit.query);
+
+        if let (Body::Genesis(genesis), true) = (&entry.body, audit.ledger.is_empty()) {
+            logs::split(&genesis.origin).0.clone_into(&mut audit.ledger);
+            audit.founded_unix_ns = audit.proof.earliest(entry);
         }
-        self.has_own_entry |=
-            tenant.as_ref() == Some(&self.query.tenant_id) && kinds != [EntryKind::Read];
-        self.has_collector |= entry.event.is_some() && placement != Placement::After;
-        if self.scope.sample.is_some() {
-            self.sessions.add(entry, exact, &self.proof.sample);
+        audit.has_own_entry |=
+            tenant.as_ref() == Some(&audit.query.tenant_id) && kinds != [EntryKind::Read];
+        if audit.scope.sample.is_some() {
+            self.sessions.add(entry, exact, &audit.proof.sample);
         }
-        if placement == Placement::Within {
-            self.rules.begin_period();
-            self.gaps.add(entry);
+
+        // A review is signed off after its period. Nothing else counts from then.
+        if kinds == [EntryKind::Review] {
+            audit.agents.add_sign_off(entry, &audit.query);
         }
+        if placement == Placement::After {
+            return false;
+        }
+
+        let is_within = placement == Placement::Within;
+        audit.has_collector |= entry.event.is_some();
         for kind in &kinds {
-            match (kind, placement) {
-                (EntryKind::Change, Placement::Before | Placement::Within) => {
-                    self.add_change(entry, tenant.as_deref(), placement)
-                }
-                (EntryKind::Incident, Placement::Before | Placement::Within) => {
-                    self.responses.add_incident(entry, placement)
-                }
-                (EntryKind::Review, _) => {
-                    if let Some(Action::SignOffReview(review)) = action_of(entry) {
-                        self.agents.add_review(entry, review, &self.query);
-                    }
-                }
-                (EntryKind::Finding, Placement::Within)
-                    if self.topics.contains(&Topic::Findings) =>
-                {
-                    self.calls.add_findings(entry)
-                }
-                (EntryKind::Refusal, Placement::Within)
-                    if self.topics.contains(&Topic::Refusals) =>
-                {
-                    self.calls.add_refusal(entry)
-                }
-                (EntryKind::Approval, Placement::Within) => self.approvals.add(entry),
-                (EntryKind::Containment, Placement::Within) => {
-                    self.responses.add_containment(entry)
+            match kind {
+                EntryKind::Change => self.add_change(entry, tenant.as_deref(), is_within),
+                EntryKind::Event => self.add_event(entry, &kinds, is_within),
+                EntryKind::Approval => self.audit.approvals.add(entry),
+                EntryKind::Containment | EntryKind::Incident => {
+                    self.audit.containments.add(entry);
+                    self.audit.incidents.add(entry);
                 }
                 _ => (),
             }
         }
-        let is_evidence = placement == Placement::Within
-            && self
-                .topics
-                .iter()
-                .any(|topic| self.is_about(*topic, entry, &kinds));
-        self.evidence.extend(is_evidence.then_some(entry.index));
-        is_evidence
+
+        is_within && self.add_within(entry, &kinds)
     }
 
-    fn is_about(&self, topic: Topic, entry: &LogEntry, kinds: &[EntryKind]) -> bool {
-        match topic {
-            Topic::Events => kinds.iter().any(|kind| {
-                *kind != EntryKind::Read && self.query.kinds.contains(&i32::from(*kind))
-            }),
-            Topic::Findings => {
-                rule_findings(entry).any(|finding| self.shows_rule(&finding.rule_id))
+    pub(crate) fn finish(mut self, payloads: PayloadReader<'_>) -> Audit {
+        self.end_time_without_rules(None);
+        let mut audit = self.audit;
+        let context = &audit.proof.context;
+
+        for (name, runs) in &context.activities {
+            let Some(activity) = Activity::parse(name) else {
+                continue;
+            };
+            for run in runs {
+                audit.agents.add_events(activity, run, &audit.grants);
             }
-            _ => topic.kind().is_some_and(|kind| kinds.contains(&kind)),
         }
+        // Only now are these calls counted as blocked.
+        for ran in &audit.calls.ran {
+            if let Some(call) = &ran.call {
+                let is_counted = call.at.index >= context.start.index;
+                audit.agents.add_blocked_call_that_ran(
+                    call,
+                    ran.outcome,
+                    is_counted,
+                    &audit.grants,
+                );
+            }
+        }
+
+        (audit.sample, audit.with_content) =
+            self.sessions
+                .chains(&audit.proof.sample, &audit.approvals, payloads);
+        audit.approvals.forget_before(context.start);
+
+        let query = &audit.query;
+        if !audit.lacks_earlier_log() && (1..audit.founded_unix_ns).contains(&query.from_unix_ns) {
+            let end_ns = Some(query.to_unix_ns)
+                .filter(|end| *end != 0)
+                .unwrap_or(u64::MAX);
+            self.gaps
+                .add_time_before_ledger(query.from_unix_ns, audit.founded_unix_ns.min(end_ns));
+        }
+        self.gaps.add_record(&audit.proof, query);
+        audit.gaps = self.gaps.into_sorted();
+
+        for segment in &mut audit.proof.segments {
+            let before = |end| audit.evidence.partition_point(|index| *index < end);
+            segment.entries = before(segment.to).saturating_sub(before(segment.from)) as u64;
+        }
+        audit
     }
 
-    /// A control's table leaves out only the rules that are known to be about something else.
-    fn shows_rule(&self, id: &str) -> bool {
-        self.scope.pack
-            || self
-                .controls
-                .iter()
-                .any(|control| self.rules.is_for(control, id))
-            || self.rules.is_unclassified(id)
-    }
-
-    fn add_change(&mut self, entry: &LogEntry, tenant: Option<&str>, placement: Placement) {
+    fn add_change(&mut self, entry: &LogEntry, tenant: Option<&str>, is_within: bool) {
         let Some(action) = action_of(entry) else {
             return;
         };
-        self.has_collector |= matches!(action, Action::RegisterCollector(_));
-        self.agents.add_change(entry, &action);
-        let rule_changes = match &action {
-            Action::ActivateRules(activation) => {
-                Some(self.rules.activate(entry, placement, activation))
-            }
-            Action::StageRules(part) => return self.rules.stage(entry, part.clone()),
-            _ => None,
-        };
-        if placement == Placement::Within {
-            self.changes.add(entry, tenant, &action, rule_changes);
+
+        let audit = &mut self.audit;
+        audit.has_collector |= matches!(action, Action::RegisterCollector(_));
+        audit.agents.add_change(&action);
+        audit.grants.add(entry);
+        let rule_change = audit.rules.add(entry);
+        audit
+            .changes
+            .add(entry, &action, tenant, rule_change, is_within);
+
+        if !audit.rules.has_no_rules() {
+            self.end_time_without_rules(Some((entry.committed_unix_ns, is_within)));
+        } else if self.without_rules_since.is_none() {
+            self.without_rules_since = Some(entry.committed_unix_ns);
         }
     }
 
-    /// `exported_unix_ns` is the exporter's claim. It decides only whether a record that stops
-    /// early is open or cut short.
-    pub(crate) fn finish(mut self, exported_unix_ns: u64, payloads: PayloadReader<'_>) -> Audit {
-        self.rules.begin_period();
-        for (name, tally) in &self.proof.activity {
-            Activity::parse(name)
-                .into_iter()
-                .for_each(|activity| self.agents.add_activity(activity, *tally));
-        }
-        for segment in &mut self.proof.segments {
-            segment.entries = self
-                .evidence
-                .iter()
-                .filter(|index| (segment.from..segment.to).contains(*index))
-                .count() as u64;
-        }
-        let (ledger, founded_unix_ns) = self.ledger.take().unwrap_or_default();
-        let (refusals, mut findings) = std::mem::take(&mut self.calls).tables();
-        let mut shown = findings
-            .rows()
-            .map(|row| self.shows_rule(row.get("rule")))
-            .collect::<Vec<_>>()
-            .into_iter();
-        findings.rows.retain(|_| shown.next().unwrap_or(true));
-        let (agents, (containments, incidents)) = (self.agents.tables(), self.responses.tables());
-        let (sample, chains) = self.sessions.table(&self.proof.sample, payloads);
-        let tables = Tables {
-            agents: agents.agents,
-            reviews: agents.reviews,
-            access: agents.access,
-            approvals: self.approvals.table(),
-            refusals,
-            findings,
-            containments,
-            incidents,
-            changes: self.changes.table(),
-            gaps: self
-                .gaps
-                .table(&self.proof, &self.rules, &self.query, founded_unix_ns),
-            sample,
+    /// `activation` is the time of the entry that ends it, and whether that is in the period.
+    fn end_time_without_rules(&mut self, activation: Option<(u64, bool)>) {
+        let Some(since_ns) = self.without_rules_since.take() else {
+            return;
         };
-        Audit {
-            with_content: if self.scope.pack {
-                chains
-            } else {
-                self.evidence.clone()
-            },
-            evidence_entries: self.evidence.len() as u64,
-            scope: self.scope,
-            query: self.query,
-            controls: self.controls,
-            topics: self.topics,
-            proof: self.proof,
-            rules: self.rules,
-            tables,
-            ledger,
-            founded_unix_ns,
-            exported_unix_ns,
-            has_own_entry: self.has_own_entry,
-            has_collector: self.has_collector,
+
+        let audit = &self.audit;
+        let (until_ns, is_within) = activation.unwrap_or((0, true));
+        let is_founded =
+            audit.query.to_unix_ns == 0 || audit.founded_unix_ns < audit.query.to_unix_ns;
+        if is_within && is_founded {
+            let start_ns = audit.founded_unix_ns.max(audit.query.from_unix_ns);
+            self.gaps
+                .add_time_without_rules(since_ns.max(start_ns), until_ns);
         }
+    }
+
+    fn add_event(&mut self, entry: &LogEntry, kinds: &[EntryKind], is_within: bool) {
+        let audit = &mut self.audit;
+        if kinds.contains(&EntryKind::Refusal) {
+            audit.calls.add_refusal(entry, is_within);
+        }
+
+        match self.blocked.add(entry).filter(|_| is_within) {
+            Some(RanDespiteBlock::Call(call)) => audit.calls.add_ran(entry, Some(call)),
+            Some(RanDespiteBlock::UnknownCall) => audit.calls.add_ran(entry, None),
+            None => (),
+        }
+
+        if audit.topics.contains(&Topic::Incidents) || audit.topics.contains(&Topic::Containments) {
+            audit.reach.add(entry, self.blocked.has_outcome(entry));
+        }
+    }
+
+    /// Adds an entry of the period, and returns whether it is evidence.
+    fn add_within(&mut self, entry: &LogEntry, kinds: &[EntryKind]) -> bool {
+        let audit = &mut self.audit;
+        self.gaps.add(entry);
+
+        let is_counted =
+            audit.query.activity && entry.event.is_some() && audit.proof.unproven.is_empty();
+        if !is_counted && !matches!(kinds, [] | [EntryKind::Read | EntryKind::Attestation]) {
+            audit.uncounted.push(EventRun::single(Moment::of(entry)));
+        }
+
+        let mut has_finding = false;
+        for finding in
+            call::rule_findings(entry).filter(|_| audit.topics.contains(&Topic::Findings))
+        {
+            let digest = entry
+                .decision
+                .as_ref()
+                .map_or(&[][..], |decision| &decision.rule_set_digest);
+            let rule = audit.rules.rule_of(digest, &finding.rule_id);
+            let codes = rule.map_or(&[][..], |rule| &rule.codes);
+
+            // A control's table leaves out only the rules that are known to be about something
+            // else.
+            let is_for = |control: &Control| control.takes_coded(&finding.rule_id, codes);
+            if audit.scope.pack || codes.is_empty() || audit.controls.iter().any(is_for) {
+                audit.calls.add_finding(entry, finding, rule);
+                has_finding = true;
+            }
+        }
+
+        let is_asked = |kind: &EntryKind| {
+            *kind != EntryKind::Read && audit.query.kinds.contains(&i32::from(*kind))
+        };
+        let is_evidence = audit.topics.iter().any(|topic| match topic {
+            Topic::Events => kinds.iter().any(is_asked),
+            Topic::Findings => has_finding,
+            _ => topic.kind().is_some_and(|kind| kinds.contains(&kind)),
+        });
+        audit.evidence.extend(is_evidence.then_some(entry.index));
+        is_evidence
+    }
+}
+
+impl Audit {
+    pub(super) fn lacks_earlier_log(&self) -> bool {
+        let mut unproven = self
+            .proof
+            .unproven_before
+            .iter()
+            .chain(&self.proof.unproven);
+        unproven.any(|stretch| matches!(stretch, Unproven::Log(_)))
     }
 }

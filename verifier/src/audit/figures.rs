@@ -1,19 +1,13 @@
-//! The figures of an audit, and what in them needs attention.
+//! The figures of an audit.
 
-use super::agents::{NOT_GRANTED, NOT_SIGNED_OFF, UNREGISTERED};
-use super::approvals::{APPROVED, REFUSED, UNANSWERED, WITHDRAWN};
-use super::calls::DENIED;
-use super::contents::Audit;
-use super::control::Topic;
-use super::describe::grouped;
-use super::responses::{BY_RULE, duration};
-use super::table::{Table, joined};
-use crate::completeness::{Activity, ActivityClass};
+use proofline_proofs::{Activity, ActivityClass};
+use proofline_proto::v1::{IncidentStage, Severity, Verdict};
 
-/// Names in one line of what needs attention.
-const NAMED_MAX: usize = 4;
-/// An incident is due to be contained after this long.
-const CONTAIN_WITHIN_S: u64 = 24 * 3_600;
+use super::Audit;
+use super::tables::gap_label;
+use crate::control::Topic;
+use crate::describe::{duration, grouped};
+use crate::model::{ApprovalFate, ApprovalState, Quantities, stages, uncontained_ns};
 
 /// One figure of an audit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,146 +23,39 @@ pub struct Figure {
     pub is_proven: bool,
 }
 
+/// A figure's value and its detail.
+type Count = (u64, String);
+
 impl Audit {
-    /// Returns one figure for each topic of the file.
+    /// Returns a figure for each topic of the file, and then those of calls that should not have
+    /// run.
     #[must_use]
     pub fn figures(&self) -> Vec<Figure> {
         let actions = self.scope.pack.then_some(Topic::Events);
-        actions
-            .into_iter()
-            .chain(self.topics.iter().copied())
-            .map(|topic| self.figure(topic))
-            .collect()
+        let topics = actions.iter().chain(&self.topics);
+        let mut figures: Vec<_> = topics.map(|topic| self.figure(*topic)).collect();
+
+        if self.topics.contains(&Topic::Refusals) {
+            figures.push(self.ran_despite_block());
+        }
+        if self.topics.contains(&Topic::Access) {
+            figures.push(self.calls_without_grant());
+        }
+        figures
     }
 
     pub(super) fn figure(&self, topic: Topic) -> Figure {
-        let tables = &self.tables;
-        let (name, value, detail) = match topic {
-            Topic::Events => {
-                let events = self
-                    .proof
-                    .activity
-                    .values()
-                    .fold(self.proof.other_events, |sum, tally| {
-                        sum.saturating_add(tally.events)
-                    });
-                let counted = self.proof.activity.iter().filter(|(name, _)| {
-                    Activity::parse(name).is_some_and(|it| it.class != ActivityClass::Other)
-                });
-                let actions = counted
-                    .fold(0_u64, |sum, (_, tally)| sum.saturating_add(tally.events))
-                    .max(self.proof.actions);
-                (
-                    "Actions",
-                    actions,
-                    format!("among {} events", grouped(events)),
-                )
-            }
-            Topic::Agents => {
-                let active = tables.agents.size() - tables.agents.count("last_entry", "");
-                (
-                    "Agents",
-                    tables.agents.size(),
-                    parts([
-                        (active, "active"),
-                        (tables.agents.count("stage", UNREGISTERED), UNREGISTERED),
-                    ]),
-                )
-            }
-            Topic::Access => {
-                let (all, open) = (
-                    tables.reviews.size(),
-                    tables.reviews.count("decision", NOT_SIGNED_OFF),
-                );
-                (
-                    "Access reviews signed off",
-                    all - open,
-                    format!("of {}", grouped(all)),
-                )
-            }
-            Topic::Approvals => {
-                let decisions = [APPROVED, REFUSED, WITHDRAWN, UNANSWERED]
-                    .map(|decision| (tables.approvals.count("decision", decision), decision));
-                ("Approvals", tables.approvals.size(), parts(decisions))
-            }
-            Topic::Refusals => {
-                let late = tables
-                    .refusals
-                    .rows()
-                    .filter(|row| row.get("verdict").contains(','))
-                    .count() as u64;
-                let (all, denied) = (
-                    tables.refusals.size(),
-                    tables.refusals.count("verdict", DENIED),
-                );
-                (
-                    "Denied and held calls",
-                    all,
-                    parts([
-                        (denied, DENIED),
-                        (all - denied - late, "held"),
-                        (late, "judged after they ran"),
-                    ]),
-                )
-            }
-            Topic::Findings => {
-                let severities = ["critical", "high"]
-                    .map(|severity| (tables.findings.count("severity", severity), severity));
-                ("Findings", tables.findings.size(), parts(severities))
-            }
-            Topic::Containments => {
-                let (all, by_rule) = (
-                    tables.containments.size(),
-                    tables.containments.count("ordered_by", BY_RULE),
-                );
-                let by_people = all - by_rule - tables.containments.count("ordered_by", "");
-                (
-                    "Containments",
-                    all,
-                    parts([
-                        (by_rule, "by rule"),
-                        (by_people, "by operator"),
-                        (all - tables.containments.count("released", ""), "released"),
-                    ]),
-                )
-            }
-            Topic::Incidents => {
-                let longest = tables
-                    .incidents
-                    .rows()
-                    .filter_map(|row| row.number("seconds_to_contain"))
-                    .max();
-                let longest =
-                    longest.map(|seconds| format!("longest time to contain {}", duration(seconds)));
-                let open = Some(parts([(tables.incidents.count("closed", ""), "open")]))
-                    .filter(|text| !text.is_empty());
-                (
-                    "Incidents",
-                    tables.incidents.size(),
-                    joined(open.into_iter().chain(longest)),
-                )
-            }
-            Topic::Changes => {
-                let categories = [
-                    ("rules", "of rules"),
-                    ("access", "of access"),
-                    ("agents", "of agents"),
-                ];
-                let counts = categories
-                    .map(|(category, label)| (tables.changes.count("category", category), label));
-                let others =
-                    tables.changes.size() - counts.iter().map(|(count, _)| count).sum::<u64>();
-                (
-                    "Changes",
-                    tables.changes.size(),
-                    parts(counts.into_iter().chain([(others, "other")])),
-                )
-            }
-            Topic::Gaps => {
-                let mut kinds: Vec<_> = tables.gaps.rows().map(|row| row.get("gap")).collect();
-                kinds.dedup();
-                ("Known gaps", tables.gaps.size(), joined(kinds))
-            }
+        let (name, (value, detail)) = match topic {
+            Topic::Events => ("Actions", self.count_actions()),
+            Topic::Agents => ("Agents", self.count_agents()),
+            Topic::Access => ("Access reviews signed off", self.count_reviews()),
+            Topic::Approvals => ("Approvals", self.count_approvals()),
+            Topic::Refusals => ("Denied and held calls", self.count_refusals()),
+            Topic::Findings => ("Findings", self.count_findings()),
+            Topic::Containments => ("Containments", self.count_containments()),
+            Topic::Incidents => ("Incidents", self.count_incidents()),
+            Topic::Changes => ("Changes", self.count_changes()),
+            Topic::Gaps => ("Known gaps", self.count_gaps()),
         };
         Figure {
             name,
@@ -178,97 +65,224 @@ impl Audit {
         }
     }
 
-    /// Lists what an auditor should look at first.
-    pub(super) fn attention(&self) -> Vec<String> {
-        let tables = &self.tables;
-        let named = |table: &Table, column: &str, is_it: &dyn Fn(super::table::Row<'_>) -> bool| {
-            let mut names: Vec<_> = table
-                .rows()
-                .filter(|row| is_it(*row))
-                .map(|row| row.get(column).to_owned())
-                .collect();
-            names.dedup();
-            names
+    /// Returns the number of the period's events.
+    pub(super) fn events(&self) -> u64 {
+        let counted = self.proof.activity.values().map(|tally| tally.events);
+        counted.fold(self.proof.other_events, u64::saturating_add)
+    }
+
+    fn ran_despite_block(&self) -> Figure {
+        let reported = self.calls.ran.iter().map(|ran| ran.quantities);
+        Figure {
+            name: "Ran despite the block",
+            value: self.calls.ran.len() as u64,
+            detail: reported
+                .fold(Quantities::default(), Quantities::plus)
+                .phrases()
+                .join(", "),
+            is_proven: self.is_proven(Topic::Refusals)
+                && self.proof.context.has_blocked_calls_that_ran,
+        }
+    }
+
+    fn calls_without_grant(&self) -> Figure {
+        let tools = self
+            .agents
+            .iter()
+            .flat_map(|(_, agent)| agent.access.tools.values());
+        let ran = tools
+            .clone()
+            .map(|uses| uses.ran())
+            .fold(0, u64::saturating_add);
+        let unjudged = self.unjudged_calls();
+
+        Figure {
+            name: "Calls without a grant",
+            value: tools
+                .map(|uses| uses.ungranted)
+                .fold(0, u64::saturating_add),
+            detail: joined([
+                format!("of {} that ran", grouped(ran)),
+                parts([(unjudged, "not judged")]),
+            ]),
+            is_proven: self.is_proven(Topic::Agents)
+                && self.proof.context.has_blocked_calls_that_ran
+                && unjudged == 0,
+        }
+    }
+
+    fn count_actions(&self) -> Count {
+        let is_call = |name: &str| {
+            Activity::parse(name).is_some_and(|known| known.class != ActivityClass::Other)
         };
-        let is_ownerless = |row: super::table::Row<'_>| {
-            ![UNREGISTERED, "decommissioned"].contains(&row.get("stage"))
-                && (row.get("business_owner").is_empty() || row.get("technical_owner").is_empty())
-        };
-        let lines = [
-            (
-                "Unregistered agents that were active",
-                named(&tables.agents, "agent", &|row| {
-                    row.get("stage") == UNREGISTERED
-                }),
-            ),
-            (
-                "Registered agents that lack an owner",
-                named(&tables.agents, "agent", &is_ownerless),
-            ),
-            (
-                "Agents that used tools which no purpose grants",
-                named(&tables.access, "agent", &|row| {
-                    row.get("finding") == NOT_GRANTED
-                }),
-            ),
-            (
-                "Agents whose access review is not signed off",
-                named(&tables.reviews, "agent", &|row| {
-                    row.get("decision") == NOT_SIGNED_OFF
-                }),
-            ),
-            (
-                "Denied calls that ran anyway, in sessions",
-                named(&tables.findings, "session", &|row| {
-                    row.get("rule") == "ASI10-went-on"
-                }),
-            ),
-            (
-                "Incidents that were not closed",
-                named(&tables.incidents, "incident", &|row| {
-                    row.get("closed").is_empty()
-                }),
-            ),
-            (
-                "Incidents that took more than 24 hours to contain",
-                named(&tables.incidents, "incident", &|row| {
-                    row.number("seconds_to_contain")
-                        .is_some_and(|seconds| seconds > CONTAIN_WITHIN_S)
-                }),
-            ),
-            (
-                "Activations that removed or changed rules, in entries",
-                named(&tables.changes, "entry", &|row| {
-                    row.get("category") == "rules"
-                        && ["removed:", "changed:"]
-                            .iter()
-                            .any(|verb| row.get("details").contains(verb))
-                }),
-            ),
-            ("Gaps in the record", named(&tables.gaps, "gap", &|_| true)),
-        ];
-        let line = |(label, names): (&str, Vec<String>)| {
-            let more = Some(names.len().saturating_sub(NAMED_MAX))
-                .filter(|more| *more > 0)
-                .map(|more| format!(" and {} more", grouped(more as u64)));
-            (!names.is_empty()).then(|| {
-                format!(
-                    "{label}: {}{}",
-                    joined(names.iter().take(NAMED_MAX)),
-                    more.unwrap_or_default()
-                )
+        let calls = self.proof.activity.iter().filter(|(name, _)| is_call(name));
+        let counted = calls
+            .map(|(_, tally)| tally.events)
+            .fold(0, u64::saturating_add);
+        (
+            counted.max(self.proof.actions),
+            format!("among {} events", grouped(self.events())),
+        )
+    }
+
+    fn count_agents(&self) -> Count {
+        let agents = self.agents.iter().map(|(_, agent)| agent);
+        let active = count(agents.clone(), |agent| agent.last_event.is_some());
+        let unregistered = count(agents.clone(), |agent| {
+            agent.state.is_none() && !self.lacks_earlier_log()
+        });
+        (
+            agents.count() as u64,
+            parts([(active, "active"), (unregistered, "unregistered")]),
+        )
+    }
+
+    fn count_reviews(&self) -> Count {
+        let due = self
+            .agents
+            .iter()
+            .filter(|(id, agent)| !id.is_empty() && agent.needs_review());
+        let signed = count(due.clone(), |(_, agent)| agent.sign_off().is_some());
+        (signed, format!("of {}", grouped(due.count() as u64)))
+    }
+
+    fn count_approvals(&self) -> Count {
+        let requests = &self.approvals.requests;
+        let with = |fate| {
+            count(requests, |request| {
+                ApprovalState::at(request, self.end_ns()).fate() == fate
             })
         };
-        lines.into_iter().filter_map(line).collect()
+        let fates = parts([
+            (with(ApprovalFate::Used), "granted and used"),
+            (with(ApprovalFate::Unused), "granted and not used"),
+            (with(ApprovalFate::Refused), "refused"),
+            (with(ApprovalFate::Withdrawn), "withdrawn"),
+            (with(ApprovalFate::Expired), "expired"),
+            (with(ApprovalFate::Waiting), "waiting"),
+        ]);
+
+        let claims = match self.approvals.claims.len() {
+            0 => String::new(),
+            1 => "1 unsigned claim is not counted".to_owned(),
+            claims => format!("{claims} unsigned claims are not counted"),
+        };
+        (requests.len() as u64, joined([fates, claims]))
+    }
+
+    fn count_refusals(&self) -> Count {
+        let refusals = self.calls.refusals();
+        let late = count(refusals.clone(), |call| call.is_unasked);
+        let denied = count(refusals.clone(), |call| {
+            !call.is_unasked && call.verdict == Verdict::Deny
+        });
+
+        let all = refusals.count() as u64;
+        (
+            all,
+            parts([
+                (denied, "denied"),
+                (all - denied - late, "held"),
+                (late, "judged after they ran"),
+            ]),
+        )
+    }
+
+    fn count_findings(&self) -> Count {
+        let findings = &self.calls.findings;
+        let with = |severity| count(findings, |found| found.finding.severity() == severity);
+        (
+            findings.len() as u64,
+            parts([
+                (with(Severity::Critical), "critical"),
+                (with(Severity::High), "high"),
+            ]),
+        )
+    }
+
+    fn count_containments(&self) -> Count {
+        let all = self.containments.since(self.proof.context.start.index);
+        let detail = parts([
+            (count(all.clone(), |known| known.is_by_rule()), "by rule"),
+            (
+                count(all.clone(), |known| known.summary.order.is_some()),
+                "by operator",
+            ),
+            (
+                count(all.clone(), |known| known.released.is_some()),
+                "released",
+            ),
+            (
+                count(all.clone(), |known| known.released.is_none()),
+                "in force at the end",
+            ),
+        ]);
+        (all.count() as u64, detail)
+    }
+
+    fn count_incidents(&self) -> Count {
+        let incidents = self.open_incidents();
+        let without = |stage| count(&incidents, |incident| incident.step(stage).is_none());
+        let all_stages = incidents
+            .iter()
+            .flat_map(|incident| stages(&incident.summary, self.end_ns()));
+        let missed = count(all_stages, |status| status.late_ns.is_some());
+
+        let counts = parts([
+            (without(IncidentStage::Closed), "open"),
+            (without(IncidentStage::Contained), "not contained"),
+            (
+                missed,
+                if missed == 1 {
+                    "deadline missed"
+                } else {
+                    "deadlines missed"
+                },
+            ),
+        ]);
+        let longest = incidents
+            .iter()
+            .filter_map(|incident| uncontained_ns(&incident.summary, self.end_ns()))
+            .max();
+        let longest = longest.map(|ns| format!("longest time uncontained {}", duration(ns)));
+        (
+            incidents.len() as u64,
+            joined([counts].into_iter().chain(longest)),
+        )
+    }
+
+    fn count_changes(&self) -> Count {
+        let changes = &self.changes.rows;
+        let of = |category| count(changes, |change| change.category == category);
+        let named = [
+            (of("rules"), "of rules"),
+            (of("access"), "of access"),
+            (of("agents"), "of agents"),
+        ];
+
+        let all = changes.len() as u64;
+        let others = all - named.iter().map(|(count, _)| count).sum::<u64>();
+        (all, parts(named.into_iter().chain([(others, "other")])))
+    }
+
+    fn count_gaps(&self) -> Count {
+        let mut kinds: Vec<_> = self.gaps.iter().map(|gap| gap_label(gap.kind)).collect();
+        kinds.dedup();
+        (self.gaps.len() as u64, kinds.join(", "))
     }
 }
 
-/// Joins the counts that are not zero, as in "3 approved, 1 refused".
+fn count<T>(all: impl IntoIterator<Item = T>, is_counted: impl Fn(&T) -> bool) -> u64 {
+    all.into_iter().filter(is_counted).count() as u64
+}
+
+/// Joins the counts that are not zero, as in "3 denied, 1 held".
 fn parts<'a>(counts: impl IntoIterator<Item = (u64, &'a str)>) -> String {
-    joined(
-        counts
-            .into_iter()
-            .filter(|(count, _)| *count > 0)
-            .map(|(count, label)| format!("{} {label}", grouped(count))),
-    )
+    let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+    joined(counts.map(|(count, label)| format!("{} {label}", grouped(count))))
+}
+
+fn joined(texts: impl IntoIterator<Item = String>) -> String {
+    let texts: Vec<_> = texts.into_iter().filter(|text| !text.is_empty()).collect();
+    texts.join(", ")
 }

@@ -1,115 +1,141 @@
-//! The report of an audit: a summary, a section for each control, and the tables. It is one
-//! printable page without scripts.
+//! The report of an audit. Page one says what went wrong, when the record was made and what it
+//! rests on; the tables and the controls follow.
 
+mod charts;
 mod controls;
-mod overview;
-mod parts;
+mod sample;
 mod tables;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use sha2::{Digest as _, Sha256};
+use super::tables::time;
+use super::{Audit, Figure};
+use crate::describe::grouped;
+use crate::markup::{safe, sentence, whole};
 
-use self::parts::{badge, sentence};
-use super::contents::Audit;
-use super::escape::{safe, whole};
-use super::table::time;
-
-pub(crate) const STYLE: &str = include_str!("report/style.css");
-/// The name of the report in a file.
-pub(crate) const REPORT_NAME: &str = "report.html";
+/// The stylesheet of layout 1, and what the newer report adds.
+pub(crate) const STYLE: [&str; 2] = [crate::layout1::STYLE, include_str!("report/style.css")];
 
 const LIMITS: &str = "<h2>What this evidence does not show</h2><ul>\
-    <li>Anything that no collector reported. A connector that stopped without a word, and an agent that was never connected, leave no gap here.</li>\
+    <li>Anything that no collector reported. An agent that was never connected leaves no gap here, and neither does one collector's silence while another records.</li>\
     <li>That an event tells the truth: it is its collector's signed claim.</li>\
     <li>That a verdict was right, or that a control is met. The mapping only points to relevant evidence.</li>\
     <li>When something happened. The period selects by the time of the commit, so an event that was sent late falls into a later period.</li></ul>";
 
 impl Audit {
-    /// Returns the name and the content of each table and of the report, as they are in the file.
-    pub fn members(&self) -> impl Iterator<Item = (String, String)> {
-        let note = "<p class=\"audit origin\">Anybody can edit this page. To check it and its tables, give the original zip file to \
-            <code>proofline-verify</code> or to the page <code>proofline-verify.html</code>.</p>\n";
-        let report = std::iter::once_with(move || {
-            (
-                REPORT_NAME.to_owned(),
-                page(&self.title(), &format!("{note}{}", self.article())),
-            )
-        });
-        self.all_tables()
-            .map(|table| (table.path(), table.csv()))
-            .chain(report)
-    }
-
-    /// Renders the report, without the page around it.
-    pub(crate) fn article(&self) -> String {
+    /// Renders the report, without the page around it. `basis` is the section on time and trust,
+    /// and `doubts` are further reasons why the file is not proven complete.
+    pub(crate) fn article(&self, basis: &str, doubts: &[&str]) -> String {
         let head = format!(
             "<h1>{}</h1><p class=\"note\">Ledger {}. Committed {}. Times are in UTC.</p>",
             safe(&self.title()),
             safe(&self.ledger),
             self.period()
         );
-        let summary = if self.scope.pack {
-            overview::summary(self)
+        let charts = if self.scope.pack {
+            charts::sections(self)
         } else {
-            overview::tiles(self)
+            String::new()
         };
+
         let sections = [
             head,
-            self.status(),
-            summary,
-            controls::sections(self),
-            tables::sections(self),
+            self.what_went_wrong(),
+            basis.to_owned(),
+            self.status(doubts),
+            self.tiles(),
+            format!(
+                "<div class=\"page\">{charts}{}</div>",
+                tables::sections(self)
+            ),
+            sample::section(self),
+            controls::cross_reference(self),
             LIMITS.to_owned(),
         ];
-        format!(
-            "<div class=\"audit {}\">{}</div>\n",
-            if self.scope.pack { "pack" } else { "single" },
-            sections.concat()
-        )
+        let kind = if self.scope.pack { "pack" } else { "single" };
+        format!("<div class=\"audit {kind}\">{}</div>\n", sections.concat())
+    }
+
+    fn what_went_wrong(&self) -> String {
+        let item = |line: &String| format!("<li>{}</li>", whole(&sentence(line)));
+        let items: String = self.concerns().iter().map(item).collect();
+
+        let list = if items.is_empty() {
+            "<p>Nothing in this file stands out.</p>".to_owned()
+        } else {
+            format!("<ul class=\"concerns\">{items}</ul>")
+        };
+        format!("<h2>What went wrong</h2>{list}")
     }
 
     /// Says how far the evidence is proven complete.
-    fn status(&self) -> String {
-        let (unproven, open) = (self.unproven(), self.open_through());
+    fn status(&self, doubts: &[&str]) -> String {
         let through = time(self.proof.covered_unix_ns);
-        let mut lines = match (unproven.is_empty(), open) {
-            (true, None) if self.proof.reaches_end => {
-                vec!["No entry of the period is missing from these tables".to_owned()]
-            }
-            (true, None) => vec![format!(
-                "No entry through {through} is missing from these tables"
-            )],
-            (_, Some(_)) => vec![format!(
-                "The period had not ended. It is covered through {through}"
-            )],
-            (false, None) => Vec::new(),
+        let is_all_proven = self.figures().iter().all(|figure| figure.is_proven);
+
+        let (tone, label, first) = match self.open_through() {
+            open if !doubts.is_empty() => (
+                "open",
+                "Not proven complete",
+                open.map(|_| open_line(&through)),
+            ),
+            Some(_) => ("open", "Complete so far", Some(open_line(&through))),
+            None if !is_all_proven => ("open", "Complete, with limits", None),
+            None if self.proof.reaches_end => (
+                "good",
+                "Complete",
+                Some("No entry of the period is missing from these tables".to_owned()),
+            ),
+            None => (
+                "good",
+                "Complete",
+                Some(format!(
+                    "No entry through {through} is missing from these tables"
+                )),
+            ),
         };
-        let (tone, label) = match (unproven.is_empty(), open) {
-            (true, None) => ("good", "Complete"),
-            (true, Some(_)) => ("open", "Complete so far"),
-            (false, _) => ("open", "Not proven complete"),
-        };
-        lines.extend(unproven.into_iter().chain(self.caveats()));
+
+        let lines = first
+            .into_iter()
+            .chain(doubts.iter().map(ToString::to_string))
+            .chain(self.caveats());
         let lines: String = lines
-            .iter()
-            .map(|line| format!("<p>{}</p>", whole(&sentence(line))))
+            .map(|line| format!("<p>{}</p>", whole(&sentence(&line))))
             .collect();
         format!(
-            "<div class=\"status\">{}<div>{lines}</div></div>",
+            "<h2>Figures</h2><div class=\"status\">{}<div>{lines}</div></div>",
             badge(tone, label)
+        )
+    }
+
+    fn tiles(&self) -> String {
+        let tile = |figure: Figure| {
+            format!(
+                "<div><span class=\"name\">{}</span><b>{}</b>{}<span class=\"note\">{}</span></div>",
+                figure.name,
+                grouped(figure.value),
+                proof_badge(figure.is_proven),
+                safe(&figure.detail)
+            )
+        };
+
+        let tiles: String = self.figures().into_iter().map(tile).collect();
+        format!(
+            "<div class=\"tiles\">{tiles}</div><p class=\"note\"><em>Proven</em> means that the evidence in this file shows the figure, and that no entry which would change it was left out. What an incident reached is a lower bound.</p>"
         )
     }
 }
 
-/// Wraps the report in a page that allows nothing but its own style.
-fn page(title: &str, body: &str) -> String {
-    let title = safe(title);
-    let style_hash = STANDARD.encode(Sha256::digest(STYLE));
-    format!(
-        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<meta http-equiv=\"Content-Security-Policy\" \
-         content=\"default-src 'none'; style-src 'sha256-{style_hash}'; base-uri 'none'; form-action 'none'\">\n\
-         <meta name=\"viewport\" content=\"width=device-width\"><title>{title}</title>\n\
-         <style>{STYLE}</style></head><body>\n{body}</body></html>\n"
-    )
+fn open_line(through: &str) -> String {
+    format!("The period had not ended. It is covered through {through}")
+}
+
+fn badge(tone: &str, label: &str) -> String {
+    format!("<span class=\"badge {tone}\">{label}</span>")
+}
+
+fn proof_badge(is_proven: bool) -> String {
+    if is_proven {
+        badge("good", "Proven")
+    } else {
+        badge("open", "Not proven")
+    }
 }

@@ -1,213 +1,273 @@
-//! The table of sampled actions, each with its chain from the prompt to the outcome.
+//! The sampled actions, each with its chain from the prompt to the outcome.
 //!
 //! A link that is shown is proven to be in the log. One that is not shown is only not in the file.
 
 use std::collections::BTreeMap;
 
-use proofline_proto::v1::{FindingKind, Verdict, command::Action, event::Body};
+use proofline_proofs::{Disclosure, EntryIndex, LogEntry};
+use proofline_proto::content::ContentKind;
+use proofline_proto::v1::{self, Verdict, event::Body};
 use prost::bytes::Bytes;
 
-use super::calls::{deciding_rules, rule_findings, verdict};
-use super::chain::{Chain, Link, body};
-use super::excerpt::{PayloadReader, excerpt};
-use super::table::{Call, Column, Signed, Style, Table, optional, time};
-use crate::completeness::action_of;
-use crate::coordinate::EntryIndex;
-use crate::entry::LogEntry;
+use super::tables::{CallCells, Table, optional, time, words};
+use crate::describe::ContentText;
+use crate::explanation::{LinkName, explain};
+use crate::model::{Approvals, call};
 
 /// Ancestors that are searched for the prompt of a sub-agent.
 const ANCESTORS_MAX: usize = 8;
+/// The table and the report show this much of a payload. The file has all of it.
+const CHARACTERS_MAX: usize = 600;
+const LINES_MAX: usize = 12;
 
-const COLUMNS: [Column; 19] = [
-    ("position", Style::Number),
-    ("entry", Style::Number),
-    ("committed", Style::Time),
-    ("observed", Style::Time),
-    ("agent", Style::Text),
-    ("person", Style::Text),
-    ("session", Style::Text),
-    ("prompt_entry", Style::Number),
-    ("prompt", Style::Text),
-    ("prompt_text", Style::Text),
-    ("credential", Style::Text),
-    ("action", Style::Text),
-    ("arguments", Style::Text),
-    ("verdict", Style::Label),
-    ("rules", Style::Text),
-    ("approval", Style::Text),
-    ("outcome_entry", Style::Number),
-    ("outcome", Style::Text),
-    ("result", Style::Text),
-];
+/// Returns what the file has of an entry's payload.
+pub(crate) type PayloadReader<'a> = &'a dyn Fn(EntryIndex, &v1::Commitment) -> Disclosure;
 
-/// The entries of the file by session, unparsed because few are needed.
+#[derive(Clone, Debug)]
+pub(super) struct SampledAction {
+    pub(super) position: u64,
+    pub(super) call: CallCells,
+    pub(super) arguments: Excerpt,
+    pub(super) prompt: Option<Link>,
+    pub(super) credential: String,
+    pub(super) approval: String,
+    pub(super) outcome: Option<Link>,
+}
+
+/// A prompt or an outcome.
+#[derive(Clone, Debug)]
+pub(super) struct Link {
+    pub(super) index: EntryIndex,
+    pub(super) detail: String,
+    pub(super) content: Excerpt,
+}
+
+/// The beginning of an entry's content; empty if the file lacks it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Excerpt {
+    /// As it is stored, for the table.
+    stored: String,
+    /// As people read it, for the report.
+    pub(super) readable: String,
+}
+
+/// The events of the file by session, unparsed because few are needed.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    entries: BTreeMap<String, Vec<Bytes>>,
+    events: BTreeMap<String, Vec<Bytes>>,
     of_action: BTreeMap<EntryIndex, String>,
 }
 
 impl Sessions {
     pub(super) fn add(&mut self, entry: &LogEntry, exact: &Bytes, sample: &[(u64, EntryIndex)]) {
-        let own = entry.session.as_ref().map(|place| place.session_id.clone());
-        // An event without a session is a chain of its own.
-        let session = own
-            .or_else(|| action_of(entry)?.session_id().map(str::to_owned))
-            .unwrap_or_else(|| format!("\n{}", entry.index));
+        let session = match &entry.session {
+            _ if entry.event.is_none() => return,
+            Some(place) => place.session_id.clone(),
+            // An event without a session is a chain of its own.
+            None => format!("\n{}", entry.index),
+        };
+
         if sample
             .binary_search_by_key(&entry.index, |(_, index)| *index)
             .is_ok()
         {
             self.of_action.insert(entry.index, session.clone());
         }
-        self.entries.entry(session).or_default().push(exact.clone());
+        self.events.entry(session).or_default().push(exact.clone());
     }
 
-    fn parsed(&self, session: &str) -> Vec<LogEntry> {
-        self.entries
-            .get(session)
-            .into_iter()
-            .flatten()
-            .filter_map(|exact| LogEntry::parse(exact).ok())
-            .collect()
-    }
-
-    /// Returns the table, and the entries of all chains.
-    pub(super) fn table(
+    /// Returns the sampled actions, and the entries of all their chains.
+    pub(super) fn chains(
         &self,
         sample: &[(u64, EntryIndex)],
+        approvals: &Approvals,
         payloads: PayloadReader<'_>,
-    ) -> (Table, Vec<EntryIndex>) {
+    ) -> (Vec<SampledAction>, Vec<EntryIndex>) {
+        let chain = |(position, index): &(u64, EntryIndex)| {
+            self.chain(*position, *index, approvals, payloads)
+        };
+        let actions: Vec<_> = sample.iter().filter_map(chain).collect();
+
         let mut linked = Vec::new();
-        let rows: Vec<_> = sample
-            .iter()
-            .filter_map(|(position, index)| self.row(*position, *index, payloads, &mut linked))
-            .collect();
-        (Table::new("sample", "Sample", &COLUMNS, rows), linked)
+        for action in &actions {
+            linked.push(EntryIndex(action.call.at.index));
+            linked.extend(
+                action
+                    .prompt
+                    .iter()
+                    .chain(&action.outcome)
+                    .map(|link| link.index),
+            );
+        }
+        (actions, linked)
     }
 
-    fn row(
+    fn chain(
         &self,
         position: u64,
         index: EntryIndex,
+        approvals: &Approvals,
         payloads: PayloadReader<'_>,
-        linked: &mut Vec<EntryIndex>,
-    ) -> Option<[String; COLUMNS.len()]> {
-        let mut entries = self.parsed(self.of_action.get(&index)?);
-        let mut searched = 0;
-        for _ in 0..ANCESTORS_MAX {
-            let is_prompt = |entry: &LogEntry| {
-                entry.index < index && matches!(body(entry), Some(Body::IntentDeclared(_)))
-            };
-            let mut sessions = entries
-                .iter()
-                .skip(searched)
-                .filter_map(|entry| entry.event.as_ref()?.session.as_ref());
-            let parent = sessions
-                .find(|session| !session.parent_session_id.is_empty())
-                .map(|session| session.parent_session_id.clone());
-            let Some(parent) = parent.filter(|_| !entries.iter().any(is_prompt)) else {
+    ) -> Option<SampledAction> {
+        let entries = self.with_ancestors(self.of_action.get(&index)?, index);
+        let entry_at = |index| entries.iter().find(|entry| entry.index == index);
+        let action = entry_at(index)?;
+
+        let links = explain(&entries, index).ok()?.links;
+        let link = |wanted| {
+            let (_, found) = links.iter().find(|(name, _)| *name == wanted)?;
+            let entry = entry_at(found.as_ref()?.index)?;
+            Some(Link {
+                index: entry.index,
+                detail: detail(entry)?,
+                content: Excerpt::of(entry, payloads),
+            })
+        };
+
+        Some(SampledAction {
+            position,
+            call: CallCells::of(action),
+            arguments: Excerpt::of(action, payloads),
+            prompt: link(LinkName::Intent),
+            credential: optional(action.credential_id()),
+            approval: optional(approvals.of_call(action).and_then(describe_approval)),
+            outcome: link(LinkName::Outcome),
+        })
+    }
+
+    /// Returns the events of a session, and of the sessions above it until one has a prompt before
+    /// the action.
+    fn with_ancestors(&self, session: &str, action: EntryIndex) -> Vec<LogEntry> {
+        let is_prompt = |entry: &LogEntry| {
+            entry.index < action && matches!(call::event_body(entry), Some(Body::IntentDeclared(_)))
+        };
+        let parent_of = |entry: &LogEntry| {
+            let parent = &entry.event.as_ref()?.session.as_ref()?.parent_session_id;
+            (!parent.is_empty()).then(|| parent.clone())
+        };
+
+        let mut entries = Vec::new();
+        let mut next = Some(session.to_owned());
+        for _ in 0..=ANCESTORS_MAX {
+            let Some(stored) = next.and_then(|session| self.events.get(&session)) else {
                 break;
             };
-            searched = entries.len();
-            entries.extend(self.parsed(&parent));
+            let own: Vec<_> = stored
+                .iter()
+                .filter_map(|exact| LogEntry::parse(exact).ok())
+                .collect();
+            next = own
+                .iter()
+                .find_map(parent_of)
+                .filter(|_| !own.iter().any(is_prompt));
+            entries.extend(own);
         }
-
-        let action = entries.iter().find(|entry| entry.index == index)?;
-        let Chain {
-            prompt,
-            credential,
-            outcome,
-        } = Chain::of(&entries, action);
-        linked.extend(prompt.as_ref().map(|link| link.entry.index));
-        linked.push(index);
-        linked.extend(outcome.as_ref().map(|link| link.entry.index));
-
-        let link_index = |link: Option<&Link<'_>>| optional(link.map(|link| link.entry.index));
-        let link_detail = |link: Option<&Link<'_>>| optional(link.map(|link| &link.detail));
-        let link_text =
-            |link: Option<&Link<'_>>| optional(link.and_then(|link| excerpt(link.entry, payloads)));
-        let Call {
-            index,
-            committed,
-            observed,
-            agent,
-            person,
-            session,
-            action: description,
-        } = Call::of(action);
-        Some([
-            position.to_string(),
-            index,
-            committed,
-            observed,
-            agent,
-            person,
-            session,
-            link_index(prompt.as_ref()),
-            link_detail(prompt.as_ref()),
-            link_text(prompt.as_ref()),
-            optional(credential),
-            description,
-            optional(excerpt(action, payloads)),
-            verdict(action),
-            deciding_rules(action),
-            optional(approval(&entries, action)),
-            link_index(outcome.as_ref()),
-            link_detail(outcome.as_ref()),
-            link_text(outcome.as_ref()),
-        ])
+        entries
     }
 }
 
-/// Says who decided on a call that asked for an approval, or used one.
-fn approval(entries: &[LogEntry], action: &LogEntry) -> Option<String> {
-    let digest_of = |entry: &LogEntry| {
-        entry
-            .decision
-            .as_ref()
-            .map(|decision| decision.action_digest.clone())
-            .filter(|it| !it.is_empty())
-    };
-    let is_used = rule_findings(action).any(|finding| finding.kind() == FindingKind::Approved);
-    let is_request = |entry: &&LogEntry| match (body(entry), body(action)) {
-        (Some(Body::ActionIntent(asked)), Some(Body::ActionIntent(ran))) => {
-            let tools = [asked, ran].map(|intent| intent.tool.as_ref().map(|tool| &tool.name));
-            entry.index < action.index
-                && asked.action_digest == ran.action_digest
-                && tools.first() == tools.last()
+fn detail(entry: &LogEntry) -> Option<String> {
+    match call::event_body(entry)? {
+        Body::IntentDeclared(intent) if intent.summary_ref.is_empty() => {
+            Some(intent.template.clone())
         }
-        _ => false,
-    };
-    let digest = if is_used {
-        entries.iter().rev().filter(is_request).find_map(digest_of)
-    } else {
-        digest_of(action)
-    }?;
-    let mut answers = entries
-        .iter()
-        .filter(|entry| (entry.index < action.index) == is_used)
-        .filter_map(|entry| match action_of(entry)? {
-            Action::ResolveApproval(it) if it.action_digest == digest => {
-                Some((it.verdict(), Signed::of(entry, &it.reason)))
-            }
-            _ => None,
-        });
-    let (verdict, signed) = if is_used {
-        answers.next_back()
-    } else {
-        answers.next()
-    }?;
-    let decision = if verdict == Verdict::Allow {
-        "approved"
-    } else {
-        "refused"
+        Body::IntentDeclared(intent) => Some(intent.summary_ref.clone()),
+        Body::ActionOutcome(outcome) => {
+            let status = words(outcome.status().label());
+            Some(match outcome.error_type.as_str() {
+                "" => format!("{status}, {} records", outcome.records),
+                error => format!("{status}: {error}"),
+            })
+        }
+        _ => None,
+    }
+}
+
+fn describe_approval(request: &v1::Approval) -> Option<String> {
+    let (decision, answer) = match (&request.withdrawal, request.verdict()) {
+        (Some(withdrawal), _) => ("withdrawn", withdrawal),
+        (None, Verdict::Allow) => ("approved", request.resolution.as_ref()?),
+        (None, _) => ("refused", request.resolution.as_ref()?),
     };
     Some(format!(
         "{decision} by {} at {} (entry {}): {}",
-        signed.by,
-        time(signed.unix_ns),
-        optional(signed.index),
-        signed.reason
+        answer.operator_ids.join(", "),
+        time(answer.committed_unix_ns),
+        answer.index,
+        answer.reason
     ))
+}
+
+impl Excerpt {
+    fn of(entry: &LogEntry, payloads: PayloadReader<'_>) -> Self {
+        let content = entry.event.as_ref().and_then(|event| {
+            let with_kind = |commitment| Some((ContentKind::of(event, commitment)?, commitment));
+            event.payloads.iter().find_map(with_kind)
+        });
+
+        match content.map(|(kind, commitment)| (kind, payloads(entry.index, commitment))) {
+            Some((kind, Disclosure::Content(stored))) => Self {
+                stored: beginning(&String::from_utf8_lossy(&stored)),
+                readable: readable(&ContentText::new(kind, call::intent(entry), &stored)),
+            },
+            Some((_, Disclosure::ErasedBy(by))) => {
+                let note = format!("[erased by entry {by}]");
+                Self {
+                    stored: note.clone(),
+                    readable: note,
+                }
+            }
+            Some((_, Disclosure::Absent)) | None => Self::default(),
+        }
+    }
+}
+
+fn beginning(text: &str) -> String {
+    let shown: String = text.chars().take(CHARACTERS_MAX).collect();
+    match text.chars().count().saturating_sub(CHARACTERS_MAX) {
+        0 => shown,
+        more => format!("{shown} [{more} more characters]"),
+    }
+}
+
+fn readable(content: &ContentText) -> String {
+    let (shown, more) = content.excerpt(LINES_MAX, CHARACTERS_MAX);
+    let more = (more > 0).then(|| format!("{more} more characters"));
+    let notes = more
+        .into_iter()
+        .chain(content.other_arguments.clone())
+        .chain(content.caveats());
+    notes.fold(shown.to_owned(), |text, note| format!("{text} [{note}]"))
+}
+
+pub(super) fn table(sample: &[SampledAction]) -> Table {
+    let index = |link: &Option<Link>| optional(link.as_ref().map(|link| link.index));
+    let detail = |link: &Option<Link>| optional(link.as_ref().map(|link| &link.detail));
+    let text = |link: &Option<Link>| optional(link.as_ref().map(|link| &link.content.stored));
+
+    Table::new(
+        "sample",
+        sample,
+        &[
+            ("position", &|row| row.position.to_string()),
+            ("entry", &|row| row.call.at.index.to_string()),
+            ("committed", &|row| time(row.call.at.unix_ns)),
+            ("observed", &|row| time(row.call.observed_unix_ns)),
+            ("agent", &|row| row.call.agent.clone()),
+            ("person", &|row| row.call.person.clone()),
+            ("session", &|row| row.call.session.clone()),
+            ("prompt_entry", &|row| index(&row.prompt)),
+            ("prompt", &|row| detail(&row.prompt)),
+            ("prompt_text", &|row| text(&row.prompt)),
+            ("credential", &|row| row.credential.clone()),
+            ("action", &|row| row.call.action.clone()),
+            ("arguments", &|row| row.arguments.stored.clone()),
+            ("verdict", &|row| row.call.verdict_cell()),
+            ("rules", &|row| row.call.rules.clone()),
+            ("approval", &|row| row.approval.clone()),
+            ("outcome_entry", &|row| index(&row.outcome)),
+            ("outcome", &|row| detail(&row.outcome)),
+            ("result", &|row| text(&row.outcome)),
+        ],
+    )
 }

@@ -4,7 +4,7 @@ use proofline_proto::content::{self, ContentKind, DropReason, DroppedPayload};
 use proofline_proto::v1::{self, event::Body};
 use serde_json::Value;
 
-use super::quantity::grouped;
+use crate::model::grouped;
 
 const REDACTION_MARK: &str = "[REDACTED:";
 /// Tools that run a command line, even if no tool map says so.

@@ -1,7 +1,9 @@
 //! The appendix of a file's section: the checks, the proven values, and what is not proven.
 
+use proofline_proofs::CheckName;
+
 use crate::markup::safe;
-use crate::report::{CheckName, Report};
+use crate::report::Report;
 
 /// Returns the appendix about a verified file.
 pub(super) fn appendix(report: &Report) -> String {
@@ -35,9 +37,9 @@ pub(super) fn appendix(report: &Report) -> String {
         .collect();
 
     format!(
-        "<h2>Appendix</h2><h3>Not proven</h3><ul>{open}</ul>\n\
-         <h3>Checks</h3><table><thead><tr><th>Result</th><th>Assertion</th><th>Check</th><th>Detail</th></tr></thead><tbody>{checks}</tbody></table>\n\
-         <h3>Evidence details</h3><table class=\"facts\"><tbody>{facts}</tbody></table>\n"
+        "<h2>Appendix</h2><h3>Not \
+         proven</h3><ul>{open}</ul>\n<h3>Checks</h3><table><thead><tr><th>Result</th><th>Assertion</th><th>Check</th><th>Detail</th></tr></thead><tbody>{checks}</tbody></table>\n<h3>Evidence \
+         details</h3><table class=\"facts\"><tbody>{facts}</tbody></table>\n"
     )
 }
 
@@ -46,7 +48,7 @@ pub(super) fn claim(check: CheckName) -> &'static str {
     match check {
         CheckName::Format => "The file is well-formed and in a supported format.",
         CheckName::LogSignature => "The ledger signed the file's checkpoint.",
-        CheckName::Quorum => "The required quorum of witnesses cosigned the checkpoint.",
+        CheckName::Quorum => "The checkpoint has the cosignatures that the policy requires.",
         CheckName::Consistency => {
             "The log is consistent with the saved checkpoint: entries were only appended."
         }

@@ -1,14 +1,11 @@
 //! The prompts, arguments and results under the rows of the timeline.
 
+use proofline_proofs::{DisclosedPayloads, Disclosure, EntryIndex, LogEntry};
 use proofline_proto::content::{ContentKind, DroppedPayload};
 use proofline_proto::v1;
 
-use crate::coordinate::EntryIndex;
 use crate::describe::{self, ContentText};
-use crate::entry::LogEntry;
-use crate::evidence::DisclosedPayloads;
 use crate::markup::block;
-use crate::payload::Disclosure;
 
 /// The page shows this much of one payload. The file has all of it.
 const LINES_MAX: usize = 60;

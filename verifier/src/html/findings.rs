@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use proofline_proto::v1::{Finding, FindingKind, Severity, Verdict};
 
 use super::timeline::{DisplayOptions, TimelineRow};
-use crate::control::rule_description;
+use crate::control::built_in_description;
 use crate::markup::safe;
+use crate::model::{Rule, RuleHistory};
 
 /// Maximum number of groups of similar actions listed for each verdict.
 const STOPPED_MAX: usize = 20;
@@ -34,6 +35,8 @@ struct RuleFindings {
     count: u64,
     severity: i32,
     first: Vec<u64>,
+    /// The digest of the rules that made the last one.
+    rule_set: Vec<u8>,
 }
 
 impl Findings {
@@ -41,6 +44,7 @@ impl Findings {
         for finding in &row.findings {
             let found = self.rules.entry(finding.rule_id.clone()).or_default();
             found.count += 1;
+            found.rule_set.clone_from(&row.rule_set);
             found.severity = found.severity.max(finding.severity);
             if found.first.len() < ENTRIES_MAX {
                 found.first.push(row.index);
@@ -71,15 +75,23 @@ impl Findings {
         }
     }
 
-    /// Returns the number of findings for each rule.
-    pub(super) fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.rules
-            .iter()
-            .map(|(id, found)| (id.as_str(), found.count))
+    /// Returns the id and the codes of each rule, and the number of its findings.
+    pub(super) fn counts<'a>(
+        &'a self,
+        rules: &'a RuleHistory,
+    ) -> impl Iterator<Item = (&'a str, &'a [String], u64)> {
+        self.rules.iter().map(|(id, found)| {
+            let rule = rules.rule_of(&found.rule_set, id);
+            (
+                id.as_str(),
+                rule.map_or(&[][..], |rule| &rule.codes),
+                found.count,
+            )
+        })
     }
 
     /// Renders denied actions, then held ones, with rule descriptions.
-    pub(super) fn denials(&self, options: DisplayOptions) -> String {
+    pub(super) fn denials(&self, options: DisplayOptions, rules: &RuleHistory) -> String {
         if self.stopped.is_empty() {
             return "<h2>Denials</h2><p>No actions were denied or held for approval.</p>\n"
                 .to_owned();
@@ -88,7 +100,7 @@ impl Findings {
         stopped.sort_by_key(|(row, _)| (row.verdict, row.index));
         let rows: String = stopped
             .into_iter()
-            .map(|(row, more)| denial(row, *more, options))
+            .map(|(row, more)| denial(row, *more, options, rules))
             .collect();
         let further = if self.omitted > 0 {
             format!(
@@ -106,7 +118,7 @@ impl Findings {
     }
 
     /// Renders the findings by rule, most severe first.
-    pub(super) fn by_rule(&self) -> String {
+    pub(super) fn by_rule(&self, activated: &RuleHistory) -> String {
         if self.rules.is_empty() {
             return "<h2>Findings by rule</h2><p>No findings.</p>\n".to_owned();
         }
@@ -115,14 +127,13 @@ impl Findings {
         let rows: String = rules
             .iter()
             .take(RULES_MAX)
-            .map(|(id, found)| found.html(id))
+            .map(|(id, found)| found.html(id, activated))
             .collect();
         let further = match rules.len().saturating_sub(RULES_MAX) {
             0 => String::new(),
             further => format!("<p class=\"note\">{further} more rules have findings.</p>"),
         };
-        let note = "<p class=\"note\">Descriptions are shown for Proofline's shipped rules and \
-                    built-in findings. Custom rules are listed by id only.</p>";
+        let note = "<p class=\"note\">A description is that of the activated rule. A rule whose text is not in this file is listed by its id only.</p>";
         let head = "<tr><th>Description</th><th>Rule</th><th>Severity</th><th>Findings</th><th>Entries</th></tr>";
         format!(
             "<h2>Findings by \
@@ -132,7 +143,7 @@ impl Findings {
 }
 
 impl RuleFindings {
-    fn html(&self, id: &str) -> String {
+    fn html(&self, id: &str, rules: &RuleHistory) -> String {
         let severity = Severity::try_from(self.severity)
             .unwrap_or_default()
             .label()
@@ -147,7 +158,7 @@ impl RuleFindings {
         format!(
             "<tr><td>{}</td><td>{}</td><td>{severity}</td><td \
              class=\"n\">{}</td><td>{}{more}</td></tr>",
-            safe(rule_description(id).unwrap_or_default()),
+            safe(description(id, &self.rule_set, rules).unwrap_or("")),
             safe(id),
             self.count,
             entries.join(", ")
@@ -155,7 +166,7 @@ impl RuleFindings {
     }
 }
 
-fn denial(row: &TimelineRow, more: u64, options: DisplayOptions) -> String {
+fn denial(row: &TimelineRow, more: u64, options: DisplayOptions, rules: &RuleHistory) -> String {
     let alike = if more > 0 {
         format!(" <span class=\"note\">(and {more} similar)</span>")
     } else {
@@ -171,13 +182,13 @@ fn denial(row: &TimelineRow, more: u64, options: DisplayOptions) -> String {
         row.initiator.html(options),
         safe(&row.action),
         row.verdict_html(),
-        reasons(row)
+        reasons(row, rules)
     )
 }
 
 /// Describes the rules that caused a verdict, most severe first. Observe-only, informational and
 /// approved findings are skipped.
-fn reasons(row: &TimelineRow) -> String {
+fn reasons(row: &TimelineRow, rules: &RuleHistory) -> String {
     let decides = |finding: &&Finding| {
         !matches!(
             finding.kind(),
@@ -193,7 +204,7 @@ fn reasons(row: &TimelineRow) -> String {
     let mut said: Vec<_> = ids
         .iter()
         .take(REASONS_MAX)
-        .map(|id| in_words(id))
+        .map(|id| in_words(id, description(id, &row.rule_set, rules)))
         .collect();
     if ids.len() > REASONS_MAX {
         said.push(format!("{} more", ids.len() - REASONS_MAX));
@@ -201,8 +212,15 @@ fn reasons(row: &TimelineRow) -> String {
     said.join("; ")
 }
 
-fn in_words(rule_id: &str) -> String {
-    match rule_description(rule_id) {
+fn description<'a>(id: &str, rule_set: &[u8], rules: &'a RuleHistory) -> Option<&'a str> {
+    let activated = rules.rule_of(rule_set, id).map(Rule::summary);
+    built_in_description(id)
+        .or(activated)
+        .filter(|words| !words.is_empty())
+}
+
+fn in_words(rule_id: &str, description: Option<&str>) -> String {
+    match description {
         Some(words) => format!(
             "{} <span class=\"note\">({})</span>",
             safe(words),

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proofline_proofs::{EntryKey, EntryKeys, dimension_name};
 use proofline_proto::v1::Dimension;
 
-use crate::completeness::{EntryKey, EntryKeys, dimension_name};
 use crate::graph_layout::{BoxSize, GraphBox, GraphLayout};
 use crate::markup::{safe, short};
 

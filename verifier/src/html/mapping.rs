@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use proofline_proofs::{LogEntry, kinds_of};
 use proofline_proto::v1::EntryKind;
 
 use super::findings::Findings;
-use crate::completeness::kinds_of;
-use crate::control::{BUILT_IN, Control, ControlRules, Topic, controls};
-use crate::entry::LogEntry;
+use crate::control::{BUILT_IN, Control, Topic, controls};
 use crate::markup::{count, safe};
+use crate::model::RuleHistory;
 
 /// Counts of a file's entries by kind.
 #[derive(Debug, Default)]
@@ -26,13 +26,13 @@ impl EntryCounts {
     }
 
     /// Renders the table. A row does not mean that the control is met.
-    pub(super) fn mapping(&self, findings: &Findings) -> String {
+    pub(super) fn mapping(&self, findings: &Findings, rules: &RuleHistory) -> String {
         let mut rows = String::new();
         for control in controls() {
             let counts: Vec<_> = control
                 .topics()
                 .into_iter()
-                .filter_map(|topic| self.count(&control, topic, findings))
+                .filter_map(|topic| self.count(&control, topic, findings, rules))
                 .collect();
             if !counts.is_empty() {
                 rows += &format!(
@@ -58,7 +58,13 @@ impl EntryCounts {
     }
 
     /// Counts the evidence for one topic of a control, unless there is none.
-    fn count(&self, control: &Control, topic: Topic, findings: &Findings) -> Option<String> {
+    fn count(
+        &self,
+        control: &Control,
+        topic: Topic,
+        findings: &Findings,
+        rules: &RuleHistory,
+    ) -> Option<String> {
         let (one, many) = match topic {
             Topic::Agents => return None,
             Topic::Access => ("sign-off", "sign-offs"),
@@ -71,15 +77,13 @@ impl EntryCounts {
             Topic::Gaps => ("gap", "gaps"),
             Topic::Events => ("event", "events"),
         };
-        let is_taken = |rule: &str| {
-            !rule.starts_with(BUILT_IN)
-                && (control.rules == ControlRules::EveryEntry || control.takes_rule(rule))
-        };
         let number = match topic {
             Topic::Findings => findings
-                .counts()
-                .filter(|(rule, _)| is_taken(rule))
-                .map(|(_, count)| count)
+                .counts(rules)
+                .filter(|(id, codes, _)| {
+                    !id.starts_with(BUILT_IN) && control.takes_coded(id, codes)
+                })
+                .map(|(_, _, count)| count)
                 .sum(),
             _ => self.kinds.get(&topic.kind()?).copied().unwrap_or(0),
         };

@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use proofline_proofs::{Completeness, LineageQuery, dimension_name};
 use proofline_proto::v1::{Dimension, Verdict};
 
 use super::timeline::{DisplayOptions, Initiator, TimelineRow};
-use crate::completeness::{LineageQuery, dimension_name};
 use crate::describe::QuantityTally;
-use crate::evidence::facts::{LOST, NO_COVERAGE, STRETCH};
-use crate::markup::{count, safe, short};
-use crate::report::{Completeness, Report};
+use crate::markup::{capitalised, count, safe, short};
+use crate::report::Report;
 use crate::rfc3339::{day_in_words, time_of_day};
+use crate::verify::facts::{LOST, NO_COVERAGE, STRETCH};
 
 /// Maximum number of keys in a title.
 const KEYS_MAX: usize = 3;
@@ -40,11 +40,7 @@ pub(super) struct Summary {
 /// Returns the section's title, escaped.
 pub(super) fn title(report: &Report, question: Option<&LineageQuery>) -> String {
     let parts = question.map_or_else(|| of_facts(report), of_question);
-    let mut characters = parts.chars();
-    let first = characters
-        .next()
-        .map(|character| character.to_ascii_uppercase());
-    safe(&first.into_iter().chain(characters).collect::<String>())
+    safe(&capitalised(&parts))
 }
 
 fn of_facts(report: &Report) -> String {

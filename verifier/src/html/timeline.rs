@@ -2,13 +2,12 @@
 
 use std::cmp::Reverse;
 
+use proofline_proofs::{DisclosedPayloads, LogEntry};
 use proofline_proto::v1::{self, Verdict};
 use v1::entry_core::Body;
 
 use super::content::ContentRef;
 use crate::describe;
-use crate::entry::LogEntry;
-use crate::evidence::DisclosedPayloads;
 use crate::markup::{safe, short};
 use crate::rfc3339::{day_and_time, day_in_words, time_of_day};
 
@@ -37,6 +36,8 @@ pub(super) struct TimelineRow {
     pub(super) verdict: Verdict,
     /// Most severe first.
     pub(super) findings: Vec<v1::Finding>,
+    /// The digest of the rules that made them.
+    pub(super) rule_set: Vec<u8>,
     pub(super) is_event: bool,
     pub(super) is_containment: bool,
     vantage: &'static str,
@@ -109,6 +110,11 @@ impl TimelineRow {
                 .as_ref()
                 .map_or(Verdict::Unspecified, v1::Decision::verdict),
             findings,
+            rule_set: entry
+                .decision
+                .iter()
+                .flat_map(|decision| decision.rule_set_digest.clone())
+                .collect(),
             is_event: event.is_some(),
             is_containment: matches!(entry.body, Body::Containment(_)),
             vantage: event.map_or("", |event| describe::vantage(event.vantage())),

@@ -1,9 +1,11 @@
 //! The section for a file that is not verified. It shows none of the file's content, which could be
 //! forged.
 
+use proofline_proofs::{Integrity, Outcome};
+
 use super::appendix::claim;
 use crate::markup::safe;
-use crate::report::{Integrity, Outcome, Report};
+use crate::report::Report;
 
 /// Renders the section; `name` is the file name that the user gave.
 pub(super) fn article(name: &str, report: &Report) -> String {

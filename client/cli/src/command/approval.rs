@@ -303,7 +303,7 @@ fn row(request: &Approval, call: String) -> [String; 8] {
             .as_ref()
             .map_or_else(String::new, |requester| requester.subject.clone()),
         request.rules.join(" "),
-        request.state().to_string(),
+        request.state_in_words(),
         call,
     ]
 }

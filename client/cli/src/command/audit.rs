@@ -21,14 +21,14 @@ use crate::output::{CommandOutput, table};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("when").args(["period", "from", "to"]).multiple(true).required(true), after_help = "\
-The pack is a zip file with a report (report.html), a CSV file for each table, and the evidence from which `proofline-verify` rebuilds \
-both. It holds no entry of another tenant. A period that has not ended is covered so far. If a part of the period is not proven \
+The pack is a zip file with the evidence, and a CSV file for each table. `proofline-verify` checks both, and writes the \
+report; --report does that here. It holds no entry of another tenant. A period that has not ended is covered so far. If a part of the period is not proven \
 complete, the pack says which, and the command ends with exit code 4.
 
 For a sample that nobody can steer, the auditor first keeps a checkpoint from after the period, and only then chooses the seed.
 
 Examples:
-  proofline audit --period 2026-Q4 --tenant acme --out q4.audit.zip
+  proofline audit --period 2026-Q4 --tenant acme --out q4.audit.zip --report q4.html
   proofline audit --period 2026-Q4 --tenant acme --framework soc2 --sample 25 --seed 'tulip 4711' --consistent-with q4.checkpoint --out q4.audit.zip")]
 pub(crate) struct AuditArguments {
     /// A quarter, month, half or year, in UTC: 2026-Q4, 2026-10, 2026-H2 or 2026
@@ -46,7 +46,13 @@ pub(crate) struct AuditArguments {
     /// File to write
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Add a section for each control of this framework, repeatable [default: all]
+    /// Also write the report, as one HTML page
+    #[arg(long, value_name = "HTML")]
+    report: Option<PathBuf>,
+    /// Root certificates of the timestamp authorities that you trust, in PEM
+    #[arg(long, value_name = "FILE")]
+    timestamp_roots: Option<PathBuf>,
+    /// List the controls of this framework, repeatable [default: all]
     #[arg(long, value_name = "ID", value_delimiter = ',', ignore_case = true, value_parser = PossibleValuesParser::new(frameworks().map(|framework| framework.id)))]
     framework: Vec<String>,
     /// Draw this many of the period's actions, each with its chain from prompt to outcome
@@ -80,6 +86,8 @@ pub(super) async fn run(
         to,
         tenant,
         out,
+        report,
+        timestamp_roots,
         framework,
         sample,
         seed,
@@ -106,6 +114,8 @@ pub(super) async fn run(
         force,
         empty_is_fine: true,
         consistent_with,
+        report,
+        timestamp_roots,
     };
     Ok(export(scope, &options, &connect()?).await?.0)
 }
@@ -187,6 +197,7 @@ pub(super) async fn export(
                 proven: figure.is_proven,
             })
             .collect(),
+        concerns: file.audit.iter().flat_map(Audit::concerns).collect(),
         report: FileVerification::of(&file.checked)?,
         held: file.held.status(),
     };
@@ -204,10 +215,9 @@ fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
     };
 
     let report = &file.checked.report;
-    let notes = report
-        .facts
-        .iter()
-        .filter(|fact| ["open", "not proven", "sample"].contains(&fact.name));
+    let notes = report.facts.iter().filter(|fact| {
+        ["open", "not proven", "sample", "time", "time in doubt"].contains(&fact.name)
+    });
     let notes = notes
         .map(|fact| (fact.name, &fact.value))
         .chain(report.warnings.iter().map(|warning| ("warning", warning)));
@@ -215,14 +225,17 @@ fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
         .map(|(name, text)| format!("{name}: {}\n", escape(text)))
         .collect();
 
+    let concerns: String = audit
+        .concerns()
+        .iter()
+        .map(|line| format!("\n  - {}", escape(line)))
+        .collect();
+
     let name = escape(&file.checked.file);
     let policy = policy.canonicalize().unwrap_or_else(|_| policy.to_owned());
     format!(
-        "{name}: {} bytes, verified\n\
-         {}\n\n\
-         {}\n\
-         {notes}The report is report.html in the file. To check the pack: proofline-verify {name} \
-         --policy {}\n",
+        "{name}: {} bytes, verified\n{}{concerns}\n\n{}\n{notes}To check the pack and write its \
+         report: proofline-verify {name} --policy {} --out-dir DIR\n",
         grouped(file.bytes as u64),
         escape(&audit.title()),
         table(

@@ -17,6 +17,7 @@ use proofline_console::{
 use proofline_proto::v1;
 use proofline_verifier::Integrity;
 use proofline_views::Connection;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     audit,
@@ -80,10 +81,26 @@ pub(crate) struct ConsoleArguments {
     no_browser: bool,
 }
 
+/// Serves until SIGINT or SIGTERM.
 pub(super) async fn run(
     arguments: ConsoleArguments,
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
+    let mut interrupted = signal(SignalKind::interrupt())?;
+    let mut terminated = signal(SignalKind::terminate())?;
+
+    tokio::select! {
+        served = serve(arguments, connect) => served?,
+        _ = interrupted.recv() => (),
+        _ = terminated.recv() => (),
+    }
+    Ok(CommandOutput::printed())
+}
+
+pub(super) async fn serve(
+    arguments: ConsoleArguments,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<()> {
     if let Some(config) = arguments
         .shared
         .as_deref()
@@ -96,8 +113,7 @@ pub(super) async fn run(
             people: arguments.people.or_else(|| config.people.clone()),
             ..arguments
         };
-        proofline_console::serve_shared(config, options(arguments, connect()?)?).await?;
-        return Ok(CommandOutput::printed());
+        return proofline_console::serve_shared(config, options(arguments, connect()?)?).await;
     }
 
     let default_directory = || {
@@ -123,7 +139,7 @@ pub(super) async fn run(
     if !proofline_console::open_running(&launch, profile)? {
         proofline_console::serve(launch, options(arguments, connection?)?).await?;
     }
-    Ok(CommandOutput::printed())
+    Ok(())
 }
 
 fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<ConsoleOptions> {
@@ -212,13 +228,20 @@ impl Operations for CommandOperations {
             frameworks,
             sample,
             purpose,
+            is_report,
         }: AuditChoices,
         out: PathBuf,
     ) -> BoxFuture<'_, Result<ExportStatus>> {
         Box::pin(async move {
+            let (out, report) = if is_report {
+                (out.with_extension("zip"), Some(out))
+            } else {
+                (out, None)
+            };
             let options = ExportOptions {
                 purpose,
                 out,
+                report,
                 ..ExportOptions::default()
             };
             let scope = audit::scope(period, &frameworks, sample)?;

@@ -236,6 +236,7 @@ async fn list(tenant: &str, closed: bool, connection: &Connection) -> Result<Com
         "NEXT",
         "DUE",
         "CONTAINMENTS",
+        "MISSED",
     ];
     Ok(CommandOutput::new(
         table(headings, list.incidents.iter().map(row)),
@@ -243,7 +244,7 @@ async fn list(tenant: &str, closed: bool, connection: &Connection) -> Result<Com
     ))
 }
 
-fn row(incident: &Incident) -> [String; 8] {
+fn row(incident: &Incident) -> [String; 9] {
     [
         incident.incident_id.clone(),
         incident.title.clone(),
@@ -264,5 +265,6 @@ fn row(incident: &Incident) -> [String; 8] {
             .map(ToString::to_string)
             .collect::<Vec<_>>()
             .join(" "),
+        incident.missed_deadlines.join(" "),
     ]
 }

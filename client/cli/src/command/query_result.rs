@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use proofline_proto::v1::Dimension;
-use proofline_verifier::{AnswerExtent, AnswerSummary, describe::grouped, dimension_name};
+use proofline_verifier::{
+    AnswerExtent, AnswerSummary, describe::grouped, dimension_name, model::Currency,
+};
 use proofline_views::{
     describe::entries_in_words,
     lineage::{BlastRadius, Completeness, QueryResult},
@@ -76,16 +78,18 @@ pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
         );
     }
 
-    let quantities = [
-        ("records", radius.records),
-        ("minor units paid", radius.amount_minor),
-    ];
-    let quantities = Vec::from_iter(
-        quantities
-            .into_iter()
-            .filter(|(_, count)| count.0 > 0)
-            .map(|(name, count)| (name, grouped(count.0))),
-    );
+    let mut quantities = Vec::new();
+    if radius.records.0 > 0 {
+        quantities.push(("records", grouped(radius.records.0)));
+    }
+    match (
+        radius.amount_minor.0,
+        radius.currency.as_deref().and_then(Currency::parse),
+    ) {
+        (0, _) => (),
+        (minor, Some(currency)) => quantities.push(("paid", currency.format(minor))),
+        (minor, None) => quantities.push(("minor units paid", grouped(minor))),
+    }
 
     let gap = if quantities.is_empty() { "" } else { "\n" };
     format!(

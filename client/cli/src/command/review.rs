@@ -401,9 +401,7 @@ fn access(report: &AccessReport) -> String {
     }
     for (is_any, kind) in [(report.any_tool, "tool"), (report.any_resource, "resource")] {
         if is_any {
-            text.push_str(&format!(
-                "a purpose allows any {kind}, so every use is granted\n"
-            ));
+            text.push_str(&format!("a purpose now allows any {kind}\n"));
         }
     }
 
@@ -424,7 +422,20 @@ fn access(report: &AccessReport) -> String {
                         usage.last_index,
                         rfc3339_of_nanoseconds(usage.last_unix_ns.0)
                     );
-                    ["used, not granted", kind, &usage.name, usage.risk, &last].map(str::to_owned)
+                    let calls = format!(
+                        "{} of {}",
+                        usage.times.0 - usage.times_granted.0,
+                        usage.times
+                    );
+                    [
+                        "used, not granted",
+                        kind,
+                        &usage.name,
+                        usage.risk,
+                        &last,
+                        &calls,
+                    ]
+                    .map(str::to_owned)
                 }),
         );
     }
@@ -437,10 +448,13 @@ fn access(report: &AccessReport) -> String {
         rows.extend(
             names
                 .iter()
-                .map(|name| ["granted, not used", kind, name, "", "never"].map(str::to_owned)),
+                .map(|name| ["granted, not used", kind, name, "", "never", ""].map(str::to_owned)),
         );
     }
-    text + &table(["FINDING", "KIND", "NAME", "RISK", "LAST USE"], rows)
+    text + &table(
+        ["FINDING", "KIND", "NAME", "RISK", "LAST USE", "CALLS"],
+        rows,
+    )
 }
 
 fn coverage(report: &CoverageReport) -> String {

@@ -1,22 +1,23 @@
 //! Agents: the list, and one agent's activity, owners, lifecycle stage and access review.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
 use maud::{Markup, html};
-use proofline_client::{AccessReview, review_access};
+use proofline_client::AccessReview;
 use proofline_index::{Activity, Counts, Period};
 use proofline_proto::v1::{self, Dimension, TargetKind};
-use proofline_verifier::{LogEntry, rfc3339_of_nanoseconds};
+use proofline_verifier::{
+    LogEntry,
+    model::{AccessFinding, AgentAccess, Moment, Uses},
+    rfc3339_of_nanoseconds,
+};
 use proofline_views::{
     self as views, Listing,
     agent::{Agent, AgentList},
     clock::now_ns,
     containment::ContainmentIndex,
-    registry::PurposeList,
+    review::{TenantGrants, WITHOUT_HISTORY},
 };
 
 use crate::{
@@ -48,7 +49,7 @@ pub(super) struct AgentScreen {
     counts: IndexPart<BTreeMap<String, Counts>>,
     activity: IndexPart<Activity>,
     agents: Loadable<AgentList>,
-    purposes: Loadable<PurposeList>,
+    purposes: Loadable<TenantGrants>,
     containment: Loadable<ContainmentIndex>,
     /// Where the review begins.
     from_unix_ns: Option<u64>,
@@ -101,7 +102,7 @@ impl Screen for AgentScreen {
         .await;
         view.fill(
             |screen| &mut screen.purposes,
-            view.fetch(views::registry::purposes(&view.tenant, view.connection())),
+            view.fetch(TenantGrants::load(&view.tenant, "", view.connection())),
         )
         .await;
 
@@ -180,12 +181,7 @@ impl Screen for AgentScreen {
                 button { "Review" }
             }
             (self.lineage.problems())
-            (self.purposes.show(|declared| {
-                self.review(
-                    at,
-                    &review_access(self.lineage.entries.values(), &declared.declarations()),
-                )
-            }))
+            (self.purposes.show(|known| self.review(at, known)))
         };
 
         let body = html! {
@@ -346,44 +342,56 @@ impl AgentScreen {
             .unwrap_or_default()
     }
 
-    fn review(&self, at: &RequestContext, review: &AccessReview) -> Markup {
-        let mut findings = Vec::new();
+    fn review(&self, at: &RequestContext, known: &TenantGrants) -> Markup {
+        let entries = self.lineage.entries.values();
+        let now = Moment {
+            index: u64::MAX,
+            unix_ns: now_ns(),
+        };
+        let review = &AccessReview::of(entries.clone(), &known.grants, now);
+        let access = AgentAccess::of_entries(entries, &known.grants);
+
+        // Without any purpose there is one finding, and the rows only list what was used.
+        let ungranted = if review.purposes.is_empty() {
+            (Tone::Plain, "used")
+        } else {
+            (Tone::Bad, "used, not granted")
+        };
         let kinds = [
             (
                 "tool",
-                &review.tools,
+                &access.tools,
                 &review.tools_not_granted,
                 &review.tools_not_used,
             ),
             (
                 "resource",
-                &review.resources,
+                &access.resources,
                 &review.resources_not_granted,
                 &review.resources_not_used,
             ),
         ];
+
+        let mut findings = Vec::new();
         for (kind, used, not_granted, not_used) in kinds {
-            let not_granted: BTreeSet<_> = not_granted.iter().collect();
+            let unused = self.lineage.none("granted, not used");
+            let granted = used.iter().filter(|(name, uses)| {
+                !name.is_empty() && uses.finding() == AccessFinding::Granted
+            });
+
             findings.extend(
                 not_granted
                     .iter()
-                    .map(|name| (kind, *name, used.get(*name), Tone::Bad, "used, not granted")),
+                    .map(|name| (kind, name, used.get(name), ungranted.0, ungranted.1)),
             );
-            findings.extend(not_used.iter().map(|name| {
-                (
-                    kind,
-                    name,
-                    None,
-                    Tone::Open,
-                    self.lineage.none("granted, not used"),
-                )
-            }));
             findings.extend(
-                used.iter()
-                    .filter(|(name, _)| !not_granted.contains(name))
-                    .map(|(name, usage)| {
-                        (kind, name, Some(usage), Tone::Plain, "used and granted")
-                    }),
+                not_used
+                    .iter()
+                    .map(|name| (kind, name, None, Tone::Open, unused)),
+            );
+            findings.extend(
+                granted
+                    .map(|(name, uses)| (kind, name, Some(uses), Tone::Plain, "used and granted")),
             );
         }
         findings.extend(review.credentials_not_used.iter().map(|id| {
@@ -405,10 +413,15 @@ impl AgentScreen {
                         " " (text(name))
                     }
                     td { (badge(*tone, finding)) }
-                    td { (html::number(used.map_or(0, |usage| usage.times))) }
                     td {
-                        @if let Some(usage) = used {
-                            (time(usage.last.1)) ", entry " (at.entry(usage.last.0.0))
+                        (html::number(used.map_or(0, Uses::ran)))
+                        @if let Some(uses) = used.filter(|uses| (1..uses.ran()).contains(&uses.granted)) {
+                            span.muted { ", " (html::number(uses.granted)) " with a grant" }
+                        }
+                    }
+                    td {
+                        @if let Some(last) = used.and_then(|uses| uses.last) {
+                            (time(last.unix_ns)) ", entry " (at.entry(last.index))
                         }
                     }
                 }
@@ -434,15 +447,20 @@ impl AgentScreen {
                     "All time. "
                 }
                 "Purposes in this period: "
-                (text_or(&purposes, "none named, so nothing is granted")) ". "
+                (text_or(&purposes, "none")) ". "
                 @if review.any_tool { "They grant any tool. " }
                 @if review.any_resource { "They grant any resource. " }
                 (self.purposes.basis())
             }
+            @if review.purposes.is_empty() && !review.tools.is_empty() {
+                (html::note(Tone::Open, html! { "This agent named no purpose, so none of its calls had a grant." }))
+            } @else if !known.has_history {
+                (html::note(Tone::Open, html! { "Not proven: " (WITHOUT_HISTORY) "." }))
+            }
             (links)
             (table(
-                &["Name", "Finding", "Allowed calls", "Last use"],
-                self.lineage.none("No allowed calls in this period."),
+                &["Name", "Finding", "Calls that ran", "Last use"],
+                self.lineage.none("No call ran in this period."),
                 rows,
             ))
         }

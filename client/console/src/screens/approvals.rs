@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use maud::{Markup, html};
 use proofline_ledger::limits::APPROVAL_WAITS_NS;
 use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
-use proofline_verifier::{LogEntry, escape_json};
+use proofline_verifier::{LogEntry, escape_json, model::Currency};
 use proofline_views::{
     self as views, Listing, WithBasis,
     action::is_blocked,
@@ -303,7 +303,7 @@ impl Screen for ApprovalsScreen {
             note(
                 Tone::Plain,
                 html! {
-                    "This request is no longer pending: " (latest.state().to_string()) "." (answers)
+                    "This request is no longer pending: " (latest.state_in_words()) "." (answers)
                 },
             )
         };
@@ -448,7 +448,11 @@ impl ApprovalsScreen {
                 @if intent.amount_minor > 0 {
                     dt { "Amount" }
                     dd {
-                        (html::count(intent.amount_minor, "minor unit")) " (currency not recorded)"
+                        @if let Some(currency) = Currency::parse(&intent.currency) {
+                            (currency.format(intent.amount_minor))
+                        } @else {
+                            (html::count(intent.amount_minor, "minor unit")) " (currency not recorded)"
+                        }
                     }
                 }
 

@@ -35,8 +35,8 @@ impl Screen for AuditScreen {
 
         let form = html! {
             p {
-                "A report with a summary and a section for each control, a CSV file for each \
-                         table, and the evidence behind them. "
+                "The pack has the evidence, and a CSV file for each table. The report is written \
+                         from it, and an auditor writes their own. "
                 "It holds no entry of another tenant. A period that has not ended is covered so \
                          far."
             }
@@ -68,7 +68,10 @@ impl Screen for AuditScreen {
                         }
                     }
                 }
-                button.primary { "Download audit pack" }
+                div.actions {
+                    button.primary { "Download audit pack" }
+                    button name="report" value="1" { "Download report" }
+                }
             }
             p.muted {
                 "A period is a quarter, month, half or year, such as 2026-Q4, 2026-10, 2026-H2 or \

@@ -11,7 +11,7 @@ use proofline_views::{
 
 use crate::{
     context::RequestContext,
-    html::{self, Tone, badge, table, text, time, words},
+    html::{self, Tone, badge, text, time, words},
     icon::Icon,
     layout::PageContent,
     loadable::Loadable,
@@ -127,6 +127,10 @@ fn list(at: &RequestContext, incidents: &IncidentList) -> Markup {
                     @if let Some(deadline) = incident.deadline() {
                         div.muted { (html::due(deadline)) }
                     }
+                    @if !incident.missed_deadlines.is_empty() {
+                        @let missed = html::count(incident.missed_deadlines.len(), "deadline");
+                        div { (badge(Tone::Bad, format!("{missed} missed"))) }
+                    }
                 }
                 td {
                     @if let Some(opened) = incident.opened() {
@@ -138,7 +142,7 @@ fn list(at: &RequestContext, incidents: &IncidentList) -> Markup {
     };
 
     html! {
-        (table(&["Incident", "Severity", "Stage", "Next stage", "Opened"], "", rows))
+        (html::brief_table(&["Incident", "Severity", "Stage", "Next stage", "Opened"], &["Stage", "Opened"], "", rows))
         (links)
     }
 }
@@ -180,7 +184,7 @@ fn containments(at: &RequestContext, index: &ContainmentIndex) -> Markup {
         "No containment is in force."
     };
     html! {
-        (table(&["Containment", "Target", "Reason", "State", "Since"], none, rows))
+        (html::brief_table(&["Containment", "Target", "Reason", "State", "Since"], &["Reason", "Since"], none, rows))
         (links)
     }
 }

@@ -261,7 +261,7 @@ impl RulesScreen {
         });
 
         let basis = if is_report(file) {
-            html! { span.basis { "Unverified (uploaded file)" } }
+            html! { span.basis { "From the uploaded file" } }
         } else {
             self.simulation.basis()
         };

@@ -256,7 +256,7 @@ impl SearchScreen {
             (html::blank(
                 Icon::Sessions,
                 self.found.none("No matching id or name"),
-                "This result is unverified.",
+                "Lineage can prove that an id is in no entry.",
             ))
             p.muted {
                 "Search covers the ids of people, agents, sessions, tools, resources, rules, \
@@ -265,7 +265,8 @@ impl SearchScreen {
                     "One or two characters match only the beginning of an id. "
                 }
                 @if !found.has_pseudonym_key {
-                    "E-mail addresses and imported users are stored as pseudonyms, and this console has no key for them: copy the tenant's "
+                    "E-mail addresses and imported users are stored as pseudonyms, and this \
+                     console has no key for them: copy the tenant's "
                     code { "pseudonym.key" }
                     " to the place that "
                     code { "proofline access keys tenant" }

@@ -11,7 +11,7 @@ use crate::{
     context::RequestContext,
     export,
     filter::{Choices, TypedPerson},
-    html::{self, Tone, badge, number, table, text, time, words},
+    html::{self, Tone, badge, number, text, time, words},
     icon::Icon,
     indexed::IndexPart,
     layout::PageContent,
@@ -255,10 +255,10 @@ impl SessionsScreen {
                 (html::blank(
                     Icon::Sessions,
                     self.found.none("No matching sessions"),
-                    "This list is unverified. Use Lineage for proof.",
+                    "Lineage can prove that there is none.",
                 ))
             } @else {
-                (table(&["Session", "Agent", "Started", "Actions", "Outcome", "Entries"], "", rows))
+                (html::brief_table(&["Session", "Agent", "Started", "Actions", "Outcome", "Entries"], &["Agent", "Started", "Entries"], "", rows))
                 div.actions {
                     (export::button(
                         at,

@@ -234,6 +234,14 @@ impl<'a> CallClassifier<'a> {
         self.map.find(call.server, call.tool).is_some()
     }
 
+    /// Returns the currency of a call's amount; empty if the map names none.
+    #[must_use]
+    pub fn currency(&self, call: &Call<'_>) -> &str {
+        let tool = self.map.find(call.server, call.tool);
+        let amount = tool.and_then(|tool| tool.amount.as_ref());
+        amount.map_or("", |amount| &amount.currency)
+    }
+
     /// Classifies a call before it runs. A tool that is not in the map gets a plain tool-call
     /// intent.
     #[must_use]

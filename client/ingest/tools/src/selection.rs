@@ -149,8 +149,16 @@ impl MapSelection {
         Ok(selection)
     }
 
-    /// Names the maps in an intent or an outcome, if the log's apply version takes that.
+    /// Names the maps in an intent or an outcome, and removes the currency that they gave it, as
+    /// far as the log's apply version requires.
     pub fn name_in(&self, event: &mut v1::Event, apply_version: u32) {
+        match &mut event.body {
+            _ if Feature::Currencies.is_in(apply_version) => (),
+            Some(Body::ActionIntent(intent)) => intent.currency.clear(),
+            Some(Body::ActionOutcome(outcome)) => outcome.currency.clear(),
+            _ => (),
+        }
+
         if Feature::RuleBundles.is_in(apply_version)
             && !self.sources.is_empty()
             && matches!(

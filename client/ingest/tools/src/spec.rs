@@ -79,7 +79,14 @@ pub(crate) struct ToolResource {
 /// Where to find the amount of money that a call moves.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "RawAmount")]
-pub(crate) enum AmountSpec {
+pub(crate) struct AmountSpec {
+    pub(crate) source: AmountSource,
+    /// A code of ISO 4217; empty if the map names none.
+    pub(crate) currency: String,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum AmountSource {
     /// The sum of what is paid.
     Paid { place: JsonPath, minor_units: u64 },
     /// The sum of what is negative in a list of payments, as far as this call added to it.
@@ -93,25 +100,38 @@ struct RawAmount {
     refunded: Option<JsonPath>,
     #[serde(default = "one")]
     minor_units: u64,
+    currency: Option<String>,
 }
 
 #[derive(Debug, Error)]
-#[error("an amount needs exactly one of `paid` and `refunded`")]
-struct AmountError;
+enum AmountError {
+    #[error("an amount needs exactly one of `paid` and `refunded`")]
+    Source,
+    #[error("a currency is a code of three capital letters, such as EUR, and {0:?} is none")]
+    Currency(String),
+}
 
 impl TryFrom<RawAmount> for AmountSpec {
     type Error = AmountError;
 
     fn try_from(written: RawAmount) -> Result<Self, AmountError> {
         let minor_units = written.minor_units;
-        match (written.paid, written.refunded) {
-            (Some(place), None) => Ok(Self::Paid { place, minor_units }),
+        let source = match (written.paid, written.refunded) {
+            (Some(place), None) => AmountSource::Paid { place, minor_units },
             // What the call itself asks to refund is no list of payments.
             (None, Some(place)) if place.root == PathRoot::Arguments => {
-                Ok(Self::Paid { place, minor_units })
+                AmountSource::Paid { place, minor_units }
             }
-            (None, Some(place)) => Ok(Self::Refunded { place, minor_units }),
-            (Some(_), Some(_)) | (None, None) => Err(AmountError),
+            (None, Some(place)) => AmountSource::Refunded { place, minor_units },
+            (Some(_), Some(_)) | (None, None) => return Err(AmountError::Source),
+        };
+
+        match written.currency {
+            Some(code) if !proofline_ledger::is_currency(&code) => Err(AmountError::Currency(code)),
+            currency => Ok(Self {
+                source,
+                currency: currency.unwrap_or_default(),
+            }),
         }
     }
 }

@@ -4,12 +4,13 @@
 //! The tables are the verifier's: a draft of the file is verified, and what that rebuilds is added.
 //! A draft that does not verify is returned as it is, because it is evidence against the node.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use proofline_proto::{Reason, v1};
+use proofline_proto::v1::{self, EntryKind};
 use proofline_verifier::{
-    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize, sample_positions,
-    verify_audit,
+    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize,
+    model::{Containments, Incidents},
+    sample_positions, verify_audit,
 };
 use prost::Message as _;
 use tonic::Streaming;
@@ -20,19 +21,16 @@ use crate::{
             EvidenceExportError, EvidenceFile, IncludePayloads, LogDependencies, checkpoint,
         },
         lineage::LineageError,
+        tenant_record::next_page,
     },
-    connection::{
-        client::{Client, Link, with_timeout},
-        fault::Fault,
-    },
+    connection::{client::Client, fault::Fault},
 };
 
-/// How long a node may take for one page. Before the first, it may have to read every entry from
-/// before apply version 3.
-const PAGE_TIMEOUT: Duration = Duration::from_mins(15);
 /// Decisions whose facts go into the evidence for a control. Each takes a request, and a member of
 /// the file.
 const FACTS_MAX: usize = 10_000;
+/// The most subjects that a node accepts in `reach_of`.
+const REACH_SUBJECTS_MAX: usize = 64;
 
 /// The parameters of an audit file.
 #[derive(Clone, Debug)]
@@ -69,6 +67,8 @@ struct Draft<'a> {
     file: EvidenceFile<Vec<u8>>,
     logs: BTreeMap<u32, LogDependencies>,
     pages: u64,
+    /// The subjects whose reach the file shows.
+    reach_of: Vec<v1::Target>,
 }
 
 impl Client {
@@ -91,6 +91,7 @@ impl Client {
             file: EvidenceFile::in_memory(),
             logs: BTreeMap::new(),
             pages: 0,
+            reach_of: Vec::new(),
         };
 
         draft.scope.loss_reports = self
@@ -114,6 +115,7 @@ impl Client {
             }
         }
 
+        draft.reach_of = self.contained_subjects(&draft, newest).await?;
         let mut offsets = self.draw_sample(&mut draft, newest).await?;
         let mut log = 0;
         // The newest log may end while it is read.
@@ -124,6 +126,8 @@ impl Client {
                     log,
                     v1::ReadTenantRecordRequest {
                         sample_offsets,
+                        context: true,
+                        reach_of: draft.reach_of.clone(),
                         ..draft.read_request(log)
                     },
                 )
@@ -177,10 +181,63 @@ impl Client {
         };
 
         drop(plain);
+        let mut segments = audit
+            .segments()
+            .iter()
+            .filter(|segment| segment.from < segment.to);
+        if let Some(first) = segments.next() {
+            let last = segments.next_back().unwrap_or(first);
+            self.add_attestations(&mut draft.file, &draft.logs, first.from.0..=last.to.0 - 1)
+                .await?;
+        }
         Ok(AuditExport {
             bytes: self.assemble(&draft, Some(&audit)).await?,
             checkpoint: note,
         })
+    }
+
+    /// Finds out who was contained. A session may have begun in an earlier log than its
+    /// containment, so this comes before any record is read. Nothing here needs a proof.
+    async fn contained_subjects(
+        &self,
+        draft: &Draft<'_>,
+        newest: u32,
+    ) -> Result<Vec<v1::Target>, EvidenceExportError> {
+        let query = draft.scope.query.as_ref();
+        let Some(query) =
+            query.filter(|query| query.kinds().any(|kind| kind == EntryKind::Containment))
+        else {
+            return Ok(Vec::new());
+        };
+
+        let mut containments = Containments::default();
+        let mut incidents = Incidents::default();
+        let mut start = u64::MAX;
+        for log in 0..=newest {
+            let mut request = v1::ReadTenantRecordRequest {
+                context: true,
+                ..draft.read_request(log)
+            };
+            if let Some(query) = &mut request.query {
+                query.kinds = vec![EntryKind::Containment.into(), EntryKind::Incident.into()];
+                query.activity = false;
+            }
+
+            let add = |entry: &LogEntry| {
+                if entry.committed_unix_ns >= query.from_unix_ns
+                    && entry.index.0 >= query.from_index
+                {
+                    start = start.min(entry.index.0);
+                }
+                containments.add(entry);
+                incidents.add(entry);
+            };
+            self.scan_record(log, request, add).await?;
+        }
+
+        let mut subjects = containments.subjects_since(start, &incidents);
+        subjects.truncate(REACH_SUBJECTS_MAX);
+        Ok(subjects)
     }
 
     /// Fixes where the population ends, and returns the offsets that the seed chooses in each log.
@@ -250,29 +307,6 @@ impl Client {
         Ok(populations.into_iter().map(in_log).collect())
     }
 
-    /// Returns `None` for an ended log that nobody serves.
-    async fn open_record(
-        &self,
-        log: u32,
-        request: v1::ReadTenantRecordRequest,
-    ) -> Result<Option<Streaming<v1::TenantRecordPage>>, EvidenceExportError> {
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.audit_api().read_tenant_record(request).await }
-        };
-        match self.of_log(log).call(call).await {
-            Err(error)
-                if log < self.newest_log()
-                    && error
-                        .refusal()
-                        .is_some_and(|refusal| refusal.reason == Reason::LogNotHere) =>
-            {
-                Ok(None)
-            }
-            opened => Ok(Some(opened?)),
-        }
-    }
-
     async fn add_record(
         &self,
         draft: &mut Draft<'_>,
@@ -321,7 +355,7 @@ impl Client {
         .into())
     }
 
-    /// Completes a copy of the draft, with the tables and the report of `audit` if there is one.
+    /// Completes a copy of the draft, with the tables of `audit` if there is one.
     async fn assemble(
         &self,
         draft: &Draft<'_>,
@@ -381,16 +415,4 @@ impl Draft<'_> {
             ..Default::default()
         }
     }
-}
-
-async fn next_page(
-    pages: &mut Streaming<v1::TenantRecordPage>,
-    received: u64,
-) -> Result<Option<v1::TenantRecordPage>, LineageError> {
-    with_timeout(PAGE_TIMEOUT, pages.message())
-        .await
-        .map_err(|fault| LineageError::Broken {
-            pages: received,
-            fault,
-        })
 }

@@ -1,7 +1,10 @@
 //! Writes `.evidence.zip`: the result of a lineage query, with everything needed to verify its
 //! signatures.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
@@ -66,6 +69,7 @@ impl Client {
         let mut answer = self.trace(policy, order.request.clone()).await?;
         let mut file = EvidenceFile::create(&order.out)?;
         let mut all = BTreeMap::<u32, LogDependencies>::new();
+        let mut found = BTreeSet::new();
         while let Some(traced) = answer.next().await? {
             let size = checkpoint(&traced.page.checkpoint)?.size;
             let needs = all
@@ -82,6 +86,14 @@ impl Client {
                 .beside
                 .iter()
                 .for_each(|supporting| needs.add_collector(&supporting.entry));
+
+            // Only the first and the last entry are needed.
+            let indexes = traced
+                .verified
+                .found
+                .iter()
+                .map(|found| found.entry.index.0);
+            found.extend(indexes.clone().min().into_iter().chain(indexes.max()));
 
             file.add(
                 &format!("pages/{:06}.binpb", traced.verified.number),
@@ -117,6 +129,12 @@ impl Client {
             .await?;
         for (log, needs) in &all {
             self.of_log(*log).add_facts(&mut file, needs).await?;
+        }
+
+        self.add_activations(&mut all).await?;
+        if let Some((first, last)) = found.first().zip(found.last()) {
+            self.add_attestations(&mut file, &all, *first..=*last)
+                .await?;
         }
 
         let starts = order

@@ -7,11 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::v1::{self, disclosed_payload::State, entry_core::Body};
+use proofline_proto::v1::{self, command::Action, disclosed_payload::State, entry_core::Body};
 use proofline_proto::{Reason, logs};
 use proofline_verifier::{
     Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, LogEntry, LogHash, Manifest,
-    ManifestMember, SignedNote, TreeError, TreeHash as _, TreeSize, parse_path,
+    ManifestMember, SignedNote, TreeError, TreeHash as _, TreeSize, action_of, parse_path,
 };
 use prost::Message as _;
 use thiserror::Error;
@@ -140,7 +140,10 @@ impl<W: Write> EvidenceFile<W> {
 pub(super) struct LogDependencies {
     /// The checkpoints of the pages, each with its size.
     pub(super) notes: BTreeSet<(TreeSize, Vec<u8>)>,
-    pub(super) erasures: BTreeSet<EntryIndex>,
+    /// Erasures and activations of rules, which go among the registrations.
+    commands: BTreeSet<EntryIndex>,
+    /// The digests of the rule sets that made a finding.
+    rule_sets: BTreeSet<Vec<u8>>,
     pub(super) collectors: BTreeSet<String>,
     /// Those who signed a command with a passkey.
     passkey_operators: BTreeSet<String>,
@@ -154,7 +157,8 @@ impl LogDependencies {
     pub(super) fn new(wants_payloads: IncludePayloads) -> Self {
         Self {
             notes: BTreeSet::new(),
-            erasures: BTreeSet::new(),
+            commands: BTreeSet::new(),
+            rule_sets: BTreeSet::new(),
             collectors: BTreeSet::new(),
             passkey_operators: BTreeSet::new(),
             facts: BTreeSet::new(),
@@ -192,6 +196,8 @@ impl LogDependencies {
             decision.findings.iter().any(is_by_rule) && !decision.facts_digest.is_empty()
         });
         self.facts.extend(decision.map(|_| entry.index));
+        self.rule_sets
+            .extend(decision.map(|decision| decision.rule_set_digest.clone()));
 
         if let (IncludePayloads::Yes, Some(event)) = (self.wants_payloads, &entry.event) {
             let wanted = |commitment: &v1::Commitment| {
@@ -299,6 +305,58 @@ impl Client {
         Ok(newest)
     }
 
+    /// Adds the commands that activated the rules behind the findings, so that a report can
+    /// describe those. It leaves out what the caller may not read, and what is in a log that the
+    /// file lacks.
+    pub(super) async fn add_activations(
+        &self,
+        all: &mut BTreeMap<u32, LogDependencies>,
+    ) -> Result<(), EvidenceExportError> {
+        let mut wanted: BTreeSet<_> = all
+            .values()
+            .flat_map(|needs| needs.rule_sets.clone())
+            .collect();
+        if wanted.is_empty() {
+            return Ok(());
+        }
+
+        let call = |link: Link| async move {
+            link.control_api()
+                .get_rules(v1::GetRulesRequest::default())
+                .await
+        };
+        let activations = match self.call(call).await {
+            Ok(rules) => rules.activations,
+            Err(error) if error.is_retryable() => return Err(error.into()),
+            Err(_) => return Ok(()),
+        };
+
+        for activation in activations {
+            let index = EntryIndex(activation.activated_index);
+            let Some(needs) = all.get_mut(&logs::log_of(index.0)) else {
+                continue;
+            };
+            if index.0 >= needs.newest()?.0.0 || !wanted.remove(&activation.digest) {
+                continue;
+            }
+
+            let exact = self
+                .tlog_proof(index)
+                .await
+                .ok()
+                .and_then(|proof| proof.entry);
+            let entry = exact.and_then(|exact| LogEntry::parse(&exact).ok());
+            if let Some(Action::ActivateRules(rules)) = entry.as_ref().and_then(action_of) {
+                let parts = rules
+                    .bundle
+                    .into_iter()
+                    .flat_map(|bundle| bundle.part_indexes);
+                needs.commands.extend(parts.map(EntryIndex).chain([index]));
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the facts of the selected log's decisions.
     pub(super) async fn add_facts(
         &self,
@@ -368,7 +426,7 @@ impl Client {
                         if TreeSize(by.0) >= needs.newest()?.0 {
                             continue;
                         }
-                        needs.erasures.insert(by);
+                        needs.commands.insert(by);
                         State::ErasedBy(by.0)
                     }
                     PayloadRead::NotHeld(_) => continue,
@@ -425,8 +483,8 @@ impl Client {
         self.payload(index, commitment, purpose).await
     }
 
-    /// Fetches the registrations and erasures that a result depends on, and proves them under its
-    /// checkpoint.
+    /// Fetches the registrations and other commands that a result depends on, and proves them under
+    /// its checkpoint.
     async fn registrations(
         &self,
         needs: &LogDependencies,
@@ -440,12 +498,12 @@ impl Client {
         set.add_path(genesis.index.0, newest.size, &genesis.path);
         let mut largest = newest.size;
 
-        for index in &needs.erasures {
-            let erasure = self.tlog_proof(*index).await?;
-            let newer = checkpoint(erasure.checkpoint.as_bytes())?.size;
+        for index in &needs.commands {
+            let command = self.tlog_proof(*index).await?;
+            let newer = checkpoint(command.checkpoint.as_bytes())?.size;
             largest = largest.max(newer);
-            set.add_path(index.0, newer, &erasure.path);
-            entries.insert(index.0, erasure.entry.unwrap_or_default());
+            set.add_path(index.0, newer, &command.path);
+            entries.insert(index.0, command.entry.unwrap_or_default());
         }
 
         let of_collectors = needs

@@ -4,7 +4,7 @@ use proofline_client::ProposalDecision;
 use proofline_ledger::{Consequence, RuleSet};
 use proofline_proto::v1::{self, FindingKind};
 use proofline_tools::UnreadableValue;
-use proofline_verifier::rule_description;
+use proofline_verifier::built_in_description;
 
 use crate::protocol::response::{AuthorizationResponse, Finding, Verdict};
 
@@ -80,7 +80,7 @@ fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> 
             None => (
                 id,
                 Consequence::Deny,
-                rule_description(id).unwrap_or_default(),
+                built_in_description(id).unwrap_or_default(),
             ),
         }
     });

@@ -254,6 +254,11 @@ impl ActiveMaps {
         })
     }
 
+    /// Returns whether the log takes the currency of an amount.
+    pub(crate) fn has_currencies(&self) -> bool {
+        proofline_proto::feature::Feature::Currencies.is_in(self.apply_version)
+    }
+
     /// Names the maps in an event. Earlier apply versions would reject it.
     pub(crate) fn name_in(&self, event: &mut v1::Event) {
         self.selection.name_in(event, self.apply_version);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use proofline_client::SessionName;
 use proofline_proto::v1::{self, ContainmentChange as Change, TargetKind, entry_core::Body};
-use proofline_verifier::LogEntry;
+use proofline_verifier::{LogEntry, model::fold_containment};
 
 use super::{
     list::{self, Containment},
@@ -212,59 +212,28 @@ impl ContainmentIndex {
             return;
         };
 
-        let cause = self
-            .last_command
-            .clone()
-            .filter(|command| command.index == change.cause_index);
         self.invalidate_states();
 
-        let known = self
+        // The list may leave out released containments, so only a beginning adds one.
+        let id = change.containment_id;
+        if self.get(id).is_none() && change.change() == Change::Began {
+            let summary = v1::ContainmentSummary {
+                containment_id: id,
+                ..Default::default()
+            };
+            self.containments.push(Containment::from(summary));
+        }
+        if let Some(known) = self
             .containments
             .iter_mut()
-            .find(|containment| containment.containment_id == change.containment_id);
-        match (known.map(|containment| &mut containment.0), change.change()) {
-            (Some(containment), Change::Released) => {
-                containment.released_by_index = change.cause_index;
-                containment.release = cause.or(containment.release.take());
-            }
-            (Some(containment), _) => {
-                let added: Vec<_> = change
-                    .targets
-                    .iter()
-                    .filter(|target| !containment.targets.contains(target))
-                    .cloned()
-                    .collect();
-                containment.targets.extend(added);
-            }
-            (None, Change::Began) => {
-                let v1::Containment {
-                    containment_id,
-                    action,
-                    targets,
-                    cause_index,
-                    reason,
-                    incident_id,
-                    incomplete,
-                    in_use,
-                    ..
-                } = change.clone();
-                self.containments
-                    .push(Containment::from(v1::ContainmentSummary {
-                        containment_id,
-                        action,
-                        targets,
-                        cause_index,
-                        began_unix_ns: entry.committed_unix_ns,
-                        released_by_index: 0,
-                        reason,
-                        incident_id,
-                        incomplete,
-                        in_use,
-                        order: cause,
-                        release: None,
-                    }));
-            }
-            (None, _) => {}
+            .find(|known| known.containment_id == id)
+        {
+            fold_containment(
+                &mut known.0,
+                change,
+                entry.committed_unix_ns,
+                self.last_command.as_ref(),
+            );
         }
     }
 

@@ -132,6 +132,8 @@ pub struct AuditPack {
     pub not_proven: Vec<String>,
     /// Empty unless the file is verified.
     pub figures: Vec<AuditFigure>,
+    /// What went wrong and what it reached, in words, the gravest first.
+    pub concerns: Vec<String>,
     pub report: FileVerification,
     /// How the file's checkpoint relates to the stored one.
     pub held: HeldStatus,

@@ -3,17 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use proofline_client::{PurposeDeclared, Usage, authority_of, review_access};
+use proofline_client::{AccessReview, PurposeDeclared, Usage, authority_of};
 use proofline_proto::v1::Dimension;
+use proofline_verifier::{
+    LogEntry,
+    model::{
+        AgentAccess, Moment, Uses,
+        call::{self, BlockedCalls, RanDespiteBlock},
+    },
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::grants::{TenantGrants, WITHOUT_HISTORY};
 use crate::{
     basis::WithBasis,
+    clock::now_ns,
     connection::Connection,
     json::Decimal,
     lineage::{self, QueryResult, Window},
-    registry,
 };
 
 /// The credentials of a session, and what it reached with them.
@@ -100,13 +108,14 @@ pub struct AccessReport {
     pub any_tool: bool,
     /// Whether a purpose grants every resource.
     pub any_resource: bool,
-    /// The tools of its allowed calls.
+    /// The tools of its calls that ran: allowed ones, those reported afterwards, and blocked ones
+    /// that ran anyway.
     pub tools_used: Vec<UsageReport>,
-    /// The resources that its allowed calls named.
+    /// The resources that those calls named.
     pub resources_used: Vec<UsageReport>,
     /// What was granted to the agent and not used in the window.
     pub granted_not_used: UnusedGrants,
-    /// What the agent used although none of its purposes grants it.
+    /// What the agent used at least once without a grant.
     pub used_not_granted: UngrantedUses,
     pub summary: QueryResult,
     /// The inputs that one node reported without a proof.
@@ -124,7 +133,7 @@ pub struct PurposeUse {
 pub struct UsageReport {
     /// The name of the tool, or the URI of the resource.
     pub name: String,
-    /// The number of uses in allowed calls.
+    /// The number of uses in calls that ran.
     pub times: Decimal,
     /// The highest risk tier reported for the tool of those calls.
     pub risk: &'static str,
@@ -132,6 +141,8 @@ pub struct UsageReport {
     pub last_index: Decimal,
     /// The commit time of that entry.
     pub last_unix_ns: Decimal,
+    /// Those of the uses that a purpose granted when they were made.
+    pub times_granted: Decimal,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -151,20 +162,30 @@ pub struct UngrantedUses {
     pub resources: Vec<String>,
 }
 
-/// Reviews an agent's access. Its uses are verified, but one node reports the grants.
+/// Reviews an agent's access, each call by the grant of its time. Its uses are verified, but one
+/// node reports the grants.
 pub async fn access(
     agent: &str,
     tenant: &str,
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<AccessReport>> {
-    let purposes = registry::purposes(tenant, connection).await?;
+    let purposes = TenantGrants::load(tenant, &window.purpose, connection).await?;
     let key = lineage::key(tenant, Dimension::Agent, agent);
     let (entries, summary) = lineage::entries(vec![key], window, connection).await?;
-    let review = review_access(&entries, &purposes.declarations());
+    let entries = with_earlier_calls(entries, tenant, window, connection).await?;
+    let review = AccessReview::of(&entries, &purposes.grants, end_of(&summary, window));
+    let access = AgentAccess::of_entries(&entries, &purposes.grants);
 
-    let uses = |all: BTreeMap<String, Usage>| {
+    let mut not_proven = vec![
+        "the access that the purposes grant, which the node reported. The access that was used is \
+         verified as far as the summary says",
+    ];
+    not_proven.extend((!purposes.has_history).then_some(WITHOUT_HISTORY));
+
+    let uses = |all: BTreeMap<String, Usage>, judged: &BTreeMap<String, Uses>| {
         let report = |(name, usage): (String, Usage)| UsageReport {
+            times_granted: judged.get(&name).map_or(0, |uses| uses.granted).into(),
             name,
             times: usage.times.into(),
             risk: usage.tier.label(),
@@ -185,8 +206,8 @@ pub async fn access(
             .collect(),
         any_tool: review.any_tool,
         any_resource: review.any_resource,
-        tools_used: uses(review.tools),
-        resources_used: uses(review.resources),
+        tools_used: uses(review.tools, &access.tools),
+        resources_used: uses(review.resources, &access.resources),
         granted_not_used: UnusedGrants {
             tools: review.tools_not_used,
             resources: review.resources_not_used,
@@ -197,9 +218,58 @@ pub async fn access(
             resources: review.resources_not_granted,
         },
         summary,
-        not_proven: vec![
-            "the access that the purposes grant, which the node reported. The access that was \
-             used is verified as far as the summary says",
-        ],
+        not_proven,
     }))
+}
+
+/// Returns the end of a review's window.
+fn end_of(summary: &QueryResult, window: &Window) -> Moment {
+    let to_unix_ns = window.of_tenant("").to_unix_ns;
+    Moment {
+        index: summary.summary.question.to.0,
+        unix_ns: if to_unix_ns == 0 {
+            now_ns()
+        } else {
+            to_unix_ns
+        },
+    }
+}
+
+/// Adds the blocked calls from before the window that ran in it.
+async fn with_earlier_calls(
+    entries: Vec<LogEntry>,
+    tenant: &str,
+    window: &Window,
+    connection: &Connection,
+) -> Result<Vec<LogEntry>> {
+    let mut blocked = BlockedCalls::default();
+    let mut wanted = BTreeSet::new();
+    for entry in &entries {
+        if let (Some(RanDespiteBlock::UnknownCall), Some(outcome)) =
+            (blocked.add(entry), call::outcome(entry))
+        {
+            wanted.insert((call::session_id(entry), outcome.intent_event_id.as_slice()));
+        }
+    }
+    if wanted.is_empty() {
+        return Ok(entries);
+    }
+
+    let sessions: BTreeSet<_> = wanted.iter().map(|(session, _)| *session).collect();
+    let keys = sessions
+        .iter()
+        .map(|session| lineage::key(tenant, Dimension::Session, session));
+    let since_start = Window {
+        from: None,
+        ..window.clone()
+    };
+    let (mut earlier, _) = lineage::entries(keys.collect(), &since_start, connection).await?;
+
+    earlier.retain(|entry| {
+        let id = entry.event.as_ref().map(|event| event.event_id.as_slice());
+        call::is_blocked(entry)
+            && id.is_some_and(|id| wanted.contains(&(call::session_id(entry), id)))
+    });
+    earlier.extend(entries);
+    Ok(earlier)
 }

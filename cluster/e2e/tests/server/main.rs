@@ -41,6 +41,7 @@ mod slow_link;
 mod standstill;
 mod stopping;
 mod succession;
+mod timestamps;
 mod tour;
 mod under_load;
 mod upgrading;

@@ -2,6 +2,7 @@
 
 mod altered;
 mod file;
+mod months;
 mod quarter;
 mod stage;
 mod under_writes;

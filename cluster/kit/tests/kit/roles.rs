@@ -52,6 +52,7 @@ const DOORS: &str = "
     GetInclusionProof    *      *     *        *        * *     * *       * *
     GetReceipt           *      *     *        *        * *     * *       * *
     GetConsistencyProof  *      *     *        *        * *     * *       * *
+    ListAttestations     *      *     *        *        * *     * *       * *
     GetEntry             -      -     -        -        t *     t *       - -
     ReadEntries          -      -     -        -        - *     - *       - -
     ListSessions         -      -     -        -        t *     t *       - -
@@ -464,6 +465,14 @@ async fn about_everything(kit: &Kit, identity: &str) -> Vec<Called> {
             about,
             "Ok",
             audit.get_consistency_proof(consistency).await,
+        ),
+        called(
+            "ListAttestations",
+            about,
+            "Ok",
+            audit
+                .list_attestations(v1::ListAttestationsRequest::default())
+                .await,
         ),
         called("ReadRecentFacts", about, "Ok", whole(recent_facts).await),
         called(

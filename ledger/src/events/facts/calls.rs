@@ -10,9 +10,10 @@ use prost::Message;
 use v1::event::Body;
 
 use super::SECOND_NS;
-use super::intents::{self, IntentRecord};
+use super::intents::{self, IntentRecord, StoredIntent};
 use crate::ids::EntryIndex;
 use crate::model::act;
+use crate::model::event::TELEMETRY;
 use crate::state::Ledger;
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets;
@@ -33,8 +34,12 @@ const CALLS_MAX: usize = 16;
 const REPORTERS_MAX: usize = 8;
 /// Reports without a common id are duplicates only if their observed times are within this window.
 const DEDUP_WINDOW_NS: u64 = 60 * SECOND_NS;
-/// The telemetry protocol. It reports calls after the fact, so nothing runs on its verdict.
-const TELEMETRY: &str = "otlp";
+
+/// Returns whether an outcome shows that its call ran. A command that exited with an error code
+/// did.
+pub(crate) fn has_run(outcome: &v1::ActionOutcome) -> bool {
+    outcome.status() == v1::OutcomeStatus::Succeeded || outcome.error_type.starts_with(EXIT_CODE)
+}
 
 /// A row of [`sets::Set::SessionCalls`]: the calls of one id, or of one content.
 #[derive(Clone, PartialEq, Message)]
@@ -298,7 +303,12 @@ impl FirstReport {
         again: &v1::ActionIntent,
     ) -> Result<Option<Self>, StoreFault> {
         let version = ledger.log.version;
-        let Some((decision, first)) = intents::read(ledger, writes, index)? else {
+        let Some(StoredIntent {
+            decision,
+            action: first,
+            ..
+        }) = intents::read(ledger, writes, index)?
+        else {
             return Ok(None);
         };
         if !claims_no_more(again, &first, version) {

@@ -6,6 +6,7 @@ use v1::event::Body;
 
 use crate::entry::damaged;
 use crate::ids::EntryIndex;
+use crate::model::event::is_unasked;
 use crate::state::Ledger;
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{Store, StoreFault, Table};
@@ -19,6 +20,24 @@ pub(super) struct IntentRecord {
     /// The entry of the call's first report; 0 if this was the first.
     pub(super) same_call_as: u64,
     pub(super) action: v1::ActionIntent,
+    /// Whether the ledger denied or held the call before it ran.
+    pub(super) was_blocked: bool,
+}
+
+/// An intent and its decision, as their entry has them.
+pub(super) struct StoredIntent {
+    pub(super) decision: v1::Decision,
+    pub(super) action: v1::ActionIntent,
+    is_unasked: bool,
+}
+
+impl StoredIntent {
+    fn is_blocked(&self) -> bool {
+        !matches!(
+            self.decision.verdict(),
+            v1::Verdict::Allow | v1::Verdict::Unspecified
+        )
+    }
 }
 
 impl IntentRecord {
@@ -51,15 +70,26 @@ pub(super) fn of_outcome<S: Store>(
     let Some(index) = find(ledger, writes, tenant, session, &outcome.intent_event_id)? else {
         return Ok(None);
     };
-    let Some((decision, action)) = read(ledger, writes, index)? else {
+    let Some(intent) = read(ledger, writes, index)? else {
         return Ok(None);
+    };
+
+    // Telemetry may repeat a call that was blocked when its agent asked.
+    let same_call_as = intent.decision.same_call_as;
+    let was_blocked = match (intent.is_blocked(), intent.is_unasked) {
+        (true, true) if same_call_as != 0 => {
+            let first = read(ledger, writes, EntryIndex(same_call_as))?;
+            first.is_some_and(|first| first.is_blocked() && !first.is_unasked)
+        }
+        (is_blocked, is_unasked) => is_blocked && !is_unasked,
     };
 
     Ok(Some(IntentRecord {
         index,
-        verdict: decision.verdict(),
-        same_call_as: decision.same_call_as,
-        action,
+        verdict: intent.decision.verdict(),
+        same_call_as,
+        action: intent.action,
+        was_blocked,
     }))
 }
 
@@ -68,7 +98,7 @@ pub(super) fn read<S: Store>(
     ledger: &Ledger,
     writes: &WriteSet<'_, S>,
     index: EntryIndex,
-) -> Result<Option<(v1::Decision, v1::ActionIntent)>, StoreFault> {
+) -> Result<Option<StoredIntent>, StoreFault> {
     let Some(core) = ledger.log.core(writes, index)? else {
         return Ok(None);
     };
@@ -77,8 +107,13 @@ pub(super) fn read<S: Store>(
     };
 
     let event = v1::Event::decode(&*recorded.event).map_err(|_| damaged(index))?;
+    let is_unasked = is_unasked(&event);
     match event.body {
-        Some(Body::ActionIntent(action)) => Ok(Some((core.decision.unwrap_or_default(), action))),
+        Some(Body::ActionIntent(action)) => Ok(Some(StoredIntent {
+            decision: core.decision.unwrap_or_default(),
+            action,
+            is_unasked,
+        })),
         _ => Err(damaged(index)),
     }
 }

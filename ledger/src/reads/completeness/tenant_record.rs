@@ -6,6 +6,8 @@
 //! entry that is sent, plus one page.
 
 mod chain;
+mod context;
+mod reached;
 mod unkeyed;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -120,6 +122,13 @@ impl<'a, S: Store> TenantRecord<'a, S> {
                 )?;
             }
         }
+
+        if request.context {
+            plan.add_context(record.basis.size, should_continue)?;
+        }
+        let reached =
+            reached::of_subjects(store, &query.tenant_id, &request.reach_of, plan.period.end)?;
+        plan.entries.extend(reached);
 
         for offset in &request.sample_offsets {
             let index = match offset
@@ -334,30 +343,38 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
 
     /// Adds every entry of the wanted kinds.
     fn add_kinds(&mut self) -> Result<(), StoreFault> {
-        let query = self.query;
-        for kind in query.kinds() {
-            for tenant in [query.tenant_id.as_str(), ALL_TENANTS] {
-                let key = kind_key(tenant, kind);
-                let span = self.add_count(key.clone(), window_of(kind, &self.period))?;
-                let mut list = self.list(&key)?;
-                for position in span.clone() {
-                    let index = list.index(position)?;
-                    self.entries.push(index);
-                    if kind == EntryKind::Gap {
-                        self.entries.extend(chain::around_gap(
-                            self.store,
-                            index,
-                            TreeSize(self.keyed.end),
-                        )?);
-                    }
-                }
-
-                if !span.is_empty() {
-                    self.want(key, span);
-                }
+        for kind in self.query.kinds() {
+            let added = self.add_entries_of(kind, window_of(kind, &self.period))?;
+            for gap in added.into_iter().filter(|_| kind == EntryKind::Gap) {
+                let related = chain::around_gap(self.store, gap, TreeSize(self.keyed.end))?;
+                self.entries.extend(related);
             }
         }
         Ok(())
+    }
+
+    /// Adds every entry of a kind in a window, and returns them.
+    fn add_entries_of(
+        &mut self,
+        kind: EntryKind,
+        window: Range<u64>,
+    ) -> Result<Vec<u64>, StoreFault> {
+        let mut added = Vec::new();
+        for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS] {
+            let key = kind_key(tenant, kind);
+            let span = self.add_count(key.clone(), window.clone())?;
+            let mut list = self.list(&key)?;
+            for position in span.clone() {
+                added.push(list.index(position)?);
+            }
+
+            if !span.is_empty() {
+                self.want(key, span);
+            }
+        }
+
+        self.entries.extend(&added);
+        Ok(added)
     }
 
     /// Counts the events of each activity. Every event has exactly one, so an event that no known
@@ -497,7 +514,7 @@ fn window_of(kind: EntryKind, period: &Range<u64>) -> Range<u64> {
     }
 }
 
-fn kind_key(tenant: &str, kind: EntryKind) -> Key {
+pub(super) fn kind_key(tenant: &str, kind: EntryKind) -> Key {
     Key {
         dimension: Dimension::Kind,
         tenant: tenant.to_owned(),

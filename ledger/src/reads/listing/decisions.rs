@@ -6,7 +6,7 @@ use prost::Message as _;
 
 use super::{next_key, page_start, scoped_id};
 use crate::entry;
-use crate::events::facts::calls::EXIT_CODE;
+use crate::events::facts::calls::has_run;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::TENANTS_SKIPPED_MAX;
 use crate::storage::fact_rows::ToolRow;
@@ -353,10 +353,7 @@ pub fn carried_out(
         return Ok(None);
     };
 
-    // A command that exited with an error code has run too.
-    if outcome.status() != v1::OutcomeStatus::Succeeded
-        && !outcome.error_type.starts_with(EXIT_CODE)
-    {
+    if !has_run(outcome) {
         return Ok(None);
     }
 

@@ -127,7 +127,7 @@ impl NodeContext {
     }
 
     /// Appends an access record to the log. If that fails, the request must fail too.
-    pub(super) async fn record(&self, access: AccessRecorded) -> Result<(), Status> {
+    pub(crate) async fn record(&self, access: AccessRecorded) -> Result<(), Status> {
         let began = Instant::now();
         let is_changing = |status: &Status| {
             has_reason(status, Reason::LogEnding) || has_reason(status, Reason::LogEnded)

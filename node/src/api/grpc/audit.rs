@@ -14,10 +14,11 @@ use proofline_proto::{
         GetConsistencyProofResponse, GetEntryRequest, GetEntryResponse, GetFactsRequest,
         GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
         GetReceiptResponse, GetRegistrationsRequest, GetRegistrationsResponse,
-        GetSessionProofRequest, GetSessionProofResponse, ListSessionRequest, ListSessionResponse,
-        ListSessionsRequest, ListSessionsResponse, ProveOwnEntryRequest, ProveOwnEntryResponse,
-        ReadEntriesRequest, ReadTenantRecordRequest, SessionMember, SessionProof,
-        TraceLineageRequest, WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
+        GetSessionProofRequest, GetSessionProofResponse, ListAttestationsRequest,
+        ListAttestationsResponse, ListSessionRequest, ListSessionResponse, ListSessionsRequest,
+        ListSessionsResponse, ProveOwnEntryRequest, ProveOwnEntryResponse, ReadEntriesRequest,
+        ReadTenantRecordRequest, SessionMember, SessionProof, TraceLineageRequest,
+        WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
     },
 };
 use tokio_stream::wrappers::WatchStream;
@@ -294,6 +295,33 @@ impl Audit for OpenLog {
         self.read(move |view| consistency(view, &request))
             .await
             .map(Response::new)
+    }
+
+    async fn list_attestations(
+        &self,
+        request: Request<ListAttestationsRequest>,
+    ) -> Result<Response<ListAttestationsResponse>, Status> {
+        self.check_role(
+            &caller(&request)?,
+            Rpc::ListAttestations,
+            TenantScope::Everything,
+        )?;
+
+        let ListAttestationsRequest {
+            from_index,
+            tree_size,
+        } = request.into_inner();
+        let list = move |view: &CheckpointView| {
+            let size = if tree_size == 0 {
+                view.size()
+            } else {
+                TreeSize(tree_size)
+            };
+            view.check_covers(EntryIndex(size.0.saturating_sub(1)))?;
+            proofline_ledger::attestations(&view.state.frozen(), EntryIndex(from_index), size)
+                .map_err(fault)
+        };
+        self.read(list).await.map(Response::new)
     }
 
     async fn get_session_proof(
@@ -576,6 +604,7 @@ route_to_log! {
     prove_own_entry(ProveOwnEntryRequest) -> ProveOwnEntryResponse;
     get_receipt(GetReceiptRequest) -> GetReceiptResponse;
     get_consistency_proof(GetConsistencyProofRequest) -> GetConsistencyProofResponse;
+    list_attestations(ListAttestationsRequest) -> ListAttestationsResponse;
     get_session_proof(GetSessionProofRequest) -> GetSessionProofResponse;
     get_facts(GetFactsRequest) -> GetFactsResponse;
     get_registrations(GetRegistrationsRequest) -> GetRegistrationsResponse;

@@ -103,6 +103,7 @@ impl Logs for LogRouter {
                 | AccessKind::PayloadSearch
                 | AccessKind::Membership
                 | AccessKind::TenantRecord
+                | AccessKind::Attestation
         );
         if request.log >= api.state.view().log() || is_other_kind {
             return Err(malformed(

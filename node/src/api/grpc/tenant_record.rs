@@ -28,6 +28,7 @@ use super::{
 use crate::api::access::{Caller, Rpc, TenantScope};
 
 const PAGE_ENTRIES: usize = 500;
+const REACH_SUBJECTS_MAX: usize = 64;
 
 pub(super) type TenantRecordStream =
     Pin<Box<dyn Stream<Item = Result<TenantRecordPage, Status>> + Send>>;
@@ -50,6 +51,10 @@ impl OpenLog {
                 Reason::MalformedQuestion,
                 format!("a sample has at most {SAMPLE_SIZE_MAX} offsets, and needs `activity`"),
             ));
+        }
+        if request.reach_of.len() > REACH_SUBJECTS_MAX {
+            let message = format!("`reach_of` has at most {REACH_SUBJECTS_MAX} targets");
+            return Err(malformed(Reason::MalformedQuestion, message));
         }
         check_purpose(&request.purpose)?;
 

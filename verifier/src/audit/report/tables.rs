@@ -1,76 +1,102 @@
 //! The tables of the report. A long one shows its first rows, and names the CSV file that has all.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::parts::{capitalised, proof_badge};
-use crate::audit::contents::Audit;
-use crate::audit::control::Topic;
-use crate::audit::describe::{count, grouped};
-use crate::audit::escape::{block, safe};
-use crate::audit::table::{Column, Row, Style, Table};
+use proofline_proto::v1::Severity;
+
+use super::proof_badge;
+use crate::audit::Audit;
+use crate::audit::tables::{Table, time, words};
+use crate::control::Topic;
+use crate::describe::{duration, grouped};
+use crate::markup::{capitalised, safe};
+use crate::model::SECOND_NS;
 
 /// Rows of a table in the report of a pack, and in that of one control.
 const PACK_ROWS_MAX: usize = 25;
 const CONTROL_ROWS_MAX: usize = 200;
 
-const RULE_COLUMNS: [Column; 5] = [
-    ("rule", Style::Label),
-    ("description", Style::Text),
-    ("severity", Style::Label),
-    ("findings", Style::Number),
-    ("last", Style::Time),
+/// The topics in the order of a pack's report, the gravest first.
+const ORDER: [Topic; 9] = [
+    Topic::Incidents,
+    Topic::Containments,
+    Topic::Refusals,
+    Topic::Gaps,
+    Topic::Approvals,
+    Topic::Access,
+    Topic::Agents,
+    Topic::Findings,
+    Topic::Changes,
 ];
 
 pub(super) fn sections(audit: &Audit) -> String {
+    let topics = if audit.scope.pack {
+        &ORDER[..]
+    } else {
+        &audit.topics
+    };
+    let with_tables = topics.iter().filter(|topic| **topic != Topic::Events);
+    with_tables.map(|topic| section(audit, *topic)).collect()
+}
+
+fn section(audit: &Audit, topic: Topic) -> String {
     let rows_max = if audit.scope.pack {
         PACK_ROWS_MAX
     } else {
         CONTROL_ROWS_MAX
     };
-    let mut html = String::new();
-    for topic in &audit.topics {
-        let Some(main) = audit.tables_of(*topic).into_iter().next() else {
-            continue;
-        };
-        html += &format!(
-            "<h2>{} {}</h2><p class=\"note\">{}</p>",
-            main.title,
-            proof_badge(audit.is_proven(*topic)),
-            explanation(*topic)
-        );
-        if *topic == Topic::Findings && !main.rows.is_empty() {
-            html += &rows(&by_rule(audit), usize::MAX);
-        }
-        // In a pack, the summary by rule and the table of denied calls say enough.
-        html += &if *topic == Topic::Findings && audit.scope.pack && !main.rows.is_empty() {
-            String::new()
-        } else {
-            rows(main, rows_max)
-        };
-        let shown = if *topic == Topic::Findings && audit.scope.pack {
-            0
-        } else {
-            rows_max
-        };
-        let more = if main.rows.len() > shown && shown > 0 {
-            format!("The first {shown} of {}. ", grouped(main.size()))
-        } else {
-            String::new()
-        };
-        let files: Vec<_> = audit
-            .tables_of(*topic)
-            .into_iter()
-            .map(|table| format!("<code>{}</code>", table.path()))
-            .collect();
-        html += &format!(
-            "<p class=\"note\">{more}All rows and columns: {}.</p>\n",
-            files.join(", ")
-        );
+    let mut html = format!(
+        "<h2>{} {}</h2><p class=\"note\">{}</p>",
+        title(topic),
+        proof_badge(audit.is_proven(topic)),
+        explanation(topic)
+    );
+
+    let tables = audit.tables_of(topic);
+    if topic == Topic::Findings && !audit.calls.findings.is_empty() {
+        let summary = by_rule(audit);
+        html += &render(&summary, &summary.columns, usize::MAX);
     }
-    format!(
-        "<div class=\"page\">{html}{}</div>",
-        sample(audit).unwrap_or_default()
+
+    for table in &tables {
+        let (heading, columns) = shown(table.name);
+        // In a pack, the summary by rule and the review of each agent say enough.
+        let is_summed_up = audit.scope.pack && matches!(table.name, "findings" | "access");
+        html += &match (heading, table.rows.is_empty()) {
+            ("", true) => "<p>None.</p>".to_owned(),
+            (_, is_empty) if is_empty || is_summed_up => String::new(),
+            ("", _) => render(table, columns, rows_max),
+            _ => format!(
+                "<h3 class=\"table\">{heading}</h3>{}",
+                render(table, columns, rows_max)
+            ),
+        };
+    }
+
+    let files: Vec<_> = tables
+        .iter()
+        .map(|table| format!("<code>{}</code>", table.path()))
+        .collect();
+    html + &format!(
+        "<p class=\"note\">All rows and columns: {}.</p>\n",
+        files.join(", ")
     )
+}
+
+pub(super) fn title(topic: Topic) -> &'static str {
+    match topic {
+        Topic::Agents => "Agents",
+        Topic::Access => "Access review",
+        Topic::Approvals => "Approvals",
+        Topic::Refusals => "Denied and held calls",
+        Topic::Findings => "Findings",
+        Topic::Containments => "Containments",
+        Topic::Incidents => "Incidents",
+        Topic::Changes => "Changes",
+        Topic::Gaps => "Gaps",
+        Topic::Events => "Events",
+    }
 }
 
 fn explanation(topic: Topic) -> &'static str {
@@ -79,181 +105,318 @@ fn explanation(topic: Topic) -> &'static str {
             "Owners and stage at the end of the period; purposes and activity during it. Unregistered agents come first."
         }
         Topic::Access => {
-            "An agent is granted the tools of the purposes that it acted under. A sign-off counts if it is for this period, or a longer one."
+            "Each call is judged by what its purpose granted at that time. A sign-off counts if it is for this period or a longer one, and follows the agent's last call in it."
         }
         Topic::Approvals => {
-            "Calls that waited for a person. Each decision is a command that its decider signed."
+            "One row for each request that was open in the period. Each decision is a command that its decider signed."
         }
         Topic::Refusals => {
-            "Calls that the ledger denied, or held for an approval or a new sign-in."
+            "Calls that the ledger denied, or held for an approval or a new sign-in. A verdict does not show that the agent obeyed it."
         }
-        Topic::Findings => "Matches of the rules that were in force, the tenant's own included.",
-        Topic::Containments => "Stops that began or were released in the period.",
+        Topic::Findings => {
+            "Matches of the rules that were in force. Descriptions are those of the activated rules."
+        }
+        Topic::Containments => "Stops that were in force at any time in the period.",
         Topic::Incidents => {
-            "Incidents that were open in the period. The time to contain runs from the opening to the stage \u{201c}contained\u{201d}."
+            "Incidents that were open in the period. Containing and preserving are due a day after the opening; scoping, classifying and revoking after three."
         }
         Topic::Changes => "Signed commands for this tenant, and those that apply to all tenants.",
-        Topic::Gaps => "What the log itself says went unrecorded, unwatched or undecided.",
+        Topic::Gaps => {
+            "What went unrecorded, unwatched or undecided. \u{201c}Nothing recorded\u{201d} is more than a day without any event: the ledger or its collectors were off, or no agent worked."
+        }
         Topic::Events => "",
     }
 }
 
-fn rows(table: &Table, rows_max: usize) -> String {
-    if table.rows.is_empty() {
-        return "<p>None.</p>".to_owned();
+/// Returns the heading of a table that is not the main one of its topic, and the columns to show.
+fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
+    match table {
+        "agents" => (
+            "",
+            &[
+                "agent",
+                "stage",
+                "contained_by",
+                "business_owner",
+                "technical_owner",
+                "purposes",
+                "actions",
+                "denied",
+                "last_activity",
+            ],
+        ),
+        "access-reviews" => (
+            "",
+            &[
+                "agent",
+                "tools_used",
+                "used_not_granted",
+                "granted_not_used",
+                "decision",
+                "signed_by",
+                "signed",
+                "reason",
+            ],
+        ),
+        "access" => (
+            "Tools granted and used",
+            &[
+                "agent",
+                "tool",
+                "finding",
+                "purposes",
+                "calls_granted",
+                "calls_not_granted",
+                "calls_blocked",
+                "last_use",
+            ],
+        ),
+        "approvals" => (
+            "",
+            &[
+                "request_entry",
+                "requested",
+                "agent",
+                "action",
+                "decision",
+                "state",
+                "decided_by",
+                "decided",
+                "reason",
+            ],
+        ),
+        "approval-claims" => (
+            "Claims that nobody signed",
+            &[
+                "entry",
+                "committed",
+                "agent",
+                "session",
+                "claimed_decision",
+                "claimed_decider",
+                "reason",
+            ],
+        ),
+        "refusals" => (
+            "",
+            &[
+                "entry",
+                "committed",
+                "agent",
+                "person",
+                "action",
+                "verdict",
+                "rules",
+                "ran_by_entry",
+            ],
+        ),
+        "ran-despite-block" => (
+            "Those that ran anyway",
+            &[
+                "entry", "agent", "session", "action", "verdict", "reported", "records", "amount",
+            ],
+        ),
+        "findings" => (
+            "",
+            &[
+                "entry",
+                "committed",
+                "agent",
+                "session",
+                "action",
+                "rule",
+                "severity",
+                "verdict",
+            ],
+        ),
+        "containments" => (
+            "",
+            &[
+                "containment",
+                "began",
+                "action",
+                "targets",
+                "ordered_by",
+                "reason",
+                "incident",
+                "records_reached",
+                "released",
+                "released_by",
+            ],
+        ),
+        "incidents" => (
+            "",
+            &[
+                "incident",
+                "title",
+                "severity",
+                "opened",
+                "time_to_contain",
+                "deadlines_missed",
+                "records_reached",
+                "amount_paid",
+                "stage",
+                "cause",
+            ],
+        ),
+        "incident-stages" => (
+            "Stages",
+            &[
+                "incident",
+                "stage",
+                "state",
+                "due",
+                "reached",
+                "seconds_late",
+                "signed_by",
+                "note",
+            ],
+        ),
+        "changes" => (
+            "",
+            &[
+                "entry",
+                "committed",
+                "change",
+                "subject",
+                "details",
+                "signed_by",
+                "reason",
+            ],
+        ),
+        _ => (
+            "",
+            &["gap", "from", "to", "subject", "count", "details", "entry"],
+        ),
     }
-    let shown = || table.rows().take(rows_max);
-    // The first columns say what a row is; an empty later one is only in the way.
-    let columns: Vec<_> = table
-        .columns
-        .iter()
-        .filter(|(name, style)| {
-            *style != Style::Hidden && shown().any(|row| !row.get(name).is_empty())
-        })
-        .collect();
-    let class = |style: Style| match style {
-        Style::Number => " class=\"n\"",
-        Style::Label | Style::Time => " class=\"t\"",
-        Style::Text | Style::Hidden => "",
-    };
-    let head: String = columns
-        .iter()
-        .map(|(name, style)| {
-            format!(
-                "<th{}>{}</th>",
-                class(*style),
-                capitalised(&name.replace('_', " "))
-            )
-        })
-        .collect();
-    let line = |row: Row<'_>| {
-        let cells: String = columns
+}
+
+fn render(table: &Table, columns: &[&str], rows_max: usize) -> String {
+    let rows = || table.rows.iter().take(rows_max);
+    // A column that is empty in every row is only in the way.
+    let is_filled = |at: usize| rows().any(|row| row.get(at).is_some_and(|cell| !cell.is_empty()));
+    let position = |name: &&str| {
+        table
+            .columns
             .iter()
-            .map(|column| format!("<td{}>{}</td>", class(column.1), cell(row, column)))
-            .collect();
-        format!("<tr>{cells}</tr>")
+            .position(|known| known == name)
+            .filter(|at| is_filled(*at))
     };
+    let columns: Vec<_> = columns
+        .iter()
+        .filter_map(|name| Some((*name, position(name)?)))
+        .collect();
+
+    let heading = |(name, _): &(&str, usize)| {
+        format!(
+            "<th>{}</th>",
+            capitalised(&name.trim_start_matches("seconds_").replace('_', " "))
+        )
+    };
+    let line = |row: &Vec<String>| {
+        let cells = columns
+            .iter()
+            .filter_map(|(name, at)| Some(cell(name, row.get(*at)?)));
+        format!("<tr>{}</tr>", cells.collect::<String>())
+    };
+    let more = match table.rows.len() {
+        all if all > rows_max => format!(
+            "<p class=\"note\">The first {rows_max} of {}.</p>",
+            grouped(all as u64)
+        ),
+        _ => String::new(),
+    };
+
     format!(
-        "<table><thead><tr>{head}</tr></thead><tbody>{}</tbody></table>",
-        shown().map(line).collect::<String>()
+        "<div class=\"scroll\"><table><thead><tr>{}</tr></thead><tbody>{}</tbody></table></div>{more}",
+        columns.iter().map(heading).collect::<String>(),
+        rows().map(line).collect::<String>()
     )
 }
 
-fn cell(row: Row<'_>, &(name, style): &Column) -> String {
-    match (style, row.number(name)) {
-        (Style::Time, _) => minute(row.get(name)),
-        (Style::Number, Some(number)) if !name.contains("entry") => grouped(number),
-        _ => safe(row.get(name)),
+fn cell(column: &str, text: &str) -> String {
+    const TIMES: [&str; 14] = [
+        "began",
+        "committed",
+        "decided",
+        "due",
+        "from",
+        "last",
+        "last_activity",
+        "last_use",
+        "opened",
+        "reached",
+        "released",
+        "reported",
+        "requested",
+        "signed",
+    ];
+    const COUNTS: [&str; 9] = [
+        "actions",
+        "calls_blocked",
+        "calls_granted",
+        "calls_not_granted",
+        "count",
+        "denied",
+        "findings",
+        "records",
+        "records_reached",
+    ];
+    const LABELS: [&str; 7] = [
+        "decision", "finding", "gap", "rule", "severity", "state", "verdict",
+    ];
+
+    match (column, text.parse::<u64>()) {
+        ("seconds_late", Ok(seconds)) => format!(
+            "<td class=\"t\">{}</td>",
+            duration(seconds.saturating_mul(SECOND_NS))
+        ),
+        (_, Ok(number)) if COUNTS.contains(&column) => {
+            format!("<td class=\"n\">{}</td>", grouped(number))
+        }
+        _ if column == "to" || TIMES.contains(&column) => {
+            format!("<td class=\"t\">{}</td>", minute(text))
+        }
+        _ if column.ends_with("entry") || LABELS.contains(&column) => {
+            format!("<td class=\"t\">{}</td>", safe(text))
+        }
+        _ => format!("<td>{}</td>", safe(text)),
     }
 }
 
 /// Shortens a time of a table to the minute.
-fn minute(time: &str) -> String {
+pub(super) fn minute(time: &str) -> String {
     safe(&time.chars().take(16).collect::<String>().replace('T', " "))
 }
 
+#[derive(Default)]
+struct RuleFindings {
+    severity: Severity,
+    findings: u64,
+    last_unix_ns: u64,
+}
+
 fn by_rule(audit: &Audit) -> Table {
-    let mut rules = BTreeMap::<&str, (u64, Row<'_>)>::new();
-    for row in audit.tables.findings.rows() {
-        let (findings, last) = rules.entry(row.get("rule")).or_insert((0, row));
-        (*findings, *last) = (*findings + 1, row);
+    let mut rules = BTreeMap::<&str, RuleFindings>::new();
+    for row in &audit.calls.findings {
+        let rule = rules.entry(&row.finding.rule_id).or_default();
+        rule.severity = rule.severity.max(row.finding.severity());
+        rule.findings += 1;
+        rule.last_unix_ns = row.call.at.unix_ns;
     }
+
     let mut rules: Vec<_> = rules.into_iter().collect();
-    let rank = |row: Row<'_>| {
-        ["critical", "high", "medium", "low"]
-            .iter()
-            .position(|severity| *severity == row.get("severity"))
-            .unwrap_or(usize::MAX)
-    };
-    rules.sort_by_key(|(_, (findings, last))| (rank(*last), std::cmp::Reverse(*findings)));
-    let cells = |(id, (findings, last)): (&str, (u64, Row<'_>))| {
-        [
-            id,
-            audit.rules.description(id),
-            last.get("severity"),
-            &findings.to_string(),
-            last.get("committed"),
-        ]
-        .map(str::to_owned)
-    };
-    Table::new("", "", &RULE_COLUMNS, rules.into_iter().map(cells))
-}
-
-fn sample(audit: &Audit) -> Option<String> {
-    let (asked, table) = (audit.scope.sample.as_ref()?, &audit.tables.sample);
-    let unproven = if audit.proof.unproven.is_empty() {
-        ""
-    } else {
-        " Actions in the stretches that are not proven complete could not be drawn."
-    };
-    let chains: String = table
-        .rows()
-        .zip(1..)
-        .map(|(row, number)| chain(row, number))
-        .collect();
-    Some(format!(
-        "<h2>Sample {}</h2><p class=\"note\">{} of a population of {}, chosen by the seed <code>{}</code>. The verifier recomputes the \
-         population and the choice.{unproven} A link that is not in the pack is not proven to be absent from the log.</p>{chains}\
-         <p class=\"note\">All columns: <code>{}</code>.</p>\n",
-        proof_badge(audit.is_proven(Topic::Events)),
-        count(table.size(), "action", "actions"),
-        grouped(audit.proof.population),
-        safe(&asked.seed),
-        table.path()
-    ))
-}
-
-fn chain(row: Row<'_>, number: u64) -> String {
-    let text = |column: &str| {
-        if row.get(column).is_empty() {
-            String::new()
-        } else {
-            format!("<pre>{}</pre>", block(row.get(column)))
-        }
-    };
-    let link = |entry: &str, detail: &str, content: &str| match (row.get(entry), row.get(detail)) {
-        ("", _) => "<span class=\"note\">Not in the pack</span>".to_owned(),
-        (entry, "") => format!("Entry {entry}{}", text(content)),
-        (entry, detail) => format!("{} (entry {entry}){}", safe(detail), text(content)),
-    };
-    let rules = if row.get("rules").is_empty() {
-        String::new()
-    } else {
-        format!(" ({})", safe(row.get("rules")))
-    };
-    let is_blocked = row.get("outcome_entry").is_empty()
-        && ["denied", "needs approval", "needs sign-in"].contains(&row.get("verdict"));
-    let links = [
-        ("Prompt", link("prompt_entry", "prompt", "prompt_text")),
-        ("Credential", safe(row.get("credential"))),
-        ("Call", link("entry", "action", "arguments")),
-        ("Verdict", safe(row.get("verdict")) + &rules),
-        ("Approval", safe(row.get("approval"))),
-        (
-            "Outcome",
-            if is_blocked {
-                String::new()
-            } else {
-                link("outcome_entry", "outcome", "result")
-            },
-        ),
-    ];
-    let links: String = links
-        .iter()
-        .filter(|(_, value)| !value.is_empty())
-        .map(|(name, value)| format!("<dt>{name}</dt><dd>{value}</dd>"))
-        .collect();
-    let person = if row.get("person").is_empty() {
-        String::new()
-    } else {
-        format!(" for {}", safe(row.get("person")))
-    };
-    let (agent, session, when) = (
-        safe(row.get("agent")),
-        safe(row.get("session")),
-        minute(row.get("observed")),
-    );
-    format!(
-        "<section class=\"chain\"><h3>{number}. {agent}{person} <span class=\"note\">{when}, session {session}</span></h3><dl>{links}</dl></section>"
+    rules.sort_by_key(|(_, rule)| Reverse((rule.severity, rule.findings)));
+    let description = |id: &str| audit.calls.rules.get(id).map_or("", |rule| rule.summary());
+    Table::new(
+        "",
+        rules,
+        &[
+            ("rule", &|(id, _)| (*id).to_owned()),
+            ("description", &|(id, _)| description(id).to_owned()),
+            ("severity", &|(_, rule)| words(rule.severity.label())),
+            ("findings", &|(_, rule)| rule.findings.to_string()),
+            ("last", &|(_, rule)| time(rule.last_unix_ns)),
+        ],
     )
 }

@@ -10,6 +10,7 @@ It prints each check by name, and what remains unproven even if all of them pass
 Examples:
   proofline-verify run-42.session-evidence --policy ledger.policy
   proofline-verify run-42.evidence.zip --policy ledger.policy --report run-42.html
+  proofline-verify q4.audit.zip --policy ledger.policy --timestamp-roots authorities.pem --out-dir q4
   proofline-verify 41.cose-receipt --entry 41.entry --consistent-with 41.checkpoint --policy ledger.policy
 
 Exit codes:
@@ -52,6 +53,16 @@ pub(crate) struct Arguments {
     /// verified
     #[arg(long, value_name = "HTML")]
     pub(crate) report: Option<PathBuf>,
+
+    /// Write the report, the tables of an audit and the trusted timestamps of one file into this
+    /// new directory
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["entry", "report"])]
+    pub(crate) out_dir: Option<PathBuf>,
+
+    /// Root certificates of the timestamp authorities that you trust, in PEM; without them no
+    /// timestamp counts
+    #[arg(long, value_name = "FILE")]
+    pub(crate) timestamp_roots: Option<PathBuf>,
 
     /// Checkpoint that you kept earlier: proves that the log has only grown since
     #[arg(long, value_name = "OLDER_CHECKPOINT")]

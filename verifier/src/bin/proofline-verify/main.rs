@@ -3,7 +3,7 @@
 
 mod arguments;
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
@@ -12,7 +12,8 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use proofline_verifier::{
     ConsistencyProof, FileReports, HeldCheckpoint, HtmlReport, Integrity, KeyError, Policy,
-    PolicyError, PolicyLineError, Report, escape, escape_json, verify, verify_cose_receipt,
+    PolicyError, PolicyLineError, Report, TimestampRoots, escape, escape_json, verify,
+    verify_cose_receipt,
 };
 
 use crate::arguments::{Arguments, OutputFormat};
@@ -62,10 +63,23 @@ fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     policy
         .warnings()
         .try_for_each(|warning| writeln!(io::stderr(), "warning: {warning}"))?;
+    let policy = match &arguments.timestamp_roots {
+        Some(path) => policy.with_timestamp_roots(
+            timestamp_roots(path).with_context(|| path.display().to_string())?,
+        ),
+        None => policy,
+    };
 
     let held = held_checkpoint(arguments)?;
     if let Some(path) = &arguments.report {
         check_replaceable(path)?;
+    }
+    if let Some(directory) = &arguments.out_dir {
+        anyhow::ensure!(
+            arguments.files.len() == 1,
+            "--out-dir takes one file of evidence"
+        );
+        create_empty(directory).with_context(|| directory.display().to_string())?;
     }
     let entry = arguments
         .entry
@@ -109,7 +123,14 @@ fn print(
             (None, Ok(file)) if arguments.report.is_some() => {
                 page.verify(&name, &file, policy, held)
             }
-            (None, Ok(file)) => verify(&file, policy, held),
+            (None, Ok(file)) => match &arguments.out_dir {
+                Some(directory) => {
+                    let (report, files) = HtmlReport::unpack(&name, &file, policy, held);
+                    write_all(directory, files)?;
+                    report
+                }
+                None => verify(&file, policy, held),
+            },
             (_, Err(error)) => {
                 let report = Report::unreadable(error.to_string());
                 page.refuse(&name, &report);
@@ -133,9 +154,32 @@ fn print(
     }
 
     if let (Some(path), Some(page)) = (&arguments.report, page.render()) {
-        std::fs::write(path, page)?;
+        fs::write(path, page)?;
     }
     Ok(reports)
+}
+
+/// A directory with other files in it could pass them off as verified.
+fn create_empty(directory: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(directory)?;
+    anyhow::ensure!(
+        fs::read_dir(directory)?.next().is_none(),
+        "the directory is not empty"
+    );
+    Ok(())
+}
+
+fn write_all(directory: &Path, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
+    for (name, content) in files {
+        let path = directory.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(directory))?;
+        fs::write(path, content)?;
+    }
+    Ok(())
+}
+
+fn timestamp_roots(path: &Path) -> anyhow::Result<TimestampRoots> {
+    Ok(TimestampRoots::parse(&read(path)?)?)
 }
 
 /// Refuses to overwrite a file that is not a report, because it may be the evidence.

@@ -3,17 +3,20 @@
 use anyhow::{Context as _, Result};
 use proofline_client::{AuditRequest, write_file};
 use proofline_proto::{clock, v1};
-use proofline_verifier::{Audit, FileReport, HeldCheckpoint, Integrity, verify_audit};
+use proofline_verifier::{Audit, FileReport, HeldCheckpoint, HtmlReport, Integrity, verify_audit};
 use proofline_views::{Connection, HeldSizes};
 
 use super::{
     options::ExportOptions,
     prove::{HeldComparison, check_free, compared},
+    verify::timestamp_roots,
 };
 use crate::{exit::Exit, output::CommandOutput, progress};
 
 pub(crate) struct AuditFile {
     content: Vec<u8>,
+    /// The HTML report, if one is wanted.
+    page: Option<String>,
     checkpoint: Vec<u8>,
     held_before: HeldSizes,
     pub(crate) bytes: usize,
@@ -31,7 +34,10 @@ impl AuditFile {
         options: &ExportOptions,
         connection: &Connection,
     ) -> Result<Self> {
-        check_free([&*options.out], options.existing())?;
+        for path in options.report.iter().chain([&options.out]) {
+            check_free([&**path], options.existing())?;
+        }
+        let roots = timestamp_roots(options.timestamp_roots.as_deref())?;
 
         let tenant = scope.query.as_ref().map_or("", |query| &query.tenant_id);
         let purpose = proofline_views::names::free_text(tenant, &options.purpose, connection)?;
@@ -60,15 +66,26 @@ impl AuditFile {
             checkpoint,
             proof: None,
         });
-        let (report, audit) = verify_audit(
-            &exported.bytes,
-            &connection.policy_for(&exported.checkpoint).await?,
-            held.as_ref(),
-        );
+        let policy = connection
+            .policy_for(&exported.checkpoint)
+            .await?
+            .with_timestamp_roots(roots);
+        let (report, audit) = verify_audit(&exported.bytes, &policy, held.as_ref());
+
+        let mut page = HtmlReport::default();
+        if options.report.is_some() {
+            drop(page.verify(
+                &options.out.to_string_lossy(),
+                &exported.bytes,
+                &policy,
+                held.as_ref(),
+            ));
+        }
 
         Ok(Self {
             bytes: exported.bytes.len(),
             content: exported.bytes,
+            page: page.render(),
             checkpoint: exported.checkpoint,
             held_before,
             checked: FileReport {
@@ -101,6 +118,10 @@ impl AuditFile {
             options.existing(),
         )
         .with_context(|| self.checked.file.clone())?;
+        if let Some((path, page)) = options.report.as_ref().zip(self.page.take()) {
+            write_file(path, page.as_bytes(), options.existing())
+                .with_context(|| path.display().to_string())?;
+        }
 
         match compared(
             &self.checked,

@@ -100,6 +100,7 @@ pub(crate) async fn run(
         force,
         empty_is_fine,
         consistent_with,
+        ..ExportOptions::default()
     };
 
     let control = control.as_deref().map(find).transpose()?;

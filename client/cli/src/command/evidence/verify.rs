@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{FollowedPolicy, Profile};
 use proofline_verifier::{
-    ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, verify,
-    verify_cose_receipt,
+    ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, TimestampRoots,
+    verify, verify_cose_receipt,
 };
 use proofline_views::{self as views, report::evidence::Verification};
 
@@ -44,11 +44,15 @@ pub(crate) struct VerifyArguments {
     /// Consistency proof from that checkpoint to the one in the files
     #[arg(long, value_name = "PROOF", requires = "consistent_with")]
     pub(crate) consistency_proof: Option<PathBuf>,
+    /// Root certificates of the timestamp authorities that you trust, in PEM
+    #[arg(long, value_name = "FILE")]
+    pub(crate) timestamp_roots: Option<PathBuf>,
 }
 
 /// Verifies every file, without network or clock.
 pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result<CommandOutput> {
-    let policy = policy(arguments.policy.as_deref(), global)?;
+    let roots = timestamp_roots(arguments.timestamp_roots.as_deref())?;
+    let policy = policy(arguments.policy.as_deref(), global)?.with_timestamp_roots(roots);
     let held = held(arguments)?;
     let entry = arguments
         .entry
@@ -91,6 +95,16 @@ pub(crate) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Pol
         .warnings()
         .for_each(|warning| errln!("warning: {warning}"));
     Ok(policy)
+}
+
+/// Reads the roots of the timestamp authorities that the reader trusts. Without a file, it trusts
+/// none.
+pub(super) fn timestamp_roots(path: Option<&Path>) -> Result<TimestampRoots> {
+    let Some(path) = path else {
+        return Ok(TimestampRoots::default());
+    };
+    let file = read(path).with_context(|| path.display().to_string())?;
+    TimestampRoots::parse(&file).with_context(|| path.display().to_string())
 }
 
 fn held(arguments: &VerifyArguments) -> Result<Option<HeldCheckpoint>> {

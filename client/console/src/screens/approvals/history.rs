@@ -12,7 +12,7 @@ use proofline_views::entry::operator_decision;
 use crate::{
     context::RequestContext,
     filter::{CHOICES_MAX, Choices},
-    html::{self, Tone, badge, table, text, time},
+    html::{self, Tone, badge, text, time},
     icon::Icon,
     indexed::IndexPart,
     params::QueryParams,
@@ -116,7 +116,7 @@ impl History {
             return html::blank(
                 Icon::Approval,
                 self.answers.none("No matching decisions"),
-                "This list is unverified. An audit pack has the proof.",
+                "An audit pack can prove that there is none.",
             );
         }
 
@@ -175,7 +175,7 @@ impl History {
         };
 
         html! {
-            (table(&["Call", "Requested by", "Decision", "Decided", "Proof"], "", rows))
+            (html::brief_table(&["Call", "Requested by", "Decision", "Decided", "Proof"], &["Requested by", "Decided", "Proof"], "", rows))
             @if let Some(next) = page.next {
                 div.actions { (at.older("Older decisions", next)) }
             }

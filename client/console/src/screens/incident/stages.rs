@@ -1,13 +1,18 @@
-//! The stages of an incident: those that it has reached, with their notes, and the button for the
+//! The stages of an incident: those that it has reached, with their notes and missed
+//! deadlines, and the button for the
 //! next.
 
 use maud::{Markup, html};
 use proofline_proto::v1::{IncidentCause, IncidentStage};
-use proofline_views::incident::{Incident, STAGES};
+use proofline_verifier::model;
+use proofline_views::{
+    clock::now_ns,
+    incident::{Incident, STAGES},
+};
 
 use crate::{
     context::RequestContext,
-    html::{self, text, words},
+    html::{self, Tone, badge, text, words},
     params::QueryParams,
 };
 
@@ -19,9 +24,9 @@ pub(super) fn show(at: &RequestContext, incident: &Incident) -> Markup {
 
     html! {
         ol.stages {
-            @for (_, stage) in STAGES {
-                @let reached = incident.steps.iter().find(|step| step.stage() == stage);
-                li.reached[reached.is_some()]
+            @for status in model::stages(incident, now_ns()) {
+                @let (stage, reached) = (status.stage, status.step);
+                li.reached[reached.is_some()].missed[status.late_ns.is_some()]
                     aria-current=[(incident.next_stage() == Some(stage)).then_some("step")]
                 {
                     strong { (html::label(stage)) }
@@ -33,6 +38,10 @@ pub(super) fn show(at: &RequestContext, incident: &Incident) -> Markup {
                         } @else if incident.next_stage() == Some(stage) {
                             "next"
                         }
+                    }
+                    @if let Some(late_ns) = status.late_ns {
+                        @let state = if reached.is_some() { "late" } else { "overdue" };
+                        (badge(Tone::Bad, format!("{} {state}", html::duration(late_ns))))
                     }
                 }
             }

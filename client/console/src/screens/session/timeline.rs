@@ -8,7 +8,7 @@ use std::{
 
 use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, TargetKind, Verdict, entry_core, event::Body};
-use proofline_verifier::{LogEntry, WatchCoverage};
+use proofline_verifier::{LogEntry, WATCH_KEY, WatchCoverage, model::call};
 use proofline_views::{
     action::{event_body, is_action, is_blocked},
     clock::now_ns,
@@ -55,6 +55,21 @@ pub(super) struct Details<'a> {
     pub(super) at: &'a RequestContext,
     pub(super) content: &'a ContentState,
     pub(super) rules: &'a RuleDescriptions,
+}
+
+/// Returns whether a finding is more than a remark of the ledger. The entry's page has those.
+fn is_notable(finding: &&v1::Finding) -> bool {
+    finding.kind() != v1::FindingKind::BuiltIn || finding.severity() >= v1::Severity::Medium
+}
+
+/// Returns whether an entry is a connector's note about itself. The gaps show what matters of
+/// those.
+fn is_bookkeeping(entry: &LogEntry) -> bool {
+    match event_body(entry) {
+        Some(Body::Annotation(annotation)) => annotation.key == WATCH_KEY,
+        Some(Body::Heartbeat(heartbeat)) => heartbeat.dropped_since_last == 0,
+        _ => false,
+    }
 }
 
 impl<'a> Timeline<'a> {
@@ -197,8 +212,8 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// An outcome is shown in the row of its intent. It also gets its own row if a rule found
-    /// something in it.
+    /// An outcome is shown in the row of its intent. It gets its own row only if a rule found
+    /// something in it, and so does bookkeeping.
     fn with_own_row(&self, own: &[&'a LogEntry]) -> Vec<&'a LogEntry> {
         let beside: BTreeSet<_> = own
             .iter()
@@ -213,10 +228,9 @@ impl<'a> Timeline<'a> {
         };
 
         let mut shown = Vec::<&LogEntry>::new();
-        for entry in own
-            .iter()
-            .filter(|entry| !beside.contains(&entry.index.0) || has_rule(entry))
-        {
+        for entry in own.iter().filter(|entry| {
+            !(beside.contains(&entry.index.0) || is_bookkeeping(entry)) || has_rule(entry)
+        }) {
             // Telemetry may report a prompt after its calls.
             let is_prompt = matches!(event_body(entry), Some(Body::IntentDeclared(_)));
             let later = shown
@@ -324,12 +338,7 @@ impl<'a> Timeline<'a> {
     fn entry(&self, Details { at, content, rules }: &Details<'_>, entry: &'a LogEntry) -> Markup {
         let action = self.lineage.action(entry);
         let verdict = entry.decision.as_ref().map(v1::Decision::verdict);
-        let findings = || {
-            entry
-                .decision
-                .iter()
-                .flat_map(|decision| &decision.findings)
-        };
+        let findings = || call::findings(entry).filter(is_notable);
 
         let (icon, tone) = match (event_body(entry), verdict) {
             (_, Some(Verdict::Deny)) => (Icon::Blocked, "bad"),
@@ -362,10 +371,6 @@ impl<'a> Timeline<'a> {
             || findings().next().is_some()
             || entry.same_call_as().is_some();
         let rule_descriptions = findings()
-            .filter(|finding| {
-                finding.kind() != v1::FindingKind::BuiltIn
-                    || finding.severity() >= v1::Severity::Medium
-            })
             .map(|finding| rules.of(&finding.rule_id))
             .filter(|description| !description.is_empty());
         let texts = || {
@@ -382,7 +387,7 @@ impl<'a> Timeline<'a> {
                     div {
                         (title(at, entry))
                         @if has_verdict {
-                            " " (at.verdict(entry))
+                            " " (at.verdict_with(entry, is_notable))
                         }
                     }
                     @for description in rule_descriptions {

@@ -14,7 +14,7 @@ use crate::{
     json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
     shell::{self, Dialect},
-    spec::{AmountSpec, Comparison, CountLimit, ToolResource, ToolSpec},
+    spec::{AmountSource, Comparison, CountLimit, ToolResource, ToolSpec},
 };
 
 /// A call of a tool that is in the map.
@@ -42,8 +42,10 @@ impl MappedCall<'_> {
                 .tags
                 .extend(self.check_tags(|root| root != PathRoot::Result));
         }
-        let amount_minor = match &self.tool.amount {
-            Some(AmountSpec::Paid { place, minor_units }) if place.root == PathRoot::Arguments => {
+        let amount_minor = match self.tool.amount.as_ref().map(|amount| &amount.source) {
+            Some(AmountSource::Paid { place, minor_units })
+                if place.root == PathRoot::Arguments =>
+            {
                 let amounts: Vec<_> = place
                     .elements(&before)
                     .into_iter()
@@ -57,7 +59,7 @@ impl MappedCall<'_> {
                 }
                 amount::total(amounts.into_iter().flatten())
             }
-            Some(AmountSpec::Paid { .. } | AmountSpec::Refunded { .. }) | None => 0,
+            Some(AmountSource::Paid { .. } | AmountSource::Refunded { .. }) | None => 0,
         };
 
         let name = [tool.server_id.as_str(), &tool.name].join("/");
@@ -142,6 +144,12 @@ impl MappedCall<'_> {
             resources: fit(meaning.resources),
             egress: meaning.egress.into(),
             amount_minor,
+            currency: self
+                .tool
+                .amount
+                .iter()
+                .map(|amount| amount.currency.as_str())
+                .collect(),
             ..Default::default()
         };
         (intent, unreadable, files)
@@ -278,11 +286,11 @@ impl MappedCall<'_> {
             }
             amounts.into_iter().flatten()
         };
-        let amount_minor = match &self.tool.amount {
-            Some(AmountSpec::Paid { place, minor_units }) => {
+        let amount_minor = match self.tool.amount.as_ref().map(|amount| &amount.source) {
+            Some(AmountSource::Paid { place, minor_units }) => {
                 amount::total(read(place, place.elements(&self.values), *minor_units))
             }
-            Some(AmountSpec::Refunded { place, minor_units }) => amount::total(
+            Some(AmountSource::Refunded { place, minor_units }) => amount::total(
                 read(place, self.added(place), *minor_units).filter(|minor| *minor < 0),
             ),
             None => 0,

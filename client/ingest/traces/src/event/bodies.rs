@@ -136,6 +136,7 @@ pub(super) fn tool_call<'a>(
         accesses: happened.accesses,
         records: happened.records,
         amount_minor: happened.amount_minor,
+        currency: intent.currency.clone(),
         ..Default::default()
     };
 

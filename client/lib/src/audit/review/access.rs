@@ -1,9 +1,15 @@
 //! Access review: compares what an agent was granted with what it actually used.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use proofline_proto::v1;
-use proofline_verifier::{EntryIndex, LogEntry};
+use proofline_verifier::{
+    EntryIndex, LogEntry,
+    model::{AgentAccess, Grants, Moment, Uses, call},
+};
 use v1::event::Body;
 
 /// The usage of a tool or resource.
@@ -26,7 +32,8 @@ pub struct AccessReview {
     pub any_tool: bool,
     /// Whether any resource is granted, because a purpose does not restrict resources.
     pub any_resource: bool,
-    /// Tools that were called and allowed.
+    /// Tools of the calls that ran: allowed ones, those reported afterwards, and blocked ones that
+    /// ran anyway.
     pub tools: BTreeMap<String, Usage>,
     /// Resources that such calls named.
     pub resources: BTreeMap<String, Usage>,
@@ -34,9 +41,9 @@ pub struct AccessReview {
     pub tools_not_used: BTreeSet<String>,
     /// Resources or URI prefixes that purposes allow and the agent never named.
     pub resources_not_used: BTreeSet<String>,
-    /// Tools that it called and no purpose allows, the riskiest first, then the latest.
+    /// Tools that it called at least once without a grant, the riskiest first, then the latest.
     pub tools_not_granted: Vec<String>,
-    /// Resources that it named and no purpose allows, in the same order.
+    /// Resources that it named without a grant, in the same order.
     pub resources_not_granted: Vec<String>,
     /// Credentials that were issued to its sessions and never used.
     pub credentials_not_used: BTreeSet<String>,
@@ -51,155 +58,97 @@ pub enum PurposeDeclared {
     No,
 }
 
-/// Reviews an agent from all entries that carry it, and the purposes that are declared.
+/// Reviews an agent from all entries that carry it, as if the declared purposes had never changed.
+/// [`AccessReview::of`] judges each call by the grant of its time.
 pub fn review_access<'a>(
     entries: impl IntoIterator<Item = &'a LogEntry>,
     declared: &[v1::DeclarePurpose],
 ) -> AccessReview {
-    let mut review = AccessReview::default();
-    let mut issued = BTreeSet::new();
-    let mut shown = BTreeSet::new();
-    for entry in entries {
-        let Some(event) = &entry.event else { continue };
-        for purpose in entry.purpose_ids() {
-            let is_declared = declared
-                .iter()
-                .any(|declaration| declaration.purpose_id == purpose);
-            review.purposes.insert(
-                purpose.to_owned(),
-                if is_declared {
-                    PurposeDeclared::Yes
-                } else {
-                    PurposeDeclared::No
-                },
-            );
-        }
-
-        if !matches!(event.body, Some(Body::CredentialIssued(_))) {
-            shown.extend(entry.credential_id().map(str::to_owned));
-        }
-        match &event.body {
-            Some(Body::CredentialIssued(event)) => issued.extend(
-                event
-                    .credential
-                    .iter()
-                    .map(|credential| credential.credential_id.clone()),
-            ),
-            Some(Body::CredentialUsed(event)) => shown.extend(
-                event
-                    .credential
-                    .iter()
-                    .map(|credential| credential.credential_id.clone()),
-            ),
-            Some(Body::ActionIntent(intent))
-                if is_allowed(entry) && entry.same_call_as().is_none() =>
-            {
-                review.note(entry, intent)
-            }
-            Some(_) | None => (),
-        }
-    }
-
-    review.credentials_not_used = issued
-        .difference(&shown)
-        .filter(|id| !id.is_empty())
-        .cloned()
-        .collect();
-    review.compare(declared);
-    review
-}
-
-pub(super) fn is_allowed(entry: &LogEntry) -> bool {
-    entry
-        .decision
-        .as_ref()
-        .is_some_and(|decision| decision.verdict() == v1::Verdict::Allow)
+    let entries: Vec<_> = entries.into_iter().collect();
+    let last_ns = entries.last().map_or(0, |last| last.committed_unix_ns);
+    let end = Moment {
+        index: u64::MAX,
+        unix_ns: last_ns,
+    };
+    AccessReview::of(entries, &Grants::unchanged(declared), end)
 }
 
 impl AccessReview {
-    fn note(&mut self, entry: &LogEntry, intent: &v1::ActionIntent) {
-        let tier = intent.tool.as_ref().map(v1::Tool::tier).unwrap_or_default();
-        let last = (entry.index, entry.committed_unix_ns);
-        let add = |uses: &mut BTreeMap<String, Usage>, name: &str| {
-            if !name.is_empty() {
-                let known = uses.entry(name.to_owned()).or_insert(Usage {
-                    times: 0,
-                    tier,
-                    last,
-                });
-                *known = Usage {
-                    times: known.times + 1,
-                    tier: known.tier.max(tier),
-                    last,
-                };
-            }
+    /// Reviews an agent from all entries that carry it in a period, in log order. What it has not
+    /// used is what was granted at the period's `end`.
+    #[must_use]
+    pub fn of<'a>(
+        entries: impl IntoIterator<Item = &'a LogEntry, IntoIter: Clone>,
+        grants: &Grants,
+        end: Moment,
+    ) -> Self {
+        let entries = entries.into_iter();
+        let access = AgentAccess::of_entries(entries.clone(), grants);
+        let declared = |id: &str| match grants.declaration(id, end.index) {
+            Some(_) => (id.to_owned(), PurposeDeclared::Yes),
+            None => (id.to_owned(), PurposeDeclared::No),
         };
+        let in_force = || access.declarations(grants, end);
 
-        add(
-            &mut self.tools,
-            intent.tool.as_ref().map_or("", |tool| &tool.name),
-        );
-        intent
-            .resources
-            .iter()
-            .for_each(|resource| add(&mut self.resources, &resource.uri));
-    }
-
-    fn compare(&mut self, declared: &[v1::DeclarePurpose]) {
-        let granting: Vec<_> = declared
-            .iter()
-            .filter(|purpose| self.purposes.contains_key(&purpose.purpose_id))
-            .collect();
-        self.any_tool = granting
-            .iter()
-            .any(|purpose| purpose.allowed_tools.is_empty());
-        self.any_resource = granting
-            .iter()
-            .any(|purpose| purpose.allowed_resources.is_empty());
-        let tools: BTreeSet<&String> = granting
-            .iter()
-            .flat_map(|purpose| &purpose.allowed_tools)
-            .collect();
-        let uris: BTreeSet<&String> = granting
-            .iter()
-            .flat_map(|purpose| &purpose.allowed_resources)
-            .collect();
-
-        self.tools_not_used = tools
-            .iter()
-            .filter(|tool| !self.tools.contains_key(**tool))
-            .map(|tool| (*tool).clone())
-            .collect();
-        let is_used = |allowed: &str| self.resources.keys().any(|uri| covers(allowed, uri));
-        self.resources_not_used = uris
-            .iter()
-            .filter(|allowed| !is_used(allowed))
-            .map(|allowed| (*allowed).clone())
-            .collect();
-
-        if !self.any_tool {
-            self.tools_not_granted = riskiest_first(&self.tools, |name| tools.contains(name));
-        }
-        if !self.any_resource {
-            self.resources_not_granted = riskiest_first(&self.resources, |uri| {
-                uris.iter().any(|allowed| covers(allowed, uri))
-            });
+        Self {
+            purposes: entries
+                .clone()
+                .flat_map(LogEntry::purpose_ids)
+                .map(declared)
+                .collect(),
+            any_tool: in_force().any(|purpose| purpose.allowed_tools.is_empty()),
+            any_resource: in_force().any(|purpose| purpose.allowed_resources.is_empty()),
+            tools: usages(&access.tools).collect(),
+            resources: usages(&access.resources).collect(),
+            tools_not_used: access.unused_tools(grants, end),
+            resources_not_used: access.unused_resources(grants, end),
+            tools_not_granted: not_granted(&access.tools),
+            resources_not_granted: not_granted(&access.resources),
+            credentials_not_used: unused_credentials(entries),
         }
     }
 }
 
-fn riskiest_first(
-    uses: &BTreeMap<String, Usage>,
-    is_granted: impl Fn(&String) -> bool,
-) -> Vec<String> {
-    let mut found: Vec<_> = uses.iter().filter(|(name, _)| !is_granted(name)).collect();
-    found.sort_by_key(|(_, usage)| (std::cmp::Reverse(usage.tier), std::cmp::Reverse(usage.last)));
+fn usages(all: &BTreeMap<String, Uses>) -> impl Iterator<Item = (String, Usage)> {
+    let named = all.iter().filter(|(name, _)| !name.is_empty());
+    named.filter_map(|(name, uses)| {
+        let last = uses.last?;
+        let usage = Usage {
+            times: uses.ran(),
+            tier: uses.tier,
+            last: (EntryIndex(last.index), last.unix_ns),
+        };
+        Some((name.clone(), usage))
+    })
+}
+
+/// Returns what is not known to have been granted each time: the riskiest first, then the latest.
+fn not_granted(all: &BTreeMap<String, Uses>) -> Vec<String> {
+    let mut found: Vec<_> = all
+        .iter()
+        .filter(|(name, uses)| !name.is_empty() && uses.granted < uses.ran())
+        .collect();
+    found.sort_by_key(|(_, uses)| Reverse((uses.tier, uses.last)));
     found.into_iter().map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns whether an allowed URI, or URI prefix ending in `*`, matches a URI.
-fn covers(allowed: &str, uri: &str) -> bool {
-    allowed
-        .strip_suffix('*')
-        .map_or(allowed == uri, |beginning| uri.starts_with(beginning))
+fn unused_credentials<'a>(entries: impl Iterator<Item = &'a LogEntry>) -> BTreeSet<String> {
+    let id = |credential: &'a v1::Credential| credential.credential_id.as_str();
+    let mut issued = BTreeSet::new();
+    let mut shown = BTreeSet::from([""]);
+
+    for entry in entries {
+        match call::event_body(entry) {
+            Some(Body::CredentialIssued(event)) => issued.extend(event.credential.iter().map(id)),
+            Some(Body::CredentialUsed(event)) => {
+                shown.extend(event.credential.iter().map(id).chain(entry.credential_id()))
+            }
+            Some(_) => shown.extend(entry.credential_id()),
+            None => (),
+        }
+    }
+    issued
+        .difference(&shown)
+        .map(|id| (*id).to_owned())
+        .collect()
 }

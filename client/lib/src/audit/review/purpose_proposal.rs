@@ -4,10 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
-use proofline_verifier::LogEntry;
+use proofline_verifier::{LogEntry, model::call};
 use v1::event::Body;
-
-use super::access::is_allowed;
 
 /// More patterns than this are too many to review.
 const PATTERNS_MAX: usize = 32;
@@ -60,7 +58,7 @@ pub fn propose_purpose<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> v
     let mut intents = BTreeSet::new();
     for event in entries
         .into_iter()
-        .filter(|entry| is_allowed(entry))
+        .filter(|entry| call::verdict(entry) == v1::Verdict::Allow)
         .filter_map(|entry| entry.event.as_ref())
     {
         match &event.body {

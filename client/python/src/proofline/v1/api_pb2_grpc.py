@@ -543,6 +543,11 @@ class AuditStub(object):
                 request_serializer=proofline_dot_v1_dot_tenant__record__pb2.ReadTenantRecordRequest.SerializeToString,
                 response_deserializer=proofline_dot_v1_dot_tenant__record__pb2.TenantRecordPage.FromString,
                 _registered_method=True)
+        self.ListAttestations = channel.unary_unary(
+                '/proofline.v1.Audit/ListAttestations',
+                request_serializer=proofline_dot_v1_dot_tenant__record__pb2.ListAttestationsRequest.SerializeToString,
+                response_deserializer=proofline_dot_v1_dot_tenant__record__pb2.ListAttestationsResponse.FromString,
+                _registered_method=True)
 
 
 class AuditServicer(object):
@@ -650,6 +655,13 @@ class AuditServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListAttestations(self, request, context):
+        """Lists the timestamps and witnessed checkpoints of a log, each with a consistency proof. Needs no role. Not in release 0.3.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AuditServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -727,6 +739,11 @@ def add_AuditServicer_to_server(servicer, server):
                     servicer.ReadTenantRecord,
                     request_deserializer=proofline_dot_v1_dot_tenant__record__pb2.ReadTenantRecordRequest.FromString,
                     response_serializer=proofline_dot_v1_dot_tenant__record__pb2.TenantRecordPage.SerializeToString,
+            ),
+            'ListAttestations': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListAttestations,
+                    request_deserializer=proofline_dot_v1_dot_tenant__record__pb2.ListAttestationsRequest.FromString,
+                    response_serializer=proofline_dot_v1_dot_tenant__record__pb2.ListAttestationsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -1137,6 +1154,33 @@ class Audit(object):
             '/proofline.v1.Audit/ReadTenantRecord',
             proofline_dot_v1_dot_tenant__record__pb2.ReadTenantRecordRequest.SerializeToString,
             proofline_dot_v1_dot_tenant__record__pb2.TenantRecordPage.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListAttestations(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proofline.v1.Audit/ListAttestations',
+            proofline_dot_v1_dot_tenant__record__pb2.ListAttestationsRequest.SerializeToString,
+            proofline_dot_v1_dot_tenant__record__pb2.ListAttestationsResponse.FromString,
             options,
             channel_credentials,
             insecure,

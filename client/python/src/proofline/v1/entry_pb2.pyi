@@ -30,6 +30,7 @@ class AccessKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACCESS_KIND_PAYLOAD_BATCH_READ: _ClassVar[AccessKind]
     ACCESS_KIND_PAYLOAD_SEARCH: _ClassVar[AccessKind]
     ACCESS_KIND_TENANT_RECORD: _ClassVar[AccessKind]
+    ACCESS_KIND_ATTESTATION: _ClassVar[AccessKind]
 
 class FindingKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -117,6 +118,7 @@ ACCESS_KIND_MEMBERSHIP: AccessKind
 ACCESS_KIND_PAYLOAD_BATCH_READ: AccessKind
 ACCESS_KIND_PAYLOAD_SEARCH: AccessKind
 ACCESS_KIND_TENANT_RECORD: AccessKind
+ACCESS_KIND_ATTESTATION: AccessKind
 FINDING_KIND_UNSPECIFIED: FindingKind
 FINDING_KIND_MATCH: FindingKind
 FINDING_KIND_RULE_ERROR: FindingKind
@@ -389,6 +391,14 @@ class AccessRecorded(_message.Message):
     public_key: bytes
     signature: bytes
     def __init__(self, kind: _Optional[_Union[AccessKind, str]] = ..., reader: _Optional[str] = ..., question: _Optional[bytes] = ..., purpose: _Optional[str] = ..., node_id: _Optional[int] = ..., public_key: _Optional[bytes] = ..., signature: _Optional[bytes] = ...) -> None: ...
+
+class Attestation(_message.Message):
+    __slots__ = ("checkpoint", "timestamp_token")
+    CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
+    TIMESTAMP_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    checkpoint: bytes
+    timestamp_token: bytes
+    def __init__(self, checkpoint: _Optional[bytes] = ..., timestamp_token: _Optional[bytes] = ...) -> None: ...
 
 class SessionPosition(_message.Message):
     __slots__ = ("tenant_id", "session_id", "position", "continues")

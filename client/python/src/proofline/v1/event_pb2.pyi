@@ -574,7 +574,7 @@ class ModelCall(_message.Message):
     def __init__(self, provider: _Optional[str] = ..., request_model: _Optional[str] = ..., response_model: _Optional[str] = ..., response_id: _Optional[str] = ..., finish_reasons: _Optional[_Iterable[str]] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., duration_ms: _Optional[int] = ..., operation: _Optional[str] = ...) -> None: ...
 
 class ActionIntent(_message.Message):
-    __slots__ = ("verb", "tool", "resources", "declared_purpose", "action_digest", "requested_records", "egress", "amount_minor")
+    __slots__ = ("verb", "tool", "resources", "declared_purpose", "action_digest", "requested_records", "egress", "amount_minor", "currency")
     VERB_FIELD_NUMBER: _ClassVar[int]
     TOOL_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
@@ -583,6 +583,7 @@ class ActionIntent(_message.Message):
     REQUESTED_RECORDS_FIELD_NUMBER: _ClassVar[int]
     EGRESS_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_MINOR_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
     verb: ActionVerb
     tool: Tool
     resources: _containers.RepeatedCompositeFieldContainer[Resource]
@@ -591,7 +592,8 @@ class ActionIntent(_message.Message):
     requested_records: int
     egress: Egress
     amount_minor: int
-    def __init__(self, verb: _Optional[_Union[ActionVerb, str]] = ..., tool: _Optional[_Union[Tool, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[Resource, _Mapping]]] = ..., declared_purpose: _Optional[str] = ..., action_digest: _Optional[bytes] = ..., requested_records: _Optional[int] = ..., egress: _Optional[_Union[Egress, str]] = ..., amount_minor: _Optional[int] = ...) -> None: ...
+    currency: str
+    def __init__(self, verb: _Optional[_Union[ActionVerb, str]] = ..., tool: _Optional[_Union[Tool, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[Resource, _Mapping]]] = ..., declared_purpose: _Optional[str] = ..., action_digest: _Optional[bytes] = ..., requested_records: _Optional[int] = ..., egress: _Optional[_Union[Egress, str]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ...) -> None: ...
 
 class Provenance(_message.Message):
     __slots__ = ("targets", "read_free_text")
@@ -612,7 +614,7 @@ class TargetOrigin(_message.Message):
     def __init__(self, argument: _Optional[str] = ..., origin: _Optional[_Union[ValueOrigin, str]] = ..., source_event_id: _Optional[bytes] = ...) -> None: ...
 
 class ActionOutcome(_message.Message):
-    __slots__ = ("intent_event_id", "status", "error_type", "records", "bytes_in", "bytes_out", "duration_ms", "accesses", "amount_minor")
+    __slots__ = ("intent_event_id", "status", "error_type", "records", "bytes_in", "bytes_out", "duration_ms", "accesses", "amount_minor", "currency")
     INTENT_EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     ERROR_TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -622,6 +624,7 @@ class ActionOutcome(_message.Message):
     DURATION_MS_FIELD_NUMBER: _ClassVar[int]
     ACCESSES_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_MINOR_FIELD_NUMBER: _ClassVar[int]
+    CURRENCY_FIELD_NUMBER: _ClassVar[int]
     intent_event_id: bytes
     status: OutcomeStatus
     error_type: str
@@ -631,7 +634,8 @@ class ActionOutcome(_message.Message):
     duration_ms: int
     accesses: _containers.RepeatedCompositeFieldContainer[DataAccess]
     amount_minor: int
-    def __init__(self, intent_event_id: _Optional[bytes] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., records: _Optional[int] = ..., bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., duration_ms: _Optional[int] = ..., accesses: _Optional[_Iterable[_Union[DataAccess, _Mapping]]] = ..., amount_minor: _Optional[int] = ...) -> None: ...
+    currency: str
+    def __init__(self, intent_event_id: _Optional[bytes] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., records: _Optional[int] = ..., bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., duration_ms: _Optional[int] = ..., accesses: _Optional[_Iterable[_Union[DataAccess, _Mapping]]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ...) -> None: ...
 
 class DataAccess(_message.Message):
     __slots__ = ("resource", "verb", "records", "size_bytes", "document_ids", "status")

@@ -1,3 +1,4 @@
+from proofline.v1 import containment_pb2 as _containment_pb2
 from proofline.v1 import entry_pb2 as _entry_pb2
 from proofline.v1 import severity_pb2 as _severity_pb2
 from proofline.v1 import completeness_pb2 as _completeness_pb2
@@ -24,6 +25,8 @@ class EntryKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ENTRY_KIND_GAP: _ClassVar[EntryKind]
     ENTRY_KIND_SEAL: _ClassVar[EntryKind]
     ENTRY_KIND_READ: _ClassVar[EntryKind]
+    ENTRY_KIND_RAN_DESPITE_BLOCK: _ClassVar[EntryKind]
+    ENTRY_KIND_ATTESTATION: _ClassVar[EntryKind]
 ENTRY_KIND_UNSPECIFIED: EntryKind
 ENTRY_KIND_EVENT: EntryKind
 ENTRY_KIND_ACTION: EntryKind
@@ -37,6 +40,8 @@ ENTRY_KIND_REVIEW: EntryKind
 ENTRY_KIND_GAP: EntryKind
 ENTRY_KIND_SEAL: EntryKind
 ENTRY_KIND_READ: EntryKind
+ENTRY_KIND_RAN_DESPITE_BLOCK: EntryKind
+ENTRY_KIND_ATTESTATION: EntryKind
 
 class TenantQuery(_message.Message):
     __slots__ = ("tenant_id", "from_unix_ns", "to_unix_ns", "from_index", "to_index", "kinds", "activity")
@@ -57,18 +62,22 @@ class TenantQuery(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., from_unix_ns: _Optional[int] = ..., to_unix_ns: _Optional[int] = ..., from_index: _Optional[int] = ..., to_index: _Optional[int] = ..., kinds: _Optional[_Iterable[_Union[EntryKind, str]]] = ..., activity: bool = ...) -> None: ...
 
 class ReadTenantRecordRequest(_message.Message):
-    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets")
+    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "reach_of")
     QUERY_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
     SAMPLE_BEFORE_INDEX_FIELD_NUMBER: _ClassVar[int]
     SAMPLE_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    CONTEXT_FIELD_NUMBER: _ClassVar[int]
+    REACH_OF_FIELD_NUMBER: _ClassVar[int]
     query: TenantQuery
     purpose: str
     count_only: bool
     sample_before_index: int
     sample_offsets: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
+    context: bool
+    reach_of: _containers.RepeatedCompositeFieldContainer[_containment_pb2.Target]
+    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., reach_of: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ...) -> None: ...
 
 class TenantRecordPage(_message.Message):
     __slots__ = ("proof", "unproven_activity", "population")
@@ -127,3 +136,35 @@ class AuditSample(_message.Message):
     seed: str
     before_index: int
     def __init__(self, size: _Optional[int] = ..., seed: _Optional[str] = ..., before_index: _Optional[int] = ...) -> None: ...
+
+class ListAttestationsRequest(_message.Message):
+    __slots__ = ("from_index", "tree_size")
+    FROM_INDEX_FIELD_NUMBER: _ClassVar[int]
+    TREE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    from_index: int
+    tree_size: int
+    def __init__(self, from_index: _Optional[int] = ..., tree_size: _Optional[int] = ...) -> None: ...
+
+class ListAttestationsResponse(_message.Message):
+    __slots__ = ("attestations", "next_index")
+    ATTESTATIONS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    attestations: _containers.RepeatedCompositeFieldContainer[ProvenAttestation]
+    next_index: int
+    def __init__(self, attestations: _Optional[_Iterable[_Union[ProvenAttestation, _Mapping]]] = ..., next_index: _Optional[int] = ...) -> None: ...
+
+class ProvenAttestation(_message.Message):
+    __slots__ = ("attestation", "path", "attester")
+    ATTESTATION_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    ATTESTER_FIELD_NUMBER: _ClassVar[int]
+    attestation: _entry_pb2.Attestation
+    path: _containers.RepeatedScalarFieldContainer[bytes]
+    attester: str
+    def __init__(self, attestation: _Optional[_Union[_entry_pb2.Attestation, _Mapping]] = ..., path: _Optional[_Iterable[bytes]] = ..., attester: _Optional[str] = ...) -> None: ...
+
+class AttestationList(_message.Message):
+    __slots__ = ("attestations",)
+    ATTESTATIONS_FIELD_NUMBER: _ClassVar[int]
+    attestations: _containers.RepeatedCompositeFieldContainer[ProvenAttestation]
+    def __init__(self, attestations: _Optional[_Iterable[_Union[ProvenAttestation, _Mapping]]] = ...) -> None: ...

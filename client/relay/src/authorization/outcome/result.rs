@@ -78,7 +78,10 @@ impl OutcomeRecorder {
             CallEffects::default()
         };
         let accessed_untrusted = has_untrusted_access(&effects);
-        let (outcome, owners) = self.outcome(report, effects)?;
+        let (mut outcome, owners) = self.outcome(report, effects)?;
+        if maps.has_currencies() {
+            classifier.currency(&made).clone_into(&mut outcome.currency);
+        }
 
         // Erasing any person whose data the result shows must destroy it.
         let mut scope = call.scope.clone();

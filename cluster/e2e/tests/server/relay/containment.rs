@@ -3,27 +3,19 @@
 //!
 //! `PROOFLINE_SEED` chooses another forest.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    io::{BufRead as _, BufReader},
-    net::SocketAddr,
-    process::Stdio,
-    time::Instant,
-};
+use std::{collections::BTreeMap, time::Instant};
 
 use proofline_cluster::TENANT;
 use proofline_kit::{
-    POLL_INTERVAL, TIMEOUT, http,
+    Console, POLL_INTERVAL, TIMEOUT,
     inputs::{contain, run_started},
     prelude::*,
-    program,
 };
 use proofline_proto::v1::{self, ContainmentAction, TargetKind, command::Action, event::Body};
 use prost::Message as _;
 use serde_json::json;
 
-use super::{RelayFixture, Running};
+use super::RelayFixture;
 
 /// Fits one page of the console's list.
 const SESSIONS: usize = 45;
@@ -87,109 +79,6 @@ fn forest(random: &mut Random) -> (BTreeMap<String, String>, Vec<Vec<u8>>) {
         }
     }
     (agents, events)
-}
-
-/// A console with an open session.
-struct Console {
-    address: SocketAddr,
-    cookie: String,
-    _process: Running,
-}
-
-impl Console {
-    async fn start(relayed: &RelayFixture) -> Self {
-        let plan = relayed.world.plan();
-        let mut command = program("proofline");
-        command
-            .args([
-                "console",
-                "--no-browser",
-                "--port",
-                "0",
-                "--tenant",
-                TENANT,
-                "--open-dir",
-            ])
-            .arg(&plan.root);
-        let mut process = Running(
-            command
-                .arg("--profile")
-                .arg(plan.profile("admin"))
-                .stderr(Stdio::piped())
-                .spawn()
-                .unwrap(),
-        );
-        let said = BufReader::new(process.0.stderr.as_mut().unwrap())
-            .lines()
-            .next()
-            .unwrap()
-            .unwrap();
-        let address: SocketAddr = said
-            .rsplit("http://")
-            .next()
-            .unwrap()
-            .trim_end_matches('/')
-            .parse()
-            .unwrap();
-        let form =
-            fs::read_to_string(plan.root.join(format!("console-{}.html", address.port()))).unwrap();
-        let token = between(&form, "name=\"token\" value=\"", "\"");
-        let (head, _) = http(
-            address,
-            &format!("POST /open HTTP/1.1\r\nHost: {address}\r\nOrigin: null\r\n"),
-            &format!("token={token}"),
-        )
-        .await;
-        Self {
-            address,
-            cookie: between(&head, "set-cookie: ", ";").to_owned(),
-            _process: process,
-        }
-    }
-
-    /// Returns a page once the index has caught up.
-    async fn indexed_page(&self, path: &str) -> String {
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            let page = self.page(path).await;
-            if page.contains("Unverified (index") && !page.contains("behind") {
-                return page;
-            }
-            assert!(Instant::now() < until, "{page}");
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Returns a page once it is complete.
-    async fn page(&self, path: &str) -> String {
-        let get = async |path: &str| {
-            http(
-                self.address,
-                &format!(
-                    "GET {path} HTTP/1.1\r\nHost: {}\r\nCookie: {}\r\n",
-                    self.address, self.cookie
-                ),
-                "",
-            )
-            .await
-            .1
-        };
-        let page = get(path).await;
-        if page.contains("aria-busy=\"false\"") {
-            page
-        } else {
-            get(&between(&page, "still loading. <a href=\"", "\"").replace("&amp;", "&")).await
-        }
-    }
-}
-
-fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
-    text.split_once(start)
-        .unwrap_or_else(|| panic!("no {start} in {text}"))
-        .1
-        .split(end)
-        .next()
-        .unwrap()
 }
 
 /// Kills the node once the relay has the status of all its sessions.
@@ -365,7 +254,7 @@ async fn all_components_agree_on_random_forests() {
         ["yes", "no"]
     );
 
-    let console = Console::start(&relayed).await;
+    let console = Console::start(&relayed.world, TENANT).await;
     let list = console.indexed_page("/sessions").await;
     assert!(!list.contains("containment unknown"));
     // A row's first link names its session, and a later one its parent.

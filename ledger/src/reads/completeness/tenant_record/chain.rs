@@ -1,5 +1,5 @@
-//! Selects the entries that explain a sampled action or a gap. All are of the same tenant, and
-//! nothing proves that the selection is whole.
+//! Selects the entries that explain a sampled action, a gap or a blocked call that ran. All are of
+//! the same tenant, and nothing proves that the selection is whole.
 
 use proofline_proto::v1;
 use v1::command::Action;
@@ -8,6 +8,7 @@ use v1::event::Body as EventBody;
 use v1::{Dimension, FindingKind};
 
 use crate::crypto::hash::map_key;
+use crate::events::facts::calls::has_run;
 use crate::ids::TreeSize;
 use crate::index::entry_keys::ParsedEntry;
 use crate::reads::completeness::list::KeyList;
@@ -17,6 +18,8 @@ use crate::storage::store::{Store, StoreFault};
 const SEARCHED_MAX: u64 = 5_000;
 /// Entries that are still searched after an outcome, for another report of the call.
 const SEARCHED_AFTER_OUTCOME: usize = 16;
+/// Entries that are searched for the outcome of a blocked call, where no list has those.
+const SEARCHED_AFTER_BLOCK: usize = 64;
 /// Ancestors that are searched for the prompt of a sub-agent.
 const ANCESTORS_MAX: usize = 8;
 
@@ -277,17 +280,10 @@ pub(super) fn around_gap(
     index: u64,
     size: TreeSize,
 ) -> Result<Option<u64>, StoreFault> {
-    let Some(gap) = ParsedEntry::read(store, index)?.event else {
-        return Ok(None);
-    };
-    let Some(session) = &gap.session else {
+    let Some((gap, mut list)) = with_session(store, index)? else {
         return Ok(None);
     };
 
-    let mut list = KeyList::open(
-        store,
-        map_key(Dimension::Session, &gap.tenant_id, &session.session_id),
-    )?;
     let at = list.position_of(index)?;
     let positions = match &gap.body {
         Some(EventBody::PolicyDecision(_)) => at.saturating_sub(1)..at,
@@ -319,4 +315,72 @@ pub(super) fn around_gap(
         }
     }
     Ok(None)
+}
+
+/// Returns the report of a call that an outcome names, and the call's first report.
+pub(super) fn call_of(store: &impl Store, outcome: u64) -> Result<Vec<u64>, StoreFault> {
+    let Some((event, mut list)) = with_session(store, outcome)? else {
+        return Ok(Vec::new());
+    };
+    let Some(EventBody::ActionOutcome(reported)) = &event.body else {
+        return Ok(Vec::new());
+    };
+
+    let at = list.position_of(outcome)?;
+    for position in (at.saturating_sub(SEARCHED_MAX)..at).rev() {
+        let ParsedEntry { core, event } = ParsedEntry::read(store, list.index(position)?)?;
+        let is_named = event.is_some_and(|event| {
+            event.event_id == reported.intent_event_id
+                && matches!(event.body, Some(EventBody::ActionIntent(_)))
+        });
+
+        // A session may reuse an event id. The outcome is of the call that was blocked.
+        let blocked = core
+            .decision
+            .filter(|decision| decision.verdict() != v1::Verdict::Allow);
+        if let Some(decision) = blocked.filter(|_| is_named) {
+            let first = Some(decision.same_call_as).filter(|index| *index != 0);
+            return Ok(first.into_iter().chain([core.index]).collect());
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Returns an outcome which shows that a call ran, if one follows it closely.
+pub(super) fn outcome_of(store: &impl Store, call: u64) -> Result<Option<u64>, StoreFault> {
+    let Some((intent, mut list)) = with_session(store, call)? else {
+        return Ok(None);
+    };
+
+    let next = list.position_of(call)? + 1;
+    for position in (next..list.count()).take(SEARCHED_AFTER_BLOCK) {
+        let index = list.index(position)?;
+        let body = ParsedEntry::read(store, index)?
+            .event
+            .and_then(|event| event.body);
+        if matches!(body, Some(EventBody::ActionOutcome(outcome)) if outcome.intent_event_id == intent.event_id && has_run(&outcome))
+        {
+            return Ok(Some(index));
+        }
+    }
+    Ok(None)
+}
+
+/// Reads an event, and opens the list of its session.
+fn with_session<S: Store>(
+    store: &S,
+    index: u64,
+) -> Result<Option<(v1::Event, KeyList<'_, S>)>, StoreFault> {
+    let Some(event) = ParsedEntry::read(store, index)?.event else {
+        return Ok(None);
+    };
+    let Some(session) = &event.session else {
+        return Ok(None);
+    };
+
+    let list = KeyList::open(
+        store,
+        map_key(Dimension::Session, &event.tenant_id, &session.session_id),
+    )?;
+    Ok(Some((event, list)))
 }

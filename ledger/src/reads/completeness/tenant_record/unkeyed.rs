@@ -64,6 +64,7 @@ impl UnkeyedEntries {
         let mut scan = Scan {
             query,
             period,
+            has_context: request.context,
             found: Self::default(),
             activity: BTreeMap::new(),
             outlets: BTreeMap::new(),
@@ -100,6 +101,7 @@ impl UnkeyedEntries {
 struct Scan<'a> {
     query: &'a v1::TenantQuery,
     period: &'a Range<u64>,
+    has_context: bool,
     found: UnkeyedEntries,
     activity: BTreeMap<String, v1::ActivityCount>,
     /// The tenants of the outlets so far. The state forgets an outlet that is removed.
@@ -116,9 +118,10 @@ impl Scan<'_> {
         is_wanted: bool,
     ) -> Result<(), StoreFault> {
         let wants = |kind| {
+            let is_context = self.has_context && kind == EntryKind::Containment;
             is_wanted
                 && self.query.kinds.contains(&i32::from(kind))
-                && window_of(kind, self.period).contains(&core.index)
+                && (is_context || window_of(kind, self.period).contains(&core.index))
         };
 
         if let (Some(event), Some(decision)) = (event, &core.decision) {

@@ -1,0 +1,112 @@
+//! Reads a tenant's record from the logs of a ledger.
+
+use std::time::Duration;
+
+use proofline_proto::{Reason, v1};
+use proofline_verifier::{LogEntry, model::Grants};
+use tonic::Streaming;
+
+use crate::{
+    audit::{evidence_file::EvidenceExportError, lineage::LineageError},
+    connection::client::{Client, Link, with_timeout},
+};
+
+/// How long a node may take for one page. Before the first, it may have to read every entry from
+/// before apply version 3.
+const PAGE_TIMEOUT: Duration = Duration::from_mins(15);
+
+impl Client {
+    /// Reads every declaration of a tenant's purposes. They are the nodes' word: no proof is
+    /// checked. The log records the read, with `purpose`.
+    ///
+    /// # Errors
+    /// [`EvidenceExportError`], also for a caller who may not read the tenant's record.
+    pub async fn grant_history(
+        &self,
+        tenant: &str,
+        purpose: &str,
+    ) -> Result<Grants, EvidenceExportError> {
+        let request = v1::ReadTenantRecordRequest {
+            query: Some(v1::TenantQuery {
+                tenant_id: tenant.to_owned(),
+                kinds: vec![v1::EntryKind::Change.into()],
+                ..Default::default()
+            }),
+            purpose: purpose.to_owned(),
+            ..Default::default()
+        };
+
+        let mut grants = Grants::default();
+        for log in 0..=self.learn_logs().await?.newest() {
+            if !self
+                .scan_record(log, request.clone(), |entry| grants.add(entry))
+                .await?
+            {
+                grants = Grants::unknown();
+            }
+        }
+        Ok(grants)
+    }
+
+    /// Passes the entries of a record to a callback, without checking their proofs. Returns `false`
+    /// for an ended log that nobody serves.
+    pub(super) async fn scan_record(
+        &self,
+        log: u32,
+        request: v1::ReadTenantRecordRequest,
+        mut visit: impl FnMut(&LogEntry),
+    ) -> Result<bool, EvidenceExportError> {
+        let Some(mut pages) = self.open_record(log, request).await? else {
+            return Ok(false);
+        };
+
+        loop {
+            let page = next_page(&mut pages, 0).await?.and_then(|page| page.proof);
+            let page = page.ok_or(EvidenceExportError::NoPage)?;
+            let entries = page
+                .entries
+                .iter()
+                .filter_map(|indexed| LogEntry::parse(&indexed.entry).ok());
+            entries.for_each(|entry| visit(&entry));
+
+            if page.last {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Returns `None` for an ended log that nobody serves.
+    pub(super) async fn open_record(
+        &self,
+        log: u32,
+        request: v1::ReadTenantRecordRequest,
+    ) -> Result<Option<Streaming<v1::TenantRecordPage>>, EvidenceExportError> {
+        let call = |link: Link| {
+            let request = request.clone();
+            async move { link.audit_api().read_tenant_record(request).await }
+        };
+        match self.of_log(log).call(call).await {
+            Err(error)
+                if log < self.newest_log()
+                    && error
+                        .refusal()
+                        .is_some_and(|refusal| refusal.reason == Reason::LogNotHere) =>
+            {
+                Ok(None)
+            }
+            opened => Ok(Some(opened?)),
+        }
+    }
+}
+
+pub(super) async fn next_page(
+    pages: &mut Streaming<v1::TenantRecordPage>,
+    received: u64,
+) -> Result<Option<v1::TenantRecordPage>, LineageError> {
+    with_timeout(PAGE_TIMEOUT, pages.message())
+        .await
+        .map_err(|fault| LineageError::Broken {
+            pages: received,
+            fault,
+        })
+}

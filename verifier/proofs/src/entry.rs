@@ -1,0 +1,227 @@
+//! Parsing of log entries, which must be canonically encoded.
+
+use proofline_proto::v1;
+use thiserror::Error;
+use v1::entry_core::Body;
+
+use crate::canonical::{CanonicalError, decode_canonical};
+use crate::check::{Outcome, Refusal};
+use crate::coordinate::{EntryIndex, SessionPosition};
+use crate::hash::{ContentHash, TreeHash};
+use crate::tree::{TreeError, parse_hash};
+
+/// Longest entry, in bytes: entry bundles of tlog-tiles carry 16-bit lengths.
+pub const ENTRY_BYTES_MAX: usize = 65_535;
+
+/// An entry is malformed, or inconsistent with its index.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum EntryError {
+    /// Longer than [`ENTRY_BYTES_MAX`].
+    #[error("the entry has {bytes} bytes, the limit is {ENTRY_BYTES_MAX}")]
+    TooLong {
+        /// Its length.
+        bytes: usize,
+    },
+    /// Not the canonical encoding of a message of this version.
+    #[error(transparent)]
+    Canonical(#[from] CanonicalError),
+    /// No body that this version knows.
+    #[error("the entry has no body of this version")]
+    NoBody,
+    /// The index in the entry differs from its actual index.
+    #[error("the entry names index {named}, but is at index {actual}")]
+    Index {
+        /// In the entry.
+        named: EntryIndex,
+        /// The actual index.
+        actual: EntryIndex,
+    },
+    /// A session without a session root, or the reverse.
+    #[error("the entry has a session without a root of it, or a root without a session")]
+    SessionRootPresence,
+    /// The session root is malformed.
+    #[error("the session root: {0}")]
+    SessionRoot(#[source] TreeError),
+}
+
+impl Refusal for EntryError {
+    fn outcome(&self) -> Outcome {
+        match self {
+            Self::TooLong { .. } | Self::Canonical(_) | Self::NoBody => Outcome::NotChecked,
+            Self::Index { .. } | Self::SessionRootPresence | Self::SessionRoot(_) => {
+                Outcome::Failed
+            }
+        }
+    }
+}
+
+/// An entry's session, and its position there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionLocation {
+    /// Tenant of the session.
+    pub tenant_id: String,
+    /// The session, within its tenant.
+    pub session_id: String,
+    /// Zero-based position of the entry.
+    pub position: SessionPosition,
+    /// Root of the session tree after this entry, as the entry says.
+    pub root: ContentHash,
+}
+
+/// A parsed entry. Its inclusion in a log is not verified.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LogEntry {
+    /// Index that the entry names.
+    pub index: EntryIndex,
+    /// Time of the commit, in nanoseconds since the Unix epoch.
+    pub committed_unix_ns: u64,
+    /// Its session and position, if it has a session.
+    pub session: Option<SessionLocation>,
+    /// Leaf of the entry in the session tree.
+    pub session_leaf: ContentHash,
+    /// The ledger's decision about an event.
+    pub decision: Option<v1::Decision>,
+    /// The committed body.
+    pub body: Body,
+    /// The recorded event, when the body is one.
+    pub event: Option<v1::Event>,
+}
+
+impl LogEntry {
+    /// Parses the exact bytes of an entry, of its core, and of the event in it.
+    ///
+    /// # Errors
+    /// [`EntryError`].
+    pub fn parse(bytes: &[u8]) -> Result<Self, EntryError> {
+        if bytes.len() > ENTRY_BYTES_MAX {
+            return Err(EntryError::TooLong { bytes: bytes.len() });
+        }
+
+        // Protobuf decoders skip unknown fields and accept several encodings of one value.
+        // Requiring the canonical one at every layer rules out hashed bytes that this parser
+        // ignores, or that another parser reads differently.
+        let entry: v1::Entry = decode_canonical("Entry", bytes)?;
+        let core: v1::EntryCore = decode_canonical("EntryCore", &entry.core)?;
+        let body = core.body.ok_or(EntryError::NoBody)?;
+        let event = match &body {
+            Body::Event(recorded) => Some(decode_canonical("Event", &recorded.event)?),
+            Body::Genesis(_)
+            | Body::Command(_)
+            | Body::Rejection(_)
+            | Body::Equivocation(_)
+            | Body::LaneOpened(_)
+            | Body::LaneClosed(_)
+            | Body::Containment(_)
+            | Body::OutletDelivery(_)
+            | Body::StateCommitment(_)
+            | Body::AccessRecorded(_)
+            | Body::ErasureDeferred(_)
+            | Body::LogEnded(_)
+            | Body::InheritedCollector(_)
+            | Body::InheritedPasskey(_) => None,
+        };
+
+        Ok(Self {
+            index: EntryIndex(core.index),
+            committed_unix_ns: core.committed_unix_ns,
+            session: parse_session(core.session, &entry.session_root)?,
+            // The leaf covers only the core, because the rest of the entry is the session root,
+            // which is computed from this leaf.
+            session_leaf: ContentHash::leaf(&entry.core),
+            decision: core.decision,
+            body,
+            event,
+        })
+    }
+
+    /// If the entry is a duplicate report of a call, returns the index of the first report.
+    #[must_use]
+    pub fn same_call_as(&self) -> Option<EntryIndex> {
+        self.decision
+            .as_ref()
+            .map(|decision| EntryIndex(decision.same_call_as))
+            .filter(|index| index.0 != 0)
+    }
+
+    /// Returns the agent that an event names; empty if it names none.
+    #[must_use]
+    pub fn agent_id(&self) -> &str {
+        self.attribution()
+            .and_then(|attribution| attribution.agent.as_ref())
+            .map_or("", |agent| &agent.agent_id)
+    }
+
+    /// Returns the credential of an event: its own, or else its session's.
+    #[must_use]
+    pub fn credential_id(&self) -> Option<&str> {
+        let own = self
+            .attribution()
+            .and_then(|attribution| attribution.credential.as_ref())
+            .map(|credential| credential.credential_id.as_str());
+        own.into_iter()
+            .chain(
+                self.decision
+                    .as_ref()
+                    .map(|decision| decision.credential_id.as_str()),
+            )
+            .find(|id| !id.is_empty())
+    }
+
+    /// Returns the purposes of an event: its session's, and the one that it names.
+    pub fn purpose_ids(&self) -> impl Iterator<Item = &str> {
+        let own = self
+            .attribution()
+            .map(|attribution| attribution.purpose_id.as_str());
+        self.decision
+            .as_ref()
+            .map(|decision| decision.purpose_id.as_str())
+            .into_iter()
+            .chain(own)
+            .filter(|id| !id.is_empty())
+    }
+
+    fn attribution(&self) -> Option<&v1::Attribution> {
+        self.event.as_ref()?.attribution.as_ref()
+    }
+
+    /// Parses an entry and checks that it names the index at which it was found, so that later
+    /// checks can rely on [`Self::index`].
+    ///
+    /// # Errors
+    /// [`EntryError`].
+    pub fn parse_at(bytes: &[u8], index: EntryIndex) -> Result<Self, EntryError> {
+        let entry = Self::parse(bytes)?;
+        if entry.index == index {
+            Ok(entry)
+        } else {
+            Err(EntryError::Index {
+                named: entry.index,
+                actual: index,
+            })
+        }
+    }
+}
+
+/// Returns the session's part in an earlier log that this encoded entry continues.
+#[must_use]
+pub fn continued_by(entry: &[u8]) -> Option<v1::EarlierSession> {
+    let entry: v1::Entry = prost::Message::decode(entry).ok()?;
+    let core: v1::EntryCore = prost::Message::decode(entry.core).ok()?;
+    core.session?.continues.map(|earlier| *earlier)
+}
+
+fn parse_session(
+    session: Option<v1::SessionPosition>,
+    root: &[u8],
+) -> Result<Option<SessionLocation>, EntryError> {
+    match session {
+        None if root.is_empty() => Ok(None),
+        Some(session) if !root.is_empty() => Ok(Some(SessionLocation {
+            tenant_id: session.tenant_id,
+            session_id: session.session_id,
+            position: SessionPosition(session.position),
+            root: parse_hash(root).map_err(EntryError::SessionRoot)?,
+        })),
+        None | Some(_) => Err(EntryError::SessionRootPresence),
+    }
+}

@@ -1,0 +1,302 @@
+//! The `.evidence.zip` format: the answer to a query or the record of an audit, with everything
+//! needed to verify its signatures.
+
+mod archive;
+mod attestations;
+mod disclosed;
+mod entries;
+mod logs;
+mod manifest;
+mod members;
+mod pages;
+mod payloads;
+mod record;
+
+use proofline_proto::v1;
+
+use crate::attestation::Attestations;
+use crate::check::{CheckName, Checklist, EvidenceKind, NotProven, Outcome, Refusal as _};
+use crate::completeness::{AnswerSummary, LogSegment, VerifiedPage};
+use crate::consistency::{ConsistencyProof, HeldCheckpoint};
+use crate::evidence::{Checked, FormatError, begin, part, trust};
+use crate::policy::Policy;
+use crate::trust::VerifiedCheckpoint;
+
+pub(crate) use archive::ArchiveError;
+pub use disclosed::DisclosedPayloads;
+use entries::EntryVerifier;
+pub use logs::ProvenLog;
+pub use manifest::{AUDIT_FORMAT, EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember};
+pub use members::REPORT_MEMBER;
+use members::{BundleMembers, MemberError};
+use pages::PageVerifier;
+use payloads::PayloadVerifier;
+pub use payloads::{PayloadList, PayloadStatus};
+pub use record::{ProvenRecord, RebuiltTables};
+
+const CHECKS: [CheckName; 24] = [
+    CheckName::Members,
+    CheckName::Origin,
+    CheckName::RegistrationsInclusion,
+    CheckName::Genesis,
+    CheckName::CommandSignatures,
+    CheckName::PageOrder,
+    CheckName::Question,
+    CheckName::EntriesInclusion,
+    CheckName::Entries,
+    CheckName::Commitment,
+    CheckName::WindowBounds,
+    CheckName::KeysMap,
+    CheckName::KeyRanges,
+    CheckName::PageEntries,
+    CheckName::KeysCarried,
+    CheckName::Walk,
+    CheckName::Statements,
+    CheckName::BatchSignatures,
+    CheckName::BatchInclusion,
+    CheckName::CollectorKeys,
+    CheckName::CollectorScope,
+    CheckName::Facts,
+    CheckName::Payloads,
+    CheckName::Manifest,
+];
+
+const NOT_PROVEN: [NotProven; 7] = [
+    NotProven::RegistrationsComplete,
+    NotProven::EventsTrue,
+    NotProven::KeysClaimed,
+    NotProven::DecisionsRight,
+    NotProven::UnsentEvents,
+    NotProven::BehindWindow,
+    NotProven::Asked,
+];
+
+/// What an `.evidence.zip` file proves.
+pub struct ProvenBundle<'a> {
+    /// Its time and its description are the exporter's claims.
+    pub manifest: Manifest,
+    /// The checkpoint of the newest log.
+    pub checkpoint: VerifiedCheckpoint,
+    /// Every log of the file, oldest first.
+    pub logs: Vec<ProvenLog>,
+    /// The payloads that it has, or shows as erased.
+    pub payloads: PayloadList,
+    /// When its checkpoints existed, according to outsiders.
+    pub attestations: Attestations,
+    /// What it is about.
+    pub contents: BundleContents<'a>,
+}
+
+/// The two kinds of an `.evidence.zip` file.
+pub enum BundleContents<'a> {
+    /// The answer to a lineage query.
+    Answer(ProvenAnswer),
+    /// An audit pack, or the evidence for a control. Its last check is still to be made.
+    Record(Box<ProvenRecord<'a>>),
+}
+
+/// The answer to a lineage query.
+#[derive(Clone, Debug)]
+pub struct ProvenAnswer {
+    /// The query, and how far it is answered.
+    pub summary: AnswerSummary,
+    /// The part of its window in each log.
+    pub segments: Vec<LogSegment>,
+    /// Which entries list only some of their resources, if that matters to the query.
+    pub resource_gap: Option<String>,
+    /// What collectors have reported as lost, according to the exporter.
+    pub loss_reports: Vec<v1::RecordedLossReport>,
+}
+
+/// Checks an `.evidence.zip` file. It passes each page of an answer to a callback as soon as that
+/// is verified; trust the pages only if every check passes.
+#[must_use]
+pub fn check_bundle<'a>(
+    file: &'a [u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+    on_page: &mut dyn FnMut(&VerifiedPage),
+) -> Checked<ProvenBundle<'a>> {
+    let mut checklist = begin(EvidenceKind::Evidence, &CHECKS, held);
+    checklist.not_proven.extend(NOT_PROVEN);
+    let proven = walk(&mut checklist, file, policy, held, on_page);
+    (checklist, proven)
+}
+
+fn walk<'a>(
+    checklist: &mut Checklist,
+    file: &'a [u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+    on_page: &mut dyn FnMut(&VerifiedPage),
+) -> Option<ProvenBundle<'a>> {
+    let describe = |members: &BundleMembers<'_>| {
+        let format = if members.is_audit {
+            AUDIT_FORMAT
+        } else {
+            EVIDENCE_FORMAT
+        };
+        format!(
+            "{format}, {} members, {} bytes",
+            members.manifest.members.len(),
+            file.len()
+        )
+    };
+
+    let members = checklist.record(CheckName::Format, describe, BundleMembers::open(file))?;
+    let (note, own_proof) = checklist.record(
+        CheckName::Format,
+        |_| describe(&members),
+        beginning(&members),
+    )?;
+
+    // A consistency proof that the reader gives takes precedence over the one in the file.
+    let held = held.map(|held| HeldCheckpoint {
+        checkpoint: held.checkpoint.clone(),
+        proof: held.proof.clone().or(own_proof),
+    });
+    let checkpoint = trust(checklist, &note, policy, held.as_ref())?;
+
+    checklist.record(
+        CheckName::Members,
+        |()| "every member is the one that the manifest names".to_owned(),
+        members.check(),
+    )?;
+    checklist.record(
+        CheckName::Origin,
+        |()| checkpoint.origin.to_string(),
+        check_origin(&members, &checkpoint),
+    )?;
+
+    let logs = ProvenLog::all(checklist, &members, &checkpoint, policy)?;
+    let disclosed = match PayloadVerifier::open(&members, logs.iter().flat_map(|log| &log.commands))
+    {
+        Ok(disclosed) => disclosed,
+        Err(error) => {
+            // An unreadable list is a format error, not a payload mismatch.
+            let check = if error.outcome() == Outcome::Failed {
+                CheckName::Payloads
+            } else {
+                CheckName::Format
+            };
+            return checklist.record(check, |_| String::new(), Err(error));
+        }
+    };
+
+    let mut entries = EntryVerifier::new(&members, disclosed);
+    let contents = if members.is_audit {
+        BundleContents::Record(Box::new(record::check(
+            checklist,
+            &members,
+            &logs,
+            &mut entries,
+        )?))
+    } else {
+        let pages = (&members, &logs[..]);
+        BundleContents::Answer(check_answer(
+            checklist,
+            pages,
+            policy,
+            &mut entries,
+            on_page,
+        )?)
+    };
+
+    let segments = match &contents {
+        BundleContents::Answer(answer) => &answer.segments,
+        BundleContents::Record(record) => &record.proof.segments,
+    };
+    if segments.iter().any(|segment| segment.is_unsigned) {
+        checklist.note_unsigned();
+    }
+    checklist.not_proven.extend(entries.not_proven());
+    let payloads = entries.payloads.into_list();
+    let attestations = attestations::check(checklist, &members, &logs, policy)?;
+
+    Some(ProvenBundle {
+        manifest: members.manifest,
+        checkpoint,
+        logs,
+        payloads,
+        attestations,
+        contents,
+    })
+}
+
+fn check_answer(
+    checklist: &mut Checklist,
+    (members, logs): (&BundleMembers<'_>, &[ProvenLog]),
+    policy: &Policy,
+    entries: &mut EntryVerifier<'_>,
+    on_page: &mut dyn FnMut(&VerifiedPage),
+) -> Option<ProvenAnswer> {
+    let checkpoint = &logs.last()?.checkpoint;
+    let expected = logs::expected(checklist, members, checkpoint, policy)?;
+    let reported = logs::readable(checklist, members.loss_reports())?;
+
+    let pages = PageVerifier::new(members, logs, expected, entries).verify(checklist, on_page)?;
+    checklist.record(
+        CheckName::Manifest,
+        |()| "sizes, pages and entries are those of the file".to_owned(),
+        check_counts(members, checkpoint, &pages.summary),
+    )?;
+
+    Some(ProvenAnswer {
+        summary: pages.summary,
+        segments: pages.stretches,
+        resource_gap: pages.resource_gap,
+        loss_reports: reported.reports,
+    })
+}
+
+pub(super) fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
+    BundleMembers::open(file).ok()?.read("checkpoint").ok()?
+}
+
+/// Reads the checkpoint, and the consistency proof where there is one.
+fn beginning(
+    members: &BundleMembers<'_>,
+) -> Result<(Vec<u8>, Option<ConsistencyProof>), FormatError> {
+    let note = part(members.read("checkpoint")?, "checkpoint")?;
+    let proof = members
+        .read("consistency-proof")?
+        .map(|text| ConsistencyProof::parse(&text))
+        .transpose();
+    Ok((
+        note,
+        proof.map_err(|_| FormatError::Missing("consistency proof of this version"))?,
+    ))
+}
+
+fn check_origin(
+    members: &BundleMembers<'_>,
+    checkpoint: &VerifiedCheckpoint,
+) -> Result<(), MemberError> {
+    if members.manifest.origin == checkpoint.origin.as_str() {
+        Ok(())
+    } else {
+        Err(MemberError::OtherOrigin {
+            manifest: members.manifest.origin.clone(),
+            checkpoint: checkpoint.origin.clone(),
+        })
+    }
+}
+
+fn check_counts(
+    members: &BundleMembers<'_>,
+    checkpoint: &VerifiedCheckpoint,
+    summary: &AnswerSummary,
+) -> Result<(), MemberError> {
+    let manifest = &members.manifest;
+    let commitment_size = summary.commitment.map_or(0, |(_, size)| size.0);
+    let counts = [
+        ("tree_size", manifest.tree_size, checkpoint.size.0),
+        ("commitment_size", manifest.commitment_size, commitment_size),
+        ("pages", manifest.pages, summary.pages),
+        ("entries", manifest.entries, summary.entries),
+    ];
+    let differs = counts.into_iter().find(|(_, named, found)| named != found);
+    differs.map_or(Ok(()), |(what, named, found)| {
+        Err(MemberError::Count { what, named, found })
+    })
+}

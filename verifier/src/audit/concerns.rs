@@ -1,0 +1,278 @@
+//! What went wrong in the period of an audit, the gravest first.
+
+use proofline_proto::v1::{AgentState, IncidentStage};
+
+use super::Audit;
+use super::tables::{gap_label, target, words};
+use crate::control::Topic;
+use crate::describe::{duration, grouped};
+use crate::markup::count;
+use crate::model::{Agent, GapKind, Incident, Reach, stages, uncontained_ns};
+use crate::rfc3339::day_in_words;
+
+/// The most names in one line, and the most incidents with a line of their own.
+const NAMED_MAX: usize = 4;
+
+impl Audit {
+    /// Says what went wrong and what it reached, the gravest first. The lines may hold any text
+    /// that a collector sent: escape them before printing.
+    #[must_use]
+    pub fn concerns(&self) -> Vec<String> {
+        let of = |topic: Topic, lines: Vec<String>| {
+            lines
+                .into_iter()
+                .filter(move |_| self.topics.contains(&topic))
+        };
+
+        of(Topic::Refusals, self.blocked_calls_that_ran())
+            .chain(of(Topic::Incidents, self.incident_concerns()))
+            .chain(of(Topic::Containments, self.containment_concerns()))
+            .chain(of(Topic::Access, self.access_concerns()))
+            .chain(of(Topic::Gaps, self.gap_concerns()))
+            .chain(of(Topic::Approvals, self.claim_concerns()))
+            .chain(of(Topic::Changes, self.change_concerns()))
+            .chain(of(Topic::Agents, self.agent_concerns()))
+            .collect()
+    }
+
+    fn blocked_calls_that_ran(&self) -> Vec<String> {
+        let calls = self.calls.ran.iter().map(|ran| {
+            let what = match &ran.call {
+                Some(call) => format!("{} by {}", call.tool, call.agent),
+                None => format!("a call in session {}", ran.session),
+            };
+            with_details(what, &ran.quantities.phrases())
+        });
+
+        let number = count(
+            self.calls.ran.len() as u64,
+            "denied or held call",
+            "denied or held calls",
+        );
+        Vec::from_iter(listed(&format!("{number} ran anyway"), calls))
+    }
+
+    fn incident_concerns(&self) -> Vec<String> {
+        let mut incidents = self.open_incidents();
+        incidents.sort_by_key(|incident| std::cmp::Reverse(incident.summary.severity));
+
+        let described = incidents
+            .iter()
+            .take(NAMED_MAX)
+            .map(|incident| self.describe_incident(incident));
+        let others = incidents
+            .iter()
+            .skip(NAMED_MAX)
+            .map(|incident| incident.summary.incident_id.clone());
+        described
+            .chain(listed("Further incidents", others))
+            .collect()
+    }
+
+    fn describe_incident(&self, incident: &Incident) -> String {
+        let summary = &incident.summary;
+        let mut facts = reached(self.reach_of(incident));
+
+        let uncontained = uncontained_ns(summary, self.end_ns()).map(duration);
+        facts.extend(
+            uncontained.map(|time| match incident.step(IncidentStage::Contained) {
+                Some(_) => format!("was marked contained after {time}"),
+                None => format!("was still not contained after {time}"),
+            }),
+        );
+
+        let missed: Vec<_> = stages(summary, self.end_ns())
+            .filter(|status| status.late_ns.is_some())
+            .map(|status| words(status.stage.label()))
+            .collect();
+        if !missed.is_empty() {
+            let deadlines = count(missed.len() as u64, "deadline", "deadlines");
+            facts.push(with_details(format!("missed {deadlines}"), &missed));
+        }
+        if incident.step(IncidentStage::Closed).is_none() {
+            facts.push("was not closed".to_owned());
+        }
+
+        let about = [words(summary.severity().label()), summary.title.clone()];
+        format!(
+            "{} {}",
+            with_details(format!("Incident {}", summary.incident_id), &about),
+            facts.join("; ")
+        )
+    }
+
+    fn containment_concerns(&self) -> Vec<String> {
+        let has_incident = |id| {
+            self.topics.contains(&Topic::Incidents)
+                && self.incidents.of_containment(id).next().is_some()
+        };
+        let subjects = self
+            .containments
+            .since(self.proof.context.start.index)
+            .filter(|known| !has_incident(known.summary.containment_id))
+            .filter_map(|known| known.subject())
+            .map(|subject| with_details(target(subject), &reached(self.reach.of([subject]))));
+
+        let label = if self.topics.contains(&Topic::Incidents) {
+            "Contained without an incident"
+        } else {
+            "Contained"
+        };
+        Vec::from_iter(listed(label, subjects))
+    }
+
+    fn access_concerns(&self) -> Vec<String> {
+        let with_purpose = self
+            .agents
+            .iter()
+            .filter(|(_, agent)| !agent.access.purposes.is_empty());
+        let ungranted = with_purpose.flat_map(|(id, agent)| {
+            let tools = agent
+                .access
+                .tools
+                .iter()
+                .filter(|(_, uses)| uses.ungranted > 0);
+            tools.map(move |(tool, uses)| {
+                format!(
+                    "{tool} by {id} ({})",
+                    count(uses.ungranted, "call", "calls")
+                )
+            })
+        });
+
+        let lacks_purpose = |agent: &Agent| {
+            agent.access.purposes.is_empty()
+                && agent.access.tools.values().any(|uses| uses.ungranted > 0)
+        };
+        let is_unreviewed = |agent: &Agent| agent.needs_review() && agent.sign_off().is_none();
+        [
+            listed("Used without a grant", ungranted),
+            self.agents_that("Agents that acted without any purpose", lacks_purpose),
+            self.agents_that(
+                "Agents whose access review is not signed off",
+                is_unreviewed,
+            ),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
+    }
+
+    fn gap_concerns(&self) -> Vec<String> {
+        let mut silences: Vec<_> = self
+            .gaps
+            .iter()
+            .filter(|gap| gap.kind == GapKind::Silence)
+            .collect();
+        silences.sort_by_key(|gap| std::cmp::Reverse(gap.to_unix_ns - gap.from_unix_ns));
+        let silences = silences.into_iter().map(|gap| {
+            format!(
+                "{} from {}",
+                duration(gap.to_unix_ns - gap.from_unix_ns),
+                day_in_words(gap.from_unix_ns)
+            )
+        });
+
+        let others = self.gaps.iter().filter(|gap| gap.kind != GapKind::Silence);
+        let mut others: Vec<_> = others.map(|gap| gap_label(gap.kind).to_owned()).collect();
+        others.dedup();
+
+        let lines = [
+            listed("Nothing was recorded for", silences),
+            listed("Gaps in the record", others),
+        ];
+        lines.into_iter().flatten().collect()
+    }
+
+    fn claim_concerns(&self) -> Vec<String> {
+        let claims = self
+            .approvals
+            .claims
+            .iter()
+            .map(|claim| format!("{} in entry {}", claim.agent, claim.at.index));
+        Vec::from_iter(listed(
+            "Decisions on approvals that an agent reported and nobody signed",
+            claims,
+        ))
+    }
+
+    fn change_concerns(&self) -> Vec<String> {
+        let of = |category| {
+            self.changes
+                .rows
+                .iter()
+                .filter(move |change| change.category == category && change.replaces)
+        };
+        let rules = of("rules").map(|change| change.at.index.to_string());
+        let access =
+            of("access").map(|change| format!("{} in entry {}", change.subject, change.at.index));
+
+        let lines = [
+            listed(
+                "Activations that removed or changed rules, in entries",
+                rules,
+            ),
+            listed("Grants that were changed", access),
+        ];
+        lines.into_iter().flatten().collect()
+    }
+
+    fn agent_concerns(&self) -> Vec<String> {
+        let is_unregistered = |agent: &Agent| agent.state.is_none() && !self.lacks_earlier_log();
+        let lacks_owner = |agent: &Agent| {
+            let owners = [
+                &agent.registration.business_owner,
+                &agent.registration.technical_owner,
+            ];
+            agent
+                .state
+                .is_some_and(|state| state != AgentState::Decommissioned)
+                && owners.iter().any(|owner| owner.is_empty())
+        };
+
+        let lines = [
+            self.agents_that("Unregistered agents that were active", is_unregistered),
+            self.agents_that("Registered agents that lack an owner", lacks_owner),
+        ];
+        lines.into_iter().flatten().collect()
+    }
+
+    fn agents_that(&self, label: &str, applies: impl Fn(&Agent) -> bool) -> Option<String> {
+        let agents = self
+            .agents
+            .iter()
+            .filter(|(id, agent)| !id.is_empty() && applies(agent));
+        listed(label, agents.map(|(id, _)| id.to_owned()))
+    }
+}
+
+fn reached(reach: Reach) -> Vec<String> {
+    let phrase = |intro: &str, phrases: Vec<String>| {
+        (!phrases.is_empty()).then(|| format!("{intro} {}", phrases.join(" and ")))
+    };
+    let allowed = phrase("reached at least", reach.allowed.phrases());
+    let blocked = phrase(
+        "had blocked calls run that reported",
+        reach.despite_block.phrases(),
+    );
+    allowed.into_iter().chain(blocked).collect()
+}
+
+fn with_details(text: String, details: &[String]) -> String {
+    if details.is_empty() {
+        text
+    } else {
+        format!("{text} ({})", details.join(", "))
+    }
+}
+
+/// Names the first few, and counts the rest; `None` if there are none.
+fn listed(label: &str, names: impl IntoIterator<Item = String>) -> Option<String> {
+    let mut names = names.into_iter();
+    let first: Vec<_> = names.by_ref().take(NAMED_MAX).collect();
+    let more = match names.count() {
+        0 => String::new(),
+        more => format!(" and {} more", grouped(more as u64)),
+    };
+    (!first.is_empty()).then(|| format!("{label}: {}{more}", first.join(", ")))
+}

@@ -1,0 +1,51 @@
+//! What happened, derived from entries: calls, grants, approvals, containments, incidents and gaps.
+//!
+//! Audit packs, reports, the command line, the console and its index all take their figures from
+//! here. Nothing here does I/O, reads a clock or checks a proof. Entries are added in log order.
+//!
+//! Invariants:
+//! - A call is judged by the grant of its time.
+//! - A verdict is not an outcome: a blocked call may have run.
+//! - What a collector claims about an approval is never counted as an approval.
+//! - A step that is late or missing counts as missed.
+//! - What the entries leave open is unknown, and never counts as good.
+
+mod access;
+mod agents;
+mod approvals;
+pub mod call;
+mod changes;
+mod containments;
+mod dating;
+mod gaps;
+mod grants;
+mod incidents;
+mod money;
+mod quantity;
+mod reach;
+mod rules;
+mod watch;
+
+pub use self::access::{AccessFinding, AgentAccess, Uses};
+pub use self::agents::{Agent, Agents, SignOff};
+pub use self::approvals::{
+    APPROVAL_WAIT_NS, ApprovalAnswer, ApprovalClaim, ApprovalFate, ApprovalState, Approvals,
+    StaleReason,
+};
+pub use self::changes::{ChangeHistory, FieldChange};
+pub use self::containments::{Containment, Containments, fold_containment};
+pub use self::dating::{Dating, DatingFault, LATE_NS, SuspectStretch};
+pub use self::gaps::{Gap, GapKind, Gaps, SILENCE_NS};
+pub use self::grants::{Granted, Grants};
+pub use self::incidents::{Incident, Incidents, STAGES, StageStatus, stages, uncontained_ns};
+pub use self::money::Currency;
+pub use self::quantity::{Quantities, QuantityTally, grouped};
+pub use self::reach::{Reach, ReachTally};
+pub use self::rules::{Rule, RuleChange, RuleHistory};
+pub use self::watch::{
+    CoverageGap, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession,
+};
+pub use proofline_proofs::{ActivityClass, EventRun, Moment};
+
+pub(crate) const SECOND_NS: u64 = 1_000_000_000;
+pub(crate) const HOUR_NS: u64 = 3_600 * SECOND_NS;

@@ -1,0 +1,210 @@
+//! Calls: what an agent asked to do, the ledger's verdict, and whether it ran.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proofline_proofs::{ActivityClass, LogEntry, Moment, RAN_DESPITE_BLOCK, is_unasked};
+use proofline_proto::v1::{self, FindingKind, Verdict, event::Body};
+
+/// Returns the body of an entry that is an event.
+#[must_use]
+pub fn event_body(entry: &LogEntry) -> Option<&Body> {
+    entry.event.as_ref()?.body.as_ref()
+}
+
+/// Returns the intent of an entry that reports a call.
+#[must_use]
+pub fn intent(entry: &LogEntry) -> Option<&v1::ActionIntent> {
+    match event_body(entry)? {
+        Body::ActionIntent(intent) => Some(intent),
+        _ => None,
+    }
+}
+
+/// Returns the outcome that an entry reports.
+#[must_use]
+pub fn outcome(entry: &LogEntry) -> Option<&v1::ActionOutcome> {
+    match event_body(entry)? {
+        Body::ActionOutcome(outcome) => Some(outcome),
+        _ => None,
+    }
+}
+
+/// Returns the id of an entry's session; empty if it has none.
+#[must_use]
+pub fn session_id(entry: &LogEntry) -> &str {
+    entry.session.as_ref().map_or("", |place| &place.session_id)
+}
+
+/// Returns the name of a call's tool; empty if it names none.
+#[must_use]
+pub fn tool_name(intent: &v1::ActionIntent) -> &str {
+    intent.tool.as_ref().map_or("", |tool| &tool.name)
+}
+
+/// Returns the index of the first report of what an entry reports.
+#[must_use]
+pub fn first_report(entry: &LogEntry) -> u64 {
+    entry.same_call_as().unwrap_or(entry.index).0
+}
+
+/// Returns the ledger's verdict; unspecified for history, and for what is no event.
+#[must_use]
+pub fn verdict(entry: &LogEntry) -> Verdict {
+    let decision = entry.decision.as_ref();
+    decision.map_or(Verdict::Unspecified, v1::Decision::verdict)
+}
+
+/// Returns whether the ledger judged an entry, and did not allow it.
+#[must_use]
+pub fn is_blocked(entry: &LogEntry) -> bool {
+    !matches!(verdict(entry), Verdict::Allow | Verdict::Unspecified)
+}
+
+/// Returns whether the ledger did not allow an event that had yet to happen. A verdict on a call
+/// that was reported afterwards blocked nothing.
+#[must_use]
+pub fn was_blocked(entry: &LogEntry) -> bool {
+    is_blocked(entry) && !entry.event.as_ref().is_some_and(is_unasked)
+}
+
+/// Returns what became of a call, if the entry is its first report. Only those count as actions.
+#[must_use]
+pub fn class(entry: &LogEntry) -> Option<ActivityClass> {
+    intent(entry).filter(|_| entry.same_call_as().is_none())?;
+
+    Some(match verdict(entry) {
+        _ if entry.event.as_ref().is_some_and(is_unasked) => ActivityClass::Unasked,
+        Verdict::Allow => ActivityClass::Allowed,
+        Verdict::Deny => ActivityClass::Denied,
+        Verdict::RequireApproval | Verdict::StepUp => ActivityClass::Held,
+        Verdict::Unspecified => ActivityClass::Unasked,
+    })
+}
+
+/// Returns whether an outcome shows that its call ran: it succeeded, or its program gave an exit
+/// code.
+#[must_use]
+pub fn has_run(outcome: &v1::ActionOutcome) -> bool {
+    outcome.status() == v1::OutcomeStatus::Succeeded || outcome.error_type.starts_with("exit_code_")
+}
+
+/// Returns the findings of an entry, built-in ones included.
+pub fn findings(entry: &LogEntry) -> impl Iterator<Item = &v1::Finding> {
+    entry
+        .decision
+        .iter()
+        .flat_map(|decision| &decision.findings)
+}
+
+/// Returns the findings that rules made.
+pub fn rule_findings(entry: &LogEntry) -> impl Iterator<Item = &v1::Finding> {
+    findings(entry).filter(|finding| finding.kind() != FindingKind::BuiltIn)
+}
+
+/// Returns the rules that matched, and the built-in checks that deny.
+pub fn deciding_rules(entry: &LogEntry) -> impl Iterator<Item = &str> {
+    let decides = |finding: &&v1::Finding| match finding.kind() {
+        FindingKind::BuiltIn => finding.severity() == v1::Severity::Critical,
+        FindingKind::ObserveOnly => false,
+        FindingKind::Unspecified
+        | FindingKind::Match
+        | FindingKind::RuleError
+        | FindingKind::Approved => true,
+    };
+    findings(entry)
+        .filter(decides)
+        .map(|finding| finding.rule_id.as_str())
+}
+
+/// A call that the ledger denied or held before it ran.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BlockedCall {
+    /// The report that was blocked.
+    pub at: Moment,
+    /// The entry of its first report. That is another one if an earlier report was allowed.
+    pub first_report: u64,
+    /// The agent that made it.
+    pub agent: String,
+    /// The purpose that applied; empty if none did.
+    pub purpose: String,
+    /// Its tool.
+    pub tool: String,
+}
+
+/// What an outcome shows of a blocked call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RanDespiteBlock<'a> {
+    /// This call ran.
+    Call(&'a BlockedCall),
+    /// The ledger found that a blocked call ran, and that call was not added.
+    UnknownCall,
+}
+
+/// Finds the blocked calls that ran.
+#[derive(Clone, Debug, Default)]
+pub struct BlockedCalls {
+    calls: BTreeMap<u64, BlockedCall>,
+    /// The first report for the session and the event id of each report.
+    reports: BTreeMap<(String, Vec<u8>), u64>,
+    ran: BTreeSet<u64>,
+}
+
+impl BlockedCalls {
+    /// Adds the next entry, and says whether it is the first to show that some blocked call ran.
+    pub fn add(&mut self, entry: &LogEntry) -> Option<RanDespiteBlock<'_>> {
+        let event = entry.event.as_ref()?;
+        let session = session_id(entry);
+
+        if let Some(intent) = intent(entry) {
+            let first = first_report(entry);
+            if was_blocked(entry) && !self.calls.contains_key(&first) {
+                let call = BlockedCall {
+                    at: Moment::of(entry),
+                    first_report: first,
+                    agent: entry.agent_id().to_owned(),
+                    purpose: entry.purpose_ids().next().unwrap_or("").to_owned(),
+                    tool: tool_name(intent).to_owned(),
+                };
+                self.calls.insert(first, call);
+            }
+            if self.calls.contains_key(&first) {
+                self.reports
+                    .insert((session.to_owned(), event.event_id.clone()), first);
+            }
+            return None;
+        }
+
+        let outcome = outcome(entry).filter(|outcome| has_run(outcome))?;
+        match self
+            .reports
+            .get(&(session.to_owned(), outcome.intent_event_id.clone()))
+        {
+            Some(first) if self.ran.insert(*first) => {
+                self.calls.get(first).map(RanDespiteBlock::Call)
+            }
+            Some(_) => None,
+            None => is_flagged(entry).then_some(RanDespiteBlock::UnknownCall),
+        }
+    }
+
+    /// Returns whether an entry is an outcome of a blocked call.
+    #[must_use]
+    pub fn has_outcome(&self, entry: &LogEntry) -> bool {
+        let report = |outcome: &v1::ActionOutcome| {
+            (
+                session_id(entry).to_owned(),
+                outcome.intent_event_id.clone(),
+            )
+        };
+        is_flagged(entry)
+            || outcome(entry).is_some_and(|outcome| self.reports.contains_key(&report(outcome)))
+    }
+}
+
+/// Returns whether the ledger itself found that an outcome is of a blocked call that ran.
+fn is_flagged(entry: &LogEntry) -> bool {
+    findings(entry).any(|finding| {
+        finding.kind() == FindingKind::BuiltIn && finding.rule_id == RAN_DESPITE_BLOCK
+    })
+}

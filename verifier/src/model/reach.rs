@@ -1,0 +1,122 @@
+//! The records and the money that some sessions, agents or credentials reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proofline_proofs::LogEntry;
+use proofline_proto::v1::{self, TargetKind, event::Body};
+
+use super::call;
+use super::quantity::{Quantities, QuantityReport, QuantityTally};
+
+/// What was reached at least: it counts only the entries that were added.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reach {
+    /// By calls that were not blocked.
+    pub allowed: Quantities,
+    /// By blocked calls that ran.
+    pub despite_block: Quantities,
+}
+
+#[derive(Clone, Debug)]
+struct Touch {
+    agent: String,
+    credential: String,
+    is_despite_block: bool,
+    report: QuantityReport,
+}
+
+/// Collects what events report, and which session spawned which.
+#[derive(Clone, Debug, Default)]
+pub struct ReachTally {
+    touches: Vec<Touch>,
+    children: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl ReachTally {
+    /// Adds an entry. `is_despite_block` says whether it is the outcome of a blocked call.
+    pub fn add(&mut self, entry: &LogEntry, is_despite_block: bool) {
+        let Some(event) = &entry.event else { return };
+        let session = call::session_id(entry);
+
+        let parent = event
+            .session
+            .as_ref()
+            .map_or("", |own| &own.parent_session_id);
+        self.link(parent, session);
+        if let Some(Body::SubAgentSpawned(spawned)) = &event.body {
+            self.link(session, &spawned.child_session_id);
+        }
+
+        let report =
+            QuantityReport::of(entry).filter(|report| report.quantities != Quantities::default());
+        self.touches.extend(report.map(|report| Touch {
+            agent: entry.agent_id().to_owned(),
+            credential: entry.credential_id().unwrap_or("").to_owned(),
+            is_despite_block,
+            report,
+        }));
+    }
+
+    /// Returns what some subjects reached, with the sessions below those that are sessions.
+    #[must_use]
+    pub fn of<'a>(&self, subjects: impl IntoIterator<Item = &'a v1::Target>) -> Reach {
+        let mut agents = BTreeSet::new();
+        let mut credentials = BTreeSet::new();
+        let mut pending = Vec::new();
+        for subject in subjects {
+            let id = subject.id.as_str();
+            match subject.kind() {
+                TargetKind::Session => pending.push(id),
+                TargetKind::Agent => drop(agents.insert(id)),
+                TargetKind::Credential => drop(credentials.insert(id)),
+                TargetKind::AgentInstance
+                | TargetKind::Server
+                | TargetKind::Tenant
+                | TargetKind::Unspecified => (),
+            }
+        }
+
+        let mut sessions = BTreeSet::new();
+        while let Some(session) = pending.pop() {
+            if sessions.insert(session) {
+                pending.extend(
+                    self.children
+                        .get(session)
+                        .into_iter()
+                        .flatten()
+                        .map(String::as_str),
+                );
+            }
+        }
+
+        let is_theirs = |touch: &&Touch| {
+            sessions.contains(touch.report.session.as_str())
+                || agents.contains(touch.agent.as_str())
+                || credentials.contains(touch.credential.as_str())
+        };
+        let mut allowed = QuantityTally::default();
+        let mut despite_block = QuantityTally::default();
+        for touch in self.touches.iter().filter(is_theirs) {
+            let tally = if touch.is_despite_block {
+                &mut despite_block
+            } else {
+                &mut allowed
+            };
+            tally.add_report(&touch.report);
+        }
+        Reach {
+            allowed: allowed.total(),
+            despite_block: despite_block.total(),
+        }
+    }
+
+    fn link(&mut self, parent: &str, child: &str) {
+        if !parent.is_empty() && !child.is_empty() {
+            self.children
+                .entry(parent.to_owned())
+                .or_default()
+                .insert(child.to_owned());
+        }
+    }
+}

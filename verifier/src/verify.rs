@@ -1,0 +1,284 @@
+//! Verifies files, and reports what they prove.
+
+mod answer;
+mod basis;
+mod earlier_control;
+pub(crate) mod facts;
+mod record;
+
+use proofline_proofs::{
+    Attestation, BundleContents, Checked, Completeness, EvidenceKind, HeldCheckpoint, LineageQuery,
+    LogEntry, Policy, ProvenEntry, ProvenRows, ProvenSession, VerifiedPage, check_bundle,
+    check_cose_receipt, check_inherited_rows, check_session_evidence, check_session_proof,
+    check_tlog_proof, check_unrecognised, recognise,
+};
+use proofline_proto::logs;
+
+use self::answer::AnswerTally;
+pub(crate) use self::basis::{POLICY, TIME, TIME_DOUBT};
+use self::facts::fact;
+use crate::audit::Audit;
+use crate::model::{RuleHistory, SECOND_NS, WatchCoverage};
+use crate::report::Report;
+
+/// Rows of an `.inherited-rows` file that its report names.
+const ROWS_NAMED_MAX: usize = 100;
+
+/// What a report is about, beside its entries. Trust it only if integrity is verified.
+#[derive(Default)]
+pub(crate) struct Contents {
+    pub(crate) question: Option<LineageQuery>,
+    pub(crate) audit: Option<Audit>,
+    /// The activations of rules that the file has.
+    pub(crate) rules: RuleHistory,
+    pub(crate) attestations: Vec<Attestation>,
+}
+
+/// Verifies a file of evidence, whose format it tells by its content. With `held`, the file's
+/// checkpoint must also continue that one.
+#[must_use]
+pub fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
+    verify_with_entries(file, policy, held, &mut |_| ()).0
+}
+
+/// Verifies a `.tlog-proof` file.
+#[must_use]
+pub fn verify_tlog_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
+    of_entry(check_tlog_proof(file, policy, held), &mut |_| ())
+}
+
+/// Verifies a `.session-proof` file.
+#[must_use]
+pub fn verify_session_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
+    of_entry(check_session_proof(file, policy, held), &mut |_| ())
+}
+
+/// Verifies a `.session-evidence` file.
+#[must_use]
+pub fn verify_session_evidence(
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Report {
+    of_session(
+        check_session_evidence(file, policy, held),
+        policy,
+        &mut |_| (),
+    )
+}
+
+/// Verifies a `.cose-receipt` file about the exact bytes of an entry.
+///
+/// If `held` gives a checkpoint at least as new as the receipt's tree, it authenticates the tree
+/// size and adds its cosignatures.
+#[must_use]
+pub fn verify_cose_receipt(
+    file: &[u8],
+    entry: Option<&[u8]>,
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Report {
+    Report::of(
+        check_cose_receipt(file, entry, policy, held),
+        |report, receipt| {
+            report
+                .facts
+                .extend([fact("origin", receipt.origin), fact("root", receipt.root)]);
+            report.facts.extend(facts::of_entry(&receipt.entry));
+        },
+    )
+}
+
+/// Verifies an `.evidence.zip` file, and passes each page to a callback as soon as it is verified.
+/// Trust the pages only if the report says that integrity is verified.
+#[must_use]
+pub fn verify_evidence(
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+    on_page: &mut dyn FnMut(&VerifiedPage),
+) -> Report {
+    verify_bundle(file, policy, held, on_page).0
+}
+
+/// Like [`verify_evidence`], but also returns the tables and figures if the file is a verified
+/// audit pack, or the evidence for a control.
+#[must_use]
+pub fn verify_audit(
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> (Report, Option<Audit>) {
+    let (report, contents) = verify_bundle(file, policy, held, &mut |_| ());
+    (report, contents.audit)
+}
+
+/// Like [`verify`], but also passes the file's entries to a callback. Trust them only if integrity
+/// is verified.
+pub(crate) fn verify_with_entries(
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+    on_entry: &mut dyn FnMut(&LogEntry),
+) -> (Report, Contents) {
+    let report = match recognise(file) {
+        Some(EvidenceKind::TlogProof) => of_entry(check_tlog_proof(file, policy, held), on_entry),
+        Some(EvidenceKind::SessionProof) => {
+            of_entry(check_session_proof(file, policy, held), on_entry)
+        }
+        Some(EvidenceKind::SessionEvidence) => {
+            of_session(check_session_evidence(file, policy, held), policy, on_entry)
+        }
+        Some(EvidenceKind::CoseReceipt) => verify_cose_receipt(file, None, policy, held),
+        Some(EvidenceKind::InheritedRows) => {
+            Report::of(check_inherited_rows(file, policy, held), add_rows)
+        }
+        Some(EvidenceKind::Evidence) => {
+            let mut on_page =
+                |page: &VerifiedPage| page.found.iter().for_each(|found| on_entry(&found.entry));
+            return verify_bundle(file, policy, held, &mut on_page);
+        }
+        None => Report::from(check_unrecognised()),
+    };
+    (report, Contents::default())
+}
+
+fn verify_bundle(
+    file: &[u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+    on_page: &mut dyn FnMut(&VerifiedPage),
+) -> (Report, Contents) {
+    let mut tally = AnswerTally::default();
+    let (checklist, bundle) = check_bundle(file, policy, held, &mut |page| {
+        tally.add(page);
+        on_page(page);
+    });
+    let Some(bundle) = bundle else {
+        return (Report::from(checklist), Contents::default());
+    };
+
+    let mut contents = Contents::default();
+    let (mut report, entries) = match &bundle.contents {
+        BundleContents::Answer(answer) => {
+            let mut report = Report::from(checklist);
+            contents.question = Some(answer.summary.question.clone());
+            let entries = answer::describe(&mut report, &bundle, answer, policy, tally);
+            (report, entries)
+        }
+        BundleContents::Record(proven) => {
+            let file = record::AuditFile {
+                bytes: file,
+                bundle: &bundle,
+                record: proven,
+                policy,
+                held,
+            };
+            let (report, audit) = file.verify(checklist, on_page);
+            let Some(audit) = audit else {
+                return (report, contents);
+            };
+            (report, contents.audit.insert(audit).dated_entries())
+        }
+    };
+
+    let registries: Vec<_> = bundle.logs.iter().map(|log| &log.registry).collect();
+    report
+        .facts
+        .extend(basis::of_time(entries, &bundle.attestations));
+    report.facts.push(basis::of_policy(policy, &registries));
+
+    for command in bundle.logs.iter().flat_map(|log| &log.commands) {
+        contents.rules.add(command);
+    }
+    contents.attestations = bundle.attestations.trusted;
+    (report, contents)
+}
+
+fn of_entry(checked: Checked<ProvenEntry>, on_entry: &mut dyn FnMut(&LogEntry)) -> Report {
+    Report::of(checked, |report, proven| {
+        report
+            .facts
+            .extend(facts::of_checkpoint(&proven.checkpoint));
+        report.facts.extend(facts::of_entry(&proven.entry));
+        on_entry(&proven.entry);
+    })
+}
+
+fn of_session(
+    checked: Checked<ProvenSession>,
+    policy: &Policy,
+    on_entry: &mut dyn FnMut(&LogEntry),
+) -> Report {
+    Report::of(checked, |report, session| {
+        let checkpoint = &session.checkpoint;
+        report.warnings.extend(
+            session
+                .registries
+                .iter()
+                .flat_map(|registry| registry.retired_keys_in(policy)),
+        );
+        report.facts.extend(facts::of_checkpoint(checkpoint));
+        report.facts.extend(facts::of_session(&session.members));
+        facts::add_segments(report, &session.segments);
+
+        let mut watched = WatchCoverage::default();
+        for member in &session.members {
+            watched.add(member);
+            on_entry(member);
+        }
+        for cosigner in &checkpoint.cosigners {
+            watched.read_at(cosigner.unix_s.saturating_mul(SECOND_NS));
+        }
+        report.facts.extend(facts::of_watch(&watched, true));
+
+        add_session_extent(report, &session, policy);
+        report.facts.extend(basis::of_session(&session, policy));
+    })
+}
+
+fn add_session_extent(report: &mut Report, session: &ProvenSession, policy: &Policy) {
+    let checkpoint = &session.checkpoint;
+    report.completeness = match session.seal {
+        Some(_) => Completeness::Complete,
+        None => Completeness::OpenEnded,
+    };
+    if session.seal.is_none() && checkpoint.end.is_some() {
+        report.warnings.push(format!(
+            "the session was open when log {} ended, and the file says nothing of later logs",
+            checkpoint.log()
+        ));
+    }
+
+    // Entries of the session may be among those that a log lost while the session was open.
+    let first_log = session.segments.first().map_or(0, |segment| segment.log());
+    let open_during = first_log..session.seal.map_or(u32::MAX, |seal| logs::log_of(seal.0));
+    for ended in policy.ended_logs(checkpoint.origin.as_str()) {
+        if open_during.contains(&ended.number()) {
+            facts::add_loss(report, &ended.end(), &session.loss_reports);
+        }
+    }
+}
+
+fn add_rows(report: &mut Report, proven: ProvenRows) {
+    let ProvenRows {
+        checkpoint,
+        predecessor,
+        rows,
+    } = proven;
+    report.facts.extend(facts::of_checkpoint(&checkpoint));
+    report
+        .facts
+        .push(fact("inherited from", predecessor.origin));
+    report.facts.push(fact(
+        "rows",
+        format!("{} of {}", rows.len(), predecessor.rows),
+    ));
+
+    for row in rows.iter().take(ROWS_NAMED_MAX) {
+        let name = format!("{}, key {}", row.table, row.key.escape_ascii());
+        report
+            .facts
+            .push(fact("row", format!("{name}: {} bytes", row.value.len())));
+    }
+}

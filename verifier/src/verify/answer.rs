@@ -1,0 +1,174 @@
+//! Reports on the verified answer to a lineage query.
+
+use std::collections::BTreeSet;
+
+use proofline_proofs::{
+    AnswerExtent, AnswerSummary, Completeness, Direction, EventRun, LineageQuery, LogSegment,
+    Manifest, Moment, Policy, ProvenAnswer, ProvenBundle, VerifiedPage,
+};
+use proofline_proto::v1::Dimension;
+
+use super::earlier_control;
+use super::facts::{self, fact};
+use crate::model::WatchCoverage;
+use crate::report::{Fact, Report};
+use crate::rfc3339;
+
+/// What the report needs of the pages.
+#[derive(Default)]
+pub(super) struct AnswerTally {
+    watched: WatchCoverage,
+    tenants: BTreeSet<String>,
+    entries: Vec<EventRun>,
+}
+
+impl AnswerTally {
+    pub(super) fn add(&mut self, page: &VerifiedPage) {
+        for entry in page.found.iter().map(|found| &found.entry) {
+            self.watched.add(entry);
+            self.tenants
+                .extend(entry.event.as_ref().map(|event| event.tenant_id.clone()));
+            self.entries.push(EventRun::single(Moment::of(entry)));
+        }
+    }
+}
+
+/// Adds the facts, the warnings and the completeness of an answer. Returns its entries' times.
+pub(super) fn describe(
+    report: &mut Report,
+    bundle: &ProvenBundle<'_>,
+    answer: &ProvenAnswer,
+    policy: &Policy,
+    mut tally: AnswerTally,
+) -> Vec<EventRun> {
+    let (manifest, question) = (&bundle.manifest, &answer.summary.question);
+    report
+        .facts
+        .extend(facts::of_checkpoint(&bundle.checkpoint));
+    report.facts.extend(facts_of(manifest, &answer.summary));
+    facts::add_segments(report, &answer.segments);
+    report.facts.extend(facts::of_payloads(&bundle.payloads));
+
+    tally.watched.read_at(manifest.exported_unix_ns);
+    let is_of_session = question
+        .starts
+        .iter()
+        .any(|key| key.dimension == Dimension::Session);
+    report
+        .facts
+        .extend(facts::of_watch(&tally.watched, is_of_session));
+
+    report.warnings.extend(
+        bundle
+            .logs
+            .iter()
+            .flat_map(|log| log.registry.retired_keys_in(policy)),
+    );
+    report
+        .warnings
+        .extend(logs_outside(&answer.segments, policy));
+    report.warnings.extend(earlier_control::warning(
+        &manifest.asked,
+        question,
+        &tally.tenants,
+    ));
+
+    report.completeness = match &answer.summary.extent {
+        AnswerExtent::Complete => Completeness::Complete,
+        AnswerExtent::CutShort { .. } => Completeness::Incomplete,
+    };
+    if let Some(gap) = &answer.resource_gap {
+        report.facts.retain(|fact| fact.name != "complete");
+        report.facts.push(fact("incomplete", gap));
+        report.completeness = Completeness::Incomplete;
+    }
+
+    // Even a complete answer cannot include entries that a log lost.
+    for end in answer.segments.iter().filter_map(LogSegment::passed_end) {
+        facts::add_loss(report, &end, &answer.loss_reports);
+    }
+    tally.entries
+}
+
+/// Returns a warning about the ledger's logs that the answer does not cover.
+fn logs_outside(stretches: &[LogSegment], policy: &Policy) -> Option<String> {
+    let first = stretches.first()?;
+    let last = stretches.last()?;
+    let outside = (0..first.log()).chain(last.log() + 1..=policy.newest_log(last.origin.as_str())?);
+    let outside: Vec<_> = outside.map(|log| format!("log {log}")).collect();
+    (!outside.is_empty()).then(|| format!("the answer says nothing about {}", outside.join(", ")))
+}
+
+fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
+    let query = &summary.question;
+    let mut facts = vec![
+        fact("asked", manifest.asked.clone()),
+        fact(
+            "exported",
+            format!(
+                "{} (a claim)",
+                rfc3339::of_nanoseconds(manifest.exported_unix_ns)
+            ),
+        ),
+        fact("question", describe_query(query)),
+        fact("window", describe_window(query)),
+    ];
+
+    facts.extend(summary.commitment.map(|(index, size)| {
+        fact(
+            "commitment",
+            format!("entry {index}, over {} entries", size.within_log()),
+        )
+    }));
+    facts.push(fact("pages", summary.pages.to_string()));
+    facts.push(fact("entries", summary.entries.to_string()));
+
+    facts.push(match &summary.extent {
+        AnswerExtent::Complete => fact(
+            "complete",
+            format!(
+                "all of the window, up to entry {}",
+                query.to.0.saturating_sub(1)
+            ),
+        ),
+        AnswerExtent::CutShort {
+            list: Some(key),
+            from,
+        } => fact(
+            "incomplete from",
+            format!("position {from} of the list of {key}"),
+        ),
+        AnswerExtent::CutShort { list: None, from } => {
+            fact("incomplete from", format!("entry {from}"))
+        }
+    });
+    facts
+}
+
+fn describe_query(query: &LineageQuery) -> String {
+    if query.starts.is_empty() {
+        return "every entry of the window".to_owned();
+    }
+    let starts: Vec<_> = query.starts.iter().map(ToString::to_string).collect();
+    let way = match query.direction {
+        Direction::None => "nowhere further".to_owned(),
+        Direction::Up => format!("up, {} steps", query.depth),
+        Direction::Down => format!("down, {} steps", query.depth),
+        Direction::Both => format!("up and down, {} steps", query.depth),
+    };
+    format!("from {}; {way}", starts.join(", "))
+}
+
+fn describe_window(query: &LineageQuery) -> String {
+    let time = |name: &str, unix_ns: u64| match unix_ns {
+        0 => String::new(),
+        _ => format!("; committed {name} {}", rfc3339::of_nanoseconds(unix_ns)),
+    };
+    format!(
+        "entries {} to {}, the last excluded{}{}",
+        query.from,
+        query.to,
+        time("from", query.from_unix_ns),
+        time("before", query.to_unix_ns)
+    )
+}

@@ -1,0 +1,191 @@
+//! What a verdict rests on: who vouches for the times, and what the reader's policy requires.
+
+use proofline_proofs::{
+    Attestation, Attestations, Attester, Checkpoint, EventRun, Moment, Policy, ProvenSession,
+    Quorum, Registry, is_own_node,
+};
+use proofline_proto::logs;
+
+use super::facts::fact;
+use crate::describe::duration;
+use crate::markup::count;
+use crate::model::{Dating, DatingFault, HOUR_NS, SECOND_NS, SuspectStretch};
+use crate::report::Fact;
+use crate::rfc3339;
+
+/// Name of the facts that say what outsiders confirm about the times.
+pub(crate) const TIME: &str = "time";
+/// Name of the facts that say what they do not confirm.
+pub(crate) const TIME_DOUBT: &str = "time in doubt";
+/// Name of the fact about the reader's policy.
+pub(crate) const POLICY: &str = "policy";
+/// Stretches that are named; the rest are counted.
+const STRETCHES_MAX: usize = 5;
+
+const UNATTESTED: &str = "nobody outside vouches for the times: they are the operator's claim, and the whole record may have been written just before its export";
+const LIMIT: &str = "such a statement shows only that entries existed. It excludes neither omissions nor a second history";
+
+/// Says when some entries existed, according to those whom the reader trusts.
+pub(super) fn of_time(entries: Vec<EventRun>, attestations: &Attestations) -> Vec<Fact> {
+    let dating = Dating::of(entries, &attestations.trusted);
+    let untrusted = (attestations.untrusted_timestamps > 0).then(|| {
+        let timestamps = count(attestations.untrusted_timestamps, "timestamp", "timestamps");
+        format!("the file has {timestamps} that no root of yours confirms (--timestamp-roots)")
+    });
+    if dating.attesters.is_empty() {
+        let doubts = [UNATTESTED.to_owned()].into_iter().chain(untrusted);
+        return doubts.map(|doubt| fact(TIME_DOUBT, doubt)).collect();
+    }
+
+    let attesters: Vec<_> = dating.attesters.iter().map(name).collect();
+    let entries = if dating.has_unstamped() {
+        "every stamped entry"
+    } else {
+        "every entry"
+    };
+    let hours = count(
+        dating.delay_max_ns.div_ceil(HOUR_NS).max(1),
+        "hour",
+        "hours",
+    );
+    let statement = format!(
+        "{entries} existed no later than {hours} after its commit time, according to {}",
+        attesters.join(" and ")
+    );
+
+    // The gravest doubts must not be among those that are only counted.
+    let mut suspect = dating.suspect;
+    suspect.sort_by_key(|stretch| {
+        (
+            stretch.fault != DatingFault::NotStamped,
+            std::cmp::Reverse(stretch.distance_ns),
+        )
+    });
+    let further = suspect.len().saturating_sub(STRETCHES_MAX) as u64;
+    let further = (further > 0).then(|| {
+        format!(
+            "{} stamped late, or dated after the stamp",
+            count(further, "more stretch is", "more stretches are")
+        )
+    });
+    let doubts = suspect
+        .iter()
+        .take(STRETCHES_MAX)
+        .map(describe)
+        .chain(further)
+        .chain(untrusted);
+
+    let mut facts = vec![fact(TIME, statement)];
+    facts.extend(doubts.map(|doubt| fact(TIME_DOUBT, doubt)));
+    facts.push(fact(TIME, LIMIT));
+    facts
+}
+
+/// A `.session-evidence` file carries no attestations, apart from the cosignatures of its
+/// checkpoint.
+pub(super) fn of_session(session: &ProvenSession, policy: &Policy) -> Vec<Fact> {
+    let checkpoint = &session.checkpoint;
+    let cosigners = checkpoint.cosigners.iter();
+    let witnesses =
+        cosigners.filter(|cosigner| !is_own_node(&cosigner.name, policy, &session.registries));
+    let trusted = witnesses.map(|witness| Attestation {
+        attester: Attester::Witness(witness.name.clone()),
+        first_index: logs::start(checkpoint.size.0),
+        checkpoint: Checkpoint {
+            origin: checkpoint.origin.clone(),
+            size: checkpoint.size,
+            root: checkpoint.root,
+        },
+        unix_ns: witness.unix_s.saturating_add(1).saturating_mul(SECOND_NS),
+        token: Vec::new(),
+    });
+    let attestations = Attestations {
+        trusted: trusted.collect(),
+        untrusted_timestamps: 0,
+    };
+
+    let entries = session.members.iter().map(Moment::of).map(EventRun::single);
+    let mut facts = of_time(entries.collect(), &attestations);
+    facts.push(of_policy(policy, &Vec::from_iter(&session.registries)));
+    facts
+}
+
+/// Gives the policy's fingerprint, and says whose signatures it requires.
+pub(super) fn of_policy(policy: &Policy, registries: &[&Registry]) -> Fact {
+    let required = match policy.quorum() {
+        Quorum::NotAsked => {
+            "no cosignature: whoever holds the log key can sign any history".to_owned()
+        }
+        Quorum::Of(name) => format!("a cosignature of {}", requirement(name, policy, registries)),
+    };
+    fact(
+        POLICY,
+        format!(
+            "{}; beside the log key, it requires {required}",
+            policy.fingerprint()
+        ),
+    )
+}
+
+fn requirement(name: &str, policy: &Policy, registries: &[&Registry]) -> String {
+    let is_own = |name: &str| {
+        policy.group(name).is_none() && is_own_node(name, policy, registries.iter().copied())
+    };
+    let Some((needed, members)) = policy.group(name) else {
+        let role = if is_own(name) {
+            "the ledger's own node"
+        } else {
+            "the witness"
+        };
+        return format!("{role} {name}");
+    };
+
+    if members.iter().all(|member| is_own(member)) {
+        return format!(
+            "{needed} of the ledger's own nodes ({})",
+            members.join(", ")
+        );
+    }
+    let parts: Vec<_> = members
+        .iter()
+        .map(|member| requirement(member, policy, registries))
+        .collect();
+    if needed == parts.len() {
+        parts.join(" and of ")
+    } else {
+        format!("{needed} of these: ({})", parts.join("; "))
+    }
+}
+
+fn name(attester: &Attester) -> String {
+    match attester {
+        Attester::Authority(subject) => format!("the timestamp authority {subject}"),
+        Attester::Witness(name) => format!("the witness {name}"),
+    }
+}
+
+fn describe(stretch: &SuspectStretch) -> String {
+    let time = |unix_ns: u64| rfc3339::of_seconds(unix_ns / SECOND_NS);
+    let (first, last) = (stretch.first, stretch.last);
+    let entries = format!(
+        "entries {} to {}, dated {} to {},",
+        first.index,
+        last.index,
+        time(first.unix_ns),
+        time(last.unix_ns)
+    );
+    let stamped = stretch.stamped_unix_ns.map_or_else(String::new, time);
+    let distance = duration(stretch.distance_ns);
+
+    match stretch.fault {
+        DatingFault::StampedLate => format!(
+            "{entries} were stamped up to {distance} late: they may have been made up or rewritten \
+             at any time until {stamped}"
+        ),
+        DatingFault::DatedAfterStamp => format!(
+            "{entries} are dated up to {distance} after their stamp: they existed by {stamped}, so \
+             their commit times are false"
+        ),
+        DatingFault::NotStamped => format!("{entries} are not yet stamped"),
+    }
+}
