@@ -102,7 +102,7 @@ groups:
           description: Too few nodes cosign. Search the leader's log for `a node did not cosign`, which gives name and reason.
           runbook: docs/operating/monitor.md#a-node-does-not-cosign
 
-      # `for` is as long as the range, here and in the next two rules: one bad moment on a quiet cluster is then not enough.
+      # `for` is as long as the range, here and in the next three rules: one bad moment on a quiet cluster is then not enough.
       - alert: ProoflineNodeDoesNotCosign
         expr: |
           sum by (cluster, cosigner) (rate(proofline_cosignatures_total{result="not_cosigned"}[5m])) > 0
@@ -124,6 +124,20 @@ groups:
           summary: "{{ $labels.cluster }}: the witness {{ $labels.witness }} cosigns no checkpoint"
           description: The leader's log gives the reason. If the witness has seen another tree or more entries, keep every disk as it is.
           runbook: docs/operating/change-members.md#witnesses
+
+      # Only the leader asks, and after a failure it retries every minute, whatever the interval. So the range always holds a failure.
+      - alert: ProoflineAttestationsFail
+        expr: |
+          sum by (cluster, attester) (rate(proofline_attestations_total{result="failed"}[5m])) > 0
+          unless sum by (cluster, attester) (rate(proofline_attestations_total{result="recorded"}[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: no timestamp or witnessed checkpoint of {{ $labels.attester }} is recorded"
+          description: >-
+            Search the leader's log for `no attestation was recorded`, which gives the reason. Repair it within a day, or audit reports will
+            name the entries as stamped late.
+          runbook: docs/operating/timestamps.md#an-authority-fails
 
       - alert: ProoflineAppendsSlow
         expr: histogram_quantile(0.9, sum by (cluster, le) (rate(proofline_append_duration_seconds_bucket[5m]))) > 0.5

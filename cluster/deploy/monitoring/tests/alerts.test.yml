@@ -231,6 +231,36 @@ tests:
         exp_samples:
           - {labels: '{alertname="ProoflineWitnessDoesNotCosign", cluster="never"}', value: 1}
 
+  - name: failing attestations fire through a change of leader, until one is recorded
+    interval: 1m
+    input_series:
+      - {series: 'proofline_attestations_total{cluster="hourly", attester="a", result="failed"}', values: 0x90}
+      - {series: 'proofline_attestations_total{cluster="hourly", attester="a", result="recorded"}', values: 0 1x59 2x29}
+      - {series: 'proofline_attestations_total{cluster="brief-outage", attester="a", result="failed"}', values: 0 1 2 3x87}
+      - {series: 'proofline_attestations_total{cluster="brief-outage", attester="a", result="recorded"}', values: 5x3 6x86}
+      # The authority a is down for 80 minutes, while b works. Node 2 leads from minute 30.
+      - {series: 'proofline_attestations_total{cluster="down", instance="1", attester="a", result="failed"}', values: 0+1x29 29x60}
+      - {series: 'proofline_attestations_total{cluster="down", instance="1", attester="a", result="recorded"}', values: 5x90}
+      - {series: 'proofline_attestations_total{cluster="down", instance="2", attester="a", result="failed"}', values: 0x29 1+1x49 50x10}
+      - {series: 'proofline_attestations_total{cluster="down", instance="2", attester="a", result="recorded"}', values: 0x79 1x10}
+      - {series: 'proofline_attestations_total{cluster="down", instance="2", attester="b", result="recorded"}', values: 0x29 1x60}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ProoflineAttestationsFail", cluster="down"}', value: 1}
+      # It fired in each of the minutes 6 to 79.
+      - expr: sum by (cluster, attester) (count_over_time(ALERTS{alertname="ProoflineAttestationsFail", alertstate="firing"}[2h]))
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{cluster="down", attester="a"}', value: 74}
+      - expr: *firing
+        eval_time: 80m
+        exp_samples: []
+
   - name: a few slow batches are no alert
     interval: 1m
     input_series:

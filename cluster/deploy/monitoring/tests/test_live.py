@@ -21,6 +21,7 @@ BACKUP_OVERDUE = "ProoflineBackupOverdue"
 NO_SPARE_KEYS = {"ProoflineNoSpareAdministrator", "ProoflineNoSpareRegistrar"}
 # No trouble causes these. They have only their unit tests.
 NOT_DRILLED = {
+    "ProoflineAttestationsFail",
     "ProoflineEndedLogLacksCopies",
     "ProoflineEventsLost",
     "ProoflinePayloadsDamaged",
