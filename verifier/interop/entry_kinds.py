@@ -24,13 +24,16 @@ class Kind(IntEnum):
     GAP = 10
     SEAL = 11
     READ = 12
+    RAN_DESPITE_BLOCK = 13
+    ATTESTATION = 14
 
 
 ALL_TENANTS = "*"
 KEYED_APPLY_VERSION = 3
 MAX_PURPOSE_BYTES = 256
 FINDING_BUILT_IN, FINDING_APPROVED = 4, 5
-ACCESS_TENANT_RECORD = 8
+ACCESS_TENANT_RECORD, ACCESS_ATTESTATION = 8, 9
+RAN_DESPITE_BLOCK = "built-in/ran-despite-block"
 VERDICTS = {1: "ALLOW", 2: "DENY", 3: "REQUIRE_APPROVAL", 4: "STEP_UP"}
 
 TENANTLESS_COMMANDS = {"release", "release_hold", "revoke_collector", "remove_outlet", "resume_outlet", "verify_outlet"}
@@ -64,6 +67,8 @@ def tenant_of(entry: Entry) -> str:
         named = entry.body["targets"][0]["tenant_id"]
     elif is_record_read(entry):
         named = decoded(message("TenantQuery"), entry.body["question"])["tenant_id"]
+    elif is_attestation(entry):
+        named = ALL_TENANTS
     elif entry.kind == "command":
         named = command_tenant(entry.body)
     elif entry.kind == "erasure_deferred" and entry.body["command"]:
@@ -78,6 +83,8 @@ def kinds_of(entry: Entry) -> set[Kind]:
         return {COMMAND_KINDS.get(command_of(entry.body)[0], Kind.CHANGE)}
     if is_record_read(entry):
         return {Kind.READ}
+    if is_attestation(entry):
+        return {Kind.ATTESTATION}
     if entry.kind == "rejection" and entry.body["reason"] == DUPLICATE:
         return set()
     return {BODY_KINDS[entry.kind]} if entry.kind in BODY_KINDS else set()
@@ -105,12 +112,17 @@ def activity_of(entry: Entry) -> str | None:
 
 def starts_keys(entry: Entry) -> bool:
     """Whether this entry and all later ones of its log are keyed."""
+    return raised_version(entry) >= KEYED_APPLY_VERSION
+
+
+def raised_version(entry: Entry) -> int:
+    """Returns the apply version that an entry sets, or 0."""
     if entry.kind == "genesis":
-        return bool(entry.body["apply_version"] >= KEYED_APPLY_VERSION)
+        return int(entry.body["apply_version"])
     if entry.kind != "command":
-        return False
+        return 0
     name, command = command_of(entry.body)
-    return name == "raise_apply_version" and command["to"] >= KEYED_APPLY_VERSION
+    return int(command["to"]) if name == "raise_apply_version" else 0
 
 
 def event_kinds(event: Message, decision: Message) -> set[Kind]:
@@ -126,6 +138,10 @@ def event_kinds(event: Message, decision: Message) -> set[Kind]:
         or event["one_of"] in ("approval_requested", "approval_resolved"),
         Kind.CONTAINMENT: any(finding["containment_id"] for finding in rule_findings),
         Kind.GAP: reports_gap(event),
+        Kind.RAN_DESPITE_BLOCK: any(
+            (finding["kind"], finding["rule_id"]) == (FINDING_BUILT_IN, RAN_DESPITE_BLOCK)
+            for finding in decision["findings"]
+        ),
     }
     return {kind for kind, holds in conditions.items() if holds}
 
@@ -145,6 +161,10 @@ def decision_of(entry: Entry) -> Message:
 
 def is_record_read(entry: Entry) -> bool:
     return bool(entry.kind == "access_recorded" and entry.body["kind"] == ACCESS_TENANT_RECORD)
+
+
+def is_attestation(entry: Entry) -> bool:
+    return bool(entry.kind == "access_recorded" and entry.body["kind"] == ACCESS_ATTESTATION)
 
 
 def command_of(signed: Message) -> tuple[str, Message]:

@@ -196,7 +196,7 @@ class LogRegistry(Registry):
 
 
 def widen(query: Message, repairs: list[tuple[int, int]]) -> tuple[int, int]:
-    """Returns the times of a query for a log that these repairs follow (section 21.8)."""
+    """Returns the times of a query for a log that these repairs follow (section 21.10)."""
     from_unix_ns, to_unix_ns = query["from_unix_ns"], query["to_unix_ns"]
     if not repairs:
         return from_unix_ns, to_unix_ns

@@ -95,9 +95,12 @@ class Record:
 
     def times_of(self, log: CoveredLog) -> tuple[int, int]:
         """Returns the query's times for a log, widened by the repairs that the file shows."""
+        return widen(self.query, self.repairs_of(log))
+
+    def repairs_of(self, log: CoveredLog) -> list[tuple[int, int]]:
         later = (it.pages for it in self.logs if it.pages.checkpoint.number > log.pages.checkpoint.number)
         stretches = (pages.registry.genesis["predecessor"]["misdated"] for pages in later)
-        return widen(self.query, [(it["after_unix_ns"], it["until_unix_ns"]) for it in stretches if it])
+        return [(it["after_unix_ns"], it["until_unix_ns"]) for it in stretches if it]
 
     def find_period(self) -> range:
         """Returns `L .. U-1`."""

@@ -1,10 +1,10 @@
-"""Verifies .audit.zip: a tenant's record. Written from docs/reference/formats.md sections 21 and 22 alone.
+"""Verifies .audit.zip: a tenant's record. Written from docs/reference/formats.md sections 21 to 23 alone.
 
     verify_audit.py FILE --policy POLICY     prints a JSON report; exits 0 verified, 3 proven wrong,
                                              4 undecided or incomplete
     verify_audit.py --vectors DIRECTORY      compares with DIRECTORY/index.json
 
-Tables and report.html are not specified, so they are not checked: an edited table passes. `not_checked` says so.
+The content of tables and of report.html is not checked: an edited table passes. `not_checked` says so.
 """
 
 import json
@@ -14,7 +14,9 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+import attestations
 import verify_evidence as evidence
+from audit_layout import RELEASED_LAYOUT, TABLES_LAYOUT, check_layout
 from entry_kinds import ALL_TENANTS, Kind, kinds_of, tenant_of
 from formats import message
 from logs import (
@@ -27,6 +29,7 @@ from logs import (
     lost_before,
     widen,
 )
+from record_context import Context
 from tenant_pages import LogPages
 from tenant_record import INFINITE, Record, overlap
 from verify_tlog_proof import Policy, Stop, Undecided, Wrong, decimal
@@ -82,12 +85,14 @@ def verify_audit(data: bytes, policy: LedgerPolicy) -> Report:
     if facts:
         raise Wrong("facts", f"no decision in the file is at index {min(facts)}")
     evidence.check_payloads(files, record.entries, erasures)
-    counts = {"tree_size": newest.first + newest.size, "commitment_size": logs[-1].size or 0, "pages": len(pages)}
+    attested = attestations.check_attestations(files, [(log.checkpoint, log.registry) for log in logs], policy.policy)
+    check_layout(scope, set(filter(DERIVED_NAMES.fullmatch, files)))
+    counts = {"tree_size": newest.first + newest.size, "pages": len(pages)}
+    if scope["layout"]:
+        counts["commitment_size"] = logs[-1].size or 0
     for name, found in counts.items():
         if manifest[name] != str(found):
             raise Wrong("manifest", f"{name} is {found}, not {manifest[name]}")
-    if not scope["layout"] and any(DERIVED_NAMES.fullmatch(name) for name in files):
-        raise Wrong("manifest", "a file of layout 0 has tables or a report")
 
     made_unix_ns = max(exported_unix_ns, newest.cosigned_unix_ns)
     reasons = [*coverage_gaps(record, newest, scope), *scope_gaps(record, scope, made_unix_ns)]
@@ -97,9 +102,9 @@ def verify_audit(data: bytes, policy: LedgerPolicy) -> Report:
         EXIT_INCOMPLETE if reasons else 0,
         completeness="incomplete" if reasons else "open_ended" if is_open else "complete",
         detail="verified, except for what not_checked names",
-        facts=facts_of(record, sample),
+        facts={**facts_of(record, sample), "attestations": [vars(one) for one in attested]},
         incomplete_because=reasons,
-        not_checked=list(not_checked(record, scope)),
+        not_checked=[*not_checked(record, scope), *attestations.not_checked(attested)],
     )
 
 
@@ -197,8 +202,10 @@ def scope_gaps(record: Record, scope: Message, exported_unix_ns: int) -> Iterato
 
 
 def not_checked(record: Record, scope: Message) -> Iterator[str]:
-    if scope["layout"]:
-        yield "tables and report.html are not checked: they may differ from the entries, or be of an unknown layout"
+    if scope["layout"] == RELEASED_LAYOUT:
+        yield "tables and report.html are not checked, and are those of release 0.3.0, whose figures can be wrong"
+    if scope["layout"] == TABLES_LAYOUT:
+        yield "the content of the tables is not checked, only their names: they may differ from the entries"
     yield "the manifest's count of entries is not checked"
     yield "whether the controls are known, and whether the file asks for the kinds that they need, is not checked"
     if not scope["pack"]:
@@ -220,6 +227,7 @@ def facts_of(record: Record, sample: tuple[int, list[int]] | None) -> Message:
         "period_from_index": record.period.start,
         "period_to_index": None if record.period.stop == INFINITE else record.period.stop,
         "covered_to_index": record.logs[-1].end,
+        "context": Context(record).facts(),
     }
     if record.query["activity"]:
         facts.update(vars(record.counts))
@@ -234,18 +242,19 @@ def read_policy(path: pathlib.Path) -> LedgerPolicy:
 
 def run_vectors(directory: pathlib.Path) -> int:
     vectors = json.loads((directory / "index.json").read_text(encoding="utf-8"))["vectors"]
-    compared = [vector for vector in vectors if vector.get("failing_check") != "manifest"]
-    differences = 0
-    for vector in compared:
+    differences, skipped = 0, []
+    for vector in vectors:
         report = verify((directory / vector["file"]).read_bytes(), read_policy(directory / vector["policy"]))
         found = (report.exit_code, report.failing_check, report.completeness)
         expected = (vector["exit_code"], vector.get("failing_check"), vector.get("completeness"))
-        if found != expected:
+        if vector.get("failing_check") == "manifest" and report.failing_check is None:
+            skipped.append(vector["file"])
+        elif found != expected:
             differences += 1
             print(f"{vector['file']}: {found} {report.incomplete_because or report.detail}; the index says {expected}")
     print(f"{len(vectors)} vectors, {differences} differences")
-    print(f"{len(vectors) - len(compared)} skipped: tables and report.html are not checked")
-    return 1 if differences or not compared else 0
+    print(f"{len(skipped)} skipped: the content of tables and report.html is not checked", *skipped, sep="\n  ")
+    return 1 if differences or len(skipped) == len(vectors) else 0
 
 
 def main(arguments: list[str]) -> int:

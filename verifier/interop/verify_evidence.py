@@ -1,4 +1,4 @@
-"""Verifies .evidence.zip: the answer to a question. Written from docs/FORMATS.md sections 17, 18 and 20 alone.
+"""Verifies .evidence.zip: the answer to a question. Written from docs/FORMATS.md sections 17, 18, 20 and 23 alone.
 
     verify_evidence.py FILE --policy POLICY     prints the verdicts; exits 0 verified, 3 proven wrong, 4 undecided
     verify_evidence.py --vectors DIRECTORY      compares with every line of DIRECTORY/index.json, whatever the kind
@@ -13,6 +13,7 @@ import zipfile
 
 import blake3
 
+import attestations
 import entry_keys
 import protobuf
 import verify_tlog_proof as base
@@ -22,7 +23,7 @@ from verify_tlog_proof import BadPath, ContentTree, Entry, LogTree, Policy, Regi
 
 FORMAT = "proofline/evidence/v1"
 NAMES = re.compile(r"manifest\.json|checkpoint|registrations\.binpb|consistency-proof|pages/\d{6}\.binpb|facts/(0|[1-9]\d{0,19})\.binpb"
-                   r"|payloads\.binpb|payloads/(0|[1-9]\d{0,19})-[0-9a-f]{64}")
+                   r"|payloads\.binpb|payloads/(0|[1-9]\d{0,19})-[0-9a-f]{64}|" + attestations.NAMES.pattern)
 
 
 # Section 17.1 and 17.2
@@ -486,7 +487,7 @@ class Answer:
         return any(kind == entry_keys.RESOURCE and value.startswith("[cut: ") and value.endswith(" more]") for kind, _, value in keys)
 
 
-def verify_evidence(data, policy, held):
+def verify_evidence(data, policy, held, not_checked: list[str]):
     files, manifest, pages, note, registrations = open_file(data)
     if held and held[1] is None:
         held = (held[0], files.get("consistency-proof"))
@@ -509,10 +510,11 @@ def verify_evidence(data, policy, held):
     counts = [checkpoint.size, answer.size or 0, answer.pages, len(answer.found)]
     if [manifest[name] for name in ("tree_size", "commitment_size", "pages", "entries")] != [str(count) for count in counts]:
         raise Wrong("manifest", "it counts otherwise")
+    not_checked += attestations.not_checked(attestations.check_attestations(files, [(checkpoint, registry)], policy))
     return answer.completeness()
 
 
-def verify(data, policy, held=None, entry=None):
+def verify(data, policy, held=None, entry=None, not_checked: list[str] | None = None):
     """Returns the exit code, for refused files the check that decides, and the completeness of what is verified."""
     if not data.startswith((b"PK\x03\x04", PREFIX)):
         return base.verify(data, policy, held)
@@ -520,7 +522,7 @@ def verify(data, policy, held=None, entry=None):
         if data.startswith(PREFIX):
             verify_receipt(data, entry, policy, held)
             return 0, None, "not_claimed"
-        return 0, None, verify_evidence(data, policy, held)
+        return 0, None, verify_evidence(data, policy, held, [] if not_checked is None else not_checked)
     except Stop as stop:
         return stop.exit_code, stop.check, str(stop)
 
@@ -544,8 +546,9 @@ def main(arguments):
             directory = pathlib.Path(directory)
             return base.run_vectors(directory, verify) or min(check_completeness(directory), 1)
         case [file, "--policy", policy]:
-            exit_code, _, why = verify(pathlib.Path(file).read_bytes(), Policy(pathlib.Path(policy).read_text()))
-            print(json.dumps(why))
+            not_checked: list[str] = []
+            exit_code, _, why = verify(pathlib.Path(file).read_bytes(), Policy(pathlib.Path(policy).read_text()), not_checked=not_checked)
+            print(json.dumps(why), *not_checked, sep="\n")
             return exit_code
         case _:
             print(__doc__, file=sys.stderr)

@@ -440,6 +440,7 @@ class Registry:
         self.operators = {it["operator_id"]: [(0, it)] for it in genesis["operators"]}
         self.collectors = {}
         self.passkeys = {}
+        self.node_keys = {node["public_key"] for node in genesis["nodes"]}
         self.is_successor = genesis["predecessor"] is not None
 
     def before(self, names, name, index):
@@ -465,6 +466,8 @@ class Registry:
         elif action == "revoke_operator":
             self.operators.setdefault(content["operator_id"], []).append((entry.index, None))
             self.passkeys.setdefault(content["operator_id"], []).append((entry.index, []))
+        elif action == "register_node" and content["node"]:
+            self.node_keys.add(content["node"]["public_key"])
         elif action == "register_passkey":
             self.change_passkey(content["operator_id"], passkeys.credential_id(content), entry.index, [content])
         elif action == "revoke_passkey":
