@@ -52,7 +52,7 @@ async function walk(parent, kind, screens, on = page) {
         .allInnerTexts()) {
         assert.match(
           heading,
-          /Unverified \((127.*|index), entry \d+\)|Verified through entry \d+|Verified against|^(Your \w+|Simulation|Open a file|Nodes|Effect|Audit pack|Commands and prompts)$/,
+          /From (127.*|the index), entry \d+|Verified through entry \d+|Verified against|^(Your \w+|Simulation|Open a file|Nodes|Effect|Audit pack|Commands and prompts)$/,
         );
       }
       assert.match(
@@ -77,7 +77,7 @@ test("an empty ledger", async (parent) => {
     ["agents", "/agent", /No agents/],
     ["history", "/approvals?answered=1", /No matching decisions/],
     ["incident", "/incident?session=none", /Not stopped/],
-    ["sessions", "/sessions", /This list is unverified/],
+    ["sessions", "/sessions", /No matching sessions/],
     ["session", "/session?id=none", /No entries in this session/],
     ["entry", "/entry?index=0", /genesis/],
     ["lineage", "/lineage", /Choose where to start/],
@@ -370,9 +370,15 @@ test("an audit pack from the form verifies in the browser, and holds nothing of 
   const report = await reader.locator("#report").innerText();
   assert.match(report, /Booking of another customer/);
   assert.match(report, /SOC2-CC7\.2/);
+  assert.match(report, /Nobody outside vouches for the times/);
   assert.doesNotMatch(report, /globex|EU-AI-ACT/);
   await inspect(reader, "verify-audit");
   await reader.close();
+
+  const written = await download(page, () =>
+    page.getByRole("button", { name: "Download report" }).click(),
+  );
+  assert.match(await world.sh(`cat ${written}`), /Booking of another customer/);
 });
 
 test("the search takes a part of every kind of id, a display name, and the id behind a pseudonym", async () => {

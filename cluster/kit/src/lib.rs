@@ -17,6 +17,7 @@
 )]
 
 mod api;
+mod audit_file;
 pub mod batches;
 mod caller;
 mod collector;
@@ -39,6 +40,7 @@ mod wait;
 mod world;
 
 pub use api::channel;
+pub use audit_file::AuditFile;
 pub use caller::{Caller, http};
 pub use collector::Collector;
 pub use command_line::{REGISTRARS, expect, program, told};

@@ -393,7 +393,7 @@ mod tests {
                 &payload(personal("log"), &of, &refund("acme", "crm://customers/7")).unwrap(),
             );
             assert_eq!(
-                text.contains(rule_description(id).unwrap()),
+                text.contains(proofline_verifier::rule_description(id).unwrap()),
                 has_words,
                 "{text}"
             );

@@ -87,8 +87,7 @@ pub(crate) fn columns(title: &str, series: &[Series], bars: &[Bar]) -> String {
             let height = scaled(*value, most, COLUMN_HEIGHT);
             y = y.saturating_sub(height);
             shapes += &format!(
-                "<rect class=\"{class}\" x=\"{}\" y=\"{y}\" width=\"{width}\" \
-                 height=\"{height}\"/>",
+                "<rect class=\"{class}\" x=\"{}\" y=\"{y}\" width=\"{width}\" height=\"{height}\"/>",
                 middle - width / 2
             );
         }
@@ -119,7 +118,6 @@ fn frame(title: &str, series: &[Series], height: u64, shapes: &str) -> String {
         .map(|(name, class)| format!("<span class=\"key {class}\"></span>{name} "))
         .collect();
     format!(
-        "<svg role=\"img\" aria-label=\"{title}\" viewBox=\"0 0 {WIDTH} \
-         {height}\">{shapes}</svg><p class=\"legend\">{legend}</p>"
+        "<svg role=\"img\" aria-label=\"{title}\" viewBox=\"0 0 {WIDTH} {height}\">{shapes}</svg><p class=\"legend\">{legend}</p>"
     )
 }

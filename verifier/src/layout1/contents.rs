@@ -196,8 +196,7 @@ impl Audit {
         }
         if !self.has_own_entry {
             return Some(format!(
-                "the file has no entry of tenant {tenant}, not even a collector's registration: \
-                 check the spelling"
+                "the file has no entry of tenant {tenant}, not even a collector's registration: check the spelling"
             ));
         }
         let has_events = self.proof.other_events > 0
@@ -209,8 +208,7 @@ impl Audit {
         };
         if !has_evidence && !self.has_collector && self.topics != [Topic::Changes] {
             return Some(format!(
-                "nothing could have been found: no collector was registered for tenant {tenant} by \
-                 the end of the period"
+                "nothing could have been found: no collector was registered for tenant {tenant} by the end of the period"
             ));
         }
         if self.scope.pack || has_evidence {
@@ -229,8 +227,7 @@ impl Audit {
             .filter(|control| !control.topics.contains(&Topic::Events))
             .find(has_no_rule)?;
         Some(format!(
-            "no finding could have been made: the file shows no rule for {} that was in force in \
-             the period",
+            "no finding could have been made: the file shows no rule for {} that was in force in the period",
             blind.id
         ))
     }
@@ -269,9 +266,8 @@ impl Audit {
             sample.before_index
         };
         Some(format!(
-            "The sample is drawn from the actions before entry {end}, not from a whole period. \
-             Whoever chose that entry could influence the sample, unless it is the size of a \
-             checkpoint that the auditor held before giving the seed"
+            "The sample is drawn from the actions before entry {end}, not from a whole period. Whoever chose that entry could influence \
+             the sample, unless it is the size of a checkpoint that the auditor held before giving the seed"
         ))
     }
 

@@ -125,8 +125,8 @@ pub(super) fn lost_batches(report: &v1::LossReport) -> String {
         acknowledged_sequence,
     } = report;
     format!(
-        "claims that log {log} acknowledged batch {acknowledged_sequence} of epoch \
-         {acknowledged_epoch}; it kept batch {survived_sequence} of epoch {survived_epoch}"
+        "claims that log {log} acknowledged batch {acknowledged_sequence} of epoch {acknowledged_epoch}; \
+         it kept batch {survived_sequence} of epoch {survived_epoch}"
     )
 }
 
@@ -139,8 +139,7 @@ pub(super) fn reported_loss(report: &v1::RecordedLossReport) -> String {
         ..
     } = report;
     format!(
-        "collector {collector_id:?} reports in entry {index} that log {log} lost events which it \
-         had acknowledged"
+        "collector {collector_id:?} reports in entry {index} that log {log} lost events which it had acknowledged"
     )
 }
 

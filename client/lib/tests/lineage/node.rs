@@ -96,6 +96,13 @@ impl Audit for Node {
         }))
     }
 
+    async fn list_attestations(
+        &self,
+        _: Request<v1::ListAttestationsRequest>,
+    ) -> Answer<v1::ListAttestationsResponse> {
+        nothing()
+    }
+
     async fn get_entry(
         &self,
         request: Request<v1::GetEntryRequest>,

@@ -1,6 +1,6 @@
-//! Layout 1 of audit files is frozen. The verifier compares a file's tables and report with its own
-//! byte for byte, so one changed letter turns the packs that auditors keep into forgeries. The
-//! recorded packs reach only some texts; these tests cover all of them.
+//! The layouts of audit files are frozen. The verifier compares a file's tables, and in layout 1
+//! its report, with its own byte for byte, so one changed letter turns the packs that auditors keep
+//! into forgeries. The recorded packs reach only some texts; these tests cover all of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,21 +13,17 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{imports::ImportGraph, workspace::root};
 
-/// Each file of the layout, with the digest of its literals, or of all its bytes if it is not Rust.
+/// Each file of layout 1, with the digest of its literals, or of all its bytes if it is not Rust.
 /// Code may be restructured, and may learn of a command that no release wrote. Change a digest only
 /// for such a change, and never to reword or restyle anything.
-const DIGESTS: &str = include_str!("audit_layout.txt");
+const LAYOUT_1: &str = include_str!("audit_layout_1.txt");
 
-/// The modules of the verifier that the layout may use. They give data and dates, which the format
+/// The same for the tables of layout 2.
+const LAYOUT_2: &str = include_str!("audit_layout_2.txt");
+
+/// The modules of the verifier that layout 1 may use. They give data and dates, which the format
 /// specification fixes.
-const MODULES_WITHOUT_WORDING: [&str; 6] = [
-    "completeness",
-    "coordinate",
-    "coverage",
-    "entry",
-    "payload",
-    "rfc3339",
-];
+const MODULES_WITHOUT_WORDING: [&str; 2] = ["model", "rfc3339"];
 
 /// Returns the text of each file below a directory, by its relative path.
 fn files_below(directory: &Path) -> BTreeMap<String, String> {
@@ -87,22 +83,32 @@ fn digest(name: &str, text: &str) -> String {
     hex::encode(&Sha256::digest(frozen)[..8])
 }
 
-#[test]
-fn no_text_of_layout_1_has_changed() {
-    let files = files_below(&root().join("verifier/src/audit"));
+#[track_caller]
+fn assert_frozen(files: &BTreeMap<String, String>, digests: &str) {
     let found: BTreeSet<_> = files
         .iter()
         .map(|(name, text)| format!("{} {name}", digest(name, text)))
         .collect();
-    let pinned: BTreeSet<_> = DIGESTS.lines().map(str::to_owned).collect();
+    let pinned: BTreeSet<_> = digests.lines().map(str::to_owned).collect();
 
     let now: Vec<_> = found.difference(&pinned).collect();
     let before: Vec<_> = pinned.difference(&found).collect();
     assert!(
         found == pinned,
-        "released audit packs may no longer verify: verifier/src/audit had {before:#?}, and has \
-         {now:#?}"
+        "released audit packs may no longer verify: the layout had {before:#?}, and has {now:#?}"
     );
+}
+
+#[test]
+fn no_text_of_layout_1_has_changed() {
+    assert_frozen(&files_below(&root().join("verifier/src/layout1")), LAYOUT_1);
+}
+
+#[test]
+fn no_text_of_layout_2_has_changed() {
+    let mut files = files_below(&root().join("verifier/src/audit"));
+    files.retain(|name, _| name.starts_with("tables") || name == "sample.rs");
+    assert_frozen(&files, LAYOUT_2);
 }
 
 #[test]
@@ -139,29 +145,34 @@ fn layout_1_shares_no_text_with_the_verifier() {
             .map(|(name, text)| (name.as_str(), text.as_str())),
     );
 
-    let imported = &graph.siblings()[&Vec::new()]["audit"];
+    let imported = &graph.siblings()[&Vec::new()]["layout1"];
     assert_eq!(imported.iter().collect::<Vec<_>>(), MODULES_WITHOUT_WORDING);
 }
 
+/// A control's rules and topics decide which tables and rows its file has.
 #[test]
-fn layout_1_knows_every_exportable_control() {
-    let table = fs::read_to_string(root().join("verifier/src/audit/control/table.tsv")).unwrap();
-    for control in proofline_verifier::controls() {
-        assert!(
-            table
-                .lines()
-                .any(|line| line.split('\t').next() == Some(control.id)),
-            "{} needs a new layout",
-            control.id
-        );
-    }
+fn controls_select_what_they_did_in_layout_1() {
+    let selections = |directory: &str| -> Vec<String> {
+        let table = fs::read_to_string(root().join(directory).join("table.tsv")).unwrap();
+        let rows = table
+            .lines()
+            .map(|line| line.split('\t').collect::<Vec<_>>());
+        rows.map(|cells| [cells[0], cells[3], cells[4]].join(" "))
+            .collect()
+    };
+
+    assert_eq!(
+        selections("verifier/src/control"),
+        selections("verifier/src/layout1/control"),
+        "a new or changed control needs a new layout"
+    );
 }
 
-/// The layout escapes the characters that the standard library calls unprintable, and those include
+/// Layout 1 escapes the characters that the standard library calls unprintable, and those include
 /// the unassigned ones.
 #[test]
 fn std_unicode_version_matches_layout_1() {
-    let advice = "give verifier/src/audit/escape.rs its own table of the character classes of \
+    let advice = "give verifier/src/layout1/escape.rs its own table of the character classes of \
                   Unicode 17, as Rust 1.95 has them";
     assert_eq!(char::UNICODE_VERSION, (17, 0, 0), "{advice}");
 }

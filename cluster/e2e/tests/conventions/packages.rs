@@ -20,7 +20,12 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["proofline-proto"],
         &["proofline-verifier"],
     ),
-    ("proofline-verifier", &["proofline-proto"], &[]),
+    ("proofline-proofs", &["proofline-proto"], &[]),
+    (
+        "proofline-verifier",
+        &["proofline-proofs", "proofline-proto"],
+        &[],
+    ),
     ("proofline-verify-page", &["proofline-verifier"], &[]),
     ("proofline-daemon", &[], &[]),
     ("proofline-http", &["proofline-proto"], &[]),
@@ -241,15 +246,21 @@ const LIBRARIES: &[&str] = &[
     "proofline-witness",
 ];
 
-/// The direct dependencies of the verifier library. An auditor has to trust each of them.
-const VERIFIER_DIRECT: [&str; 10] = [
+/// The direct dependencies of the proof checks. An auditor has to trust each of them.
+const PROOFS_DIRECT: [&str; 16] = [
     "base64",
     "blake3",
+    "cms",
+    "der",
     "ed25519-dalek",
     "flate2",
     "p256",
+    "p384",
     "proofline-proto",
     "prost",
+    "rsa",
+    "rustls-pki-types",
+    "rustls-webpki",
     "serde_json",
     "sha2",
     "thiserror",
@@ -295,26 +306,29 @@ fn only_api_pinned_crates_are_published() {
         .collect();
     assert_eq!(
         published,
-        ["client", "ledger", "proto", "tools", "traces", "verifier"]
-            .map(|name| format!("proofline-{name}"))
-            .into()
+        [
+            "client", "ledger", "proofs", "proto", "tools", "traces", "verifier"
+        ]
+        .map(|name| format!("proofline-{name}"))
+        .into()
     );
 }
 
 #[test]
 fn verifier_library_stays_small() {
     let packages = packages();
-    let verifier = packages
-        .iter()
-        .find(|package| package.name == "proofline-verifier")
-        .unwrap();
-    let direct: Vec<&str> = verifier
-        .uses
-        .iter()
-        .filter(|(_, is_dev, is_optional)| !is_dev && !is_optional)
-        .map(|it| it.0.as_str())
-        .collect();
-    assert_eq!(direct, VERIFIER_DIRECT);
+    let direct = |name: &str| -> Vec<&str> {
+        let package = packages.iter().find(|package| package.name == name);
+        let uses = package.unwrap().uses.iter();
+        uses.filter(|(_, is_dev, is_optional)| !is_dev && !is_optional)
+            .map(|(name, ..)| name.as_str())
+            .collect()
+    };
+    assert_eq!(direct("proofline-proofs"), PROOFS_DIRECT);
+
+    let mut added = direct("proofline-verifier");
+    added.retain(|name| !PROOFS_DIRECT.contains(name));
+    assert_eq!(added, ["proofline-proofs"]);
 }
 
 #[test]

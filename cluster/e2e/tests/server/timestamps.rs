@@ -7,10 +7,11 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use ed25519_dalek::SigningKey;
 use proofline_cluster::TENANT;
-use proofline_kit::{Collector, Kit, expect, files, inputs::event, prelude::*, program};
-use proofline_proto::clock;
+use proofline_kit::{AuditFile, Collector, Kit, expect, files, inputs::event, prelude::*, program};
+use proofline_proto::{clock, v1};
 use proofline_verifier::{TimestampRequest, TimestampRoots, TimestampToken};
 use proofline_witness::Witness;
+use prost::Message as _;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
@@ -220,6 +221,47 @@ async fn suspect_stretches_are_named() {
             "omissions",
         ],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn early_stamp_cannot_date_later_entries() {
+    const MEMBER: &str = "attestations/000000.binpb";
+    type Forgery = fn(&mut [v1::ProvenAttestation]);
+
+    let mut stamped = Stamped::start(Kit::start()).await;
+    for _ in 0..2 {
+        stamped.work(HOUR).await;
+    }
+    stamped.times();
+    let kit = &stamped.kit;
+    let pack = AuditFile::read(Path::new(&kit.path("pack.zip")));
+
+    let forgeries: [(Forgery, &str); 2] = [
+        (
+            |list| {
+                let early = list[0].attestation.clone().unwrap().timestamp_token;
+                list[2].attestation.as_mut().unwrap().timestamp_token = early;
+            },
+            "the timestamp of the checkpoint",
+        ),
+        (|list| list[1].path[0] = vec![0; 32], "is no prefix"),
+    ];
+    for (forge, fault) in forgeries {
+        let mut list = v1::AttestationList::decode(pack.members[MEMBER].as_slice()).unwrap();
+        forge(&mut list.attestations);
+        let mut forged = pack.clone();
+        forged
+            .members
+            .insert(MEMBER.to_owned(), list.encode_to_vec());
+        forged.write(Path::new(&kit.path("forged.zip")));
+
+        let arguments = ["forged.zip", "--policy", "newest.policy"];
+        expect(
+            &kit.output(program("proofline-verify").args(arguments)),
+            3,
+            fault,
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

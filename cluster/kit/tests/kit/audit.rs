@@ -1,20 +1,19 @@
 //! Audit packs and the evidence for controls, of a quarter whose every row the test knows.
 
 mod altered;
-mod file;
 mod months;
 mod quarter;
 mod stage;
+mod statements;
 mod under_writes;
 
 use std::process::Output;
 
-use proofline_kit::{expect, prelude::*, program, told};
+use proofline_kit::{AuditFile, expect, prelude::*, program, told};
 use proofline_proto::v1::{self, Verdict, event::Body};
 use serde_json::Value;
 
 use self::{
-    file::AuditFile,
     quarter::{COLUMNS, Quarter},
     stage::Stage,
 };
@@ -78,7 +77,7 @@ fn assert_tables(pack: &AuditFile, quarter: &Quarter) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pack_holds_one_tenants_quarter_and_proves_it() {
-    let quarter = Quarter::staged(3).await;
+    let quarter = Quarter::staged(4).await;
     let (stage, period) = (&quarter.stage, quarter.stage.quarter());
     let (pack, output) = export(
         stage,
@@ -131,10 +130,16 @@ async fn pack_holds_one_tenants_quarter_and_proves_it() {
     kept(&response, "findings");
     kept(&response, "containments");
     kept(&oversight, "approvals");
+    expect(
+        &verify(stage, "EU-AI-ACT-14.zip --out-dir oversight"),
+        COMPLETE,
+        "",
+    );
+    let report = std::fs::read_to_string(stage.path("oversight/report.html")).unwrap();
     assert!(
         ["rita", "called the customer", &stage.date(4).to_string()]
             .iter()
-            .all(|text| oversight.text("report.html").contains(text))
+            .all(|text| report.contains(text))
     );
     control("EU-AI-ACT-12");
 

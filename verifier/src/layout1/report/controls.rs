@@ -62,8 +62,7 @@ fn section(
         }
         let elsewhere = (topic == Topic::Events && audit.scope.pack).then(|| {
             format!(
-                ". The pack counts them; <code>proofline evidence export --control {} --period \
-                 PERIOD --out FILE</code> gives each",
+                ". The pack counts them; <code>proofline evidence export --control {} --period PERIOD --out FILE</code> gives each",
                 control.id
             )
         });
@@ -86,8 +85,7 @@ fn section(
         safe(&sentence(control.shows)),
     );
     format!(
-        "<section class=\"control\"><h3>{id} <span \
-         class=\"note\">{source}</span></h3><p>{shows}</p><ul>{lines}</ul></section>"
+        "<section class=\"control\"><h3>{id} <span class=\"note\">{source}</span></h3><p>{shows}</p><ul>{lines}</ul></section>"
     )
 }
 

@@ -57,9 +57,8 @@ pub(super) fn summary(audit: &Audit) -> String {
     [
         tiles(audit),
         format!("<h2>Needs attention</h2>{attention}"),
-        "<p class=\"note\"><em>Proven</em> means that the evidence in this pack shows the figure, \
-         and that no entry which would change it was left out. The sections that follow are the \
-         controls, the tables, and the limits of this evidence.</p><div class=\"page\">"
+        "<p class=\"note\"><em>Proven</em> means that the evidence in this pack shows the figure, and that no entry which would change it \
+         was left out. The sections that follow are the controls, the tables, and the limits of this evidence.</p><div class=\"page\">"
             .to_owned(),
         chart(
             "Actions by agent",
@@ -89,8 +88,7 @@ pub(super) fn tiles(audit: &Audit) -> String {
                     is_proven,
                 }| {
         format!(
-            "<div><span class=\"name\">{name}</span><b>{}</b>{}<span \
-             class=\"note\">{}</span></div>",
+            "<div><span class=\"name\">{name}</span><b>{}</b>{}<span class=\"note\">{}</span></div>",
             grouped(value),
             proof_badge(is_proven),
             safe(&detail)

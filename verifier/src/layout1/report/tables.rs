@@ -76,12 +76,10 @@ pub(super) fn sections(audit: &Audit) -> String {
 fn explanation(topic: Topic) -> &'static str {
     match topic {
         Topic::Agents => {
-            "Owners and stage at the end of the period; purposes and activity during it. \
-             Unregistered agents come first."
+            "Owners and stage at the end of the period; purposes and activity during it. Unregistered agents come first."
         }
         Topic::Access => {
-            "An agent is granted the tools of the purposes that it acted under. A sign-off counts \
-             if it is for this period, or a longer one."
+            "An agent is granted the tools of the purposes that it acted under. A sign-off counts if it is for this period, or a longer one."
         }
         Topic::Approvals => {
             "Calls that waited for a person. Each decision is a command that its decider signed."
@@ -92,8 +90,7 @@ fn explanation(topic: Topic) -> &'static str {
         Topic::Findings => "Matches of the rules that were in force, the tenant's own included.",
         Topic::Containments => "Stops that began or were released in the period.",
         Topic::Incidents => {
-            "Incidents that were open in the period. The time to contain runs from the opening to \
-             the stage \u{201c}contained\u{201d}."
+            "Incidents that were open in the period. The time to contain runs from the opening to the stage \u{201c}contained\u{201d}."
         }
         Topic::Changes => "Signed commands for this tenant, and those that apply to all tenants.",
         Topic::Gaps => "What the log itself says went unrecorded, unwatched or undecided.",
@@ -195,10 +192,9 @@ fn sample(audit: &Audit) -> Option<String> {
         .map(|(row, number)| chain(row, number))
         .collect();
     Some(format!(
-        "<h2>Sample {}</h2><p class=\"note\">{} of a population of {}, chosen by the seed \
-         <code>{}</code>. The verifier recomputes the population and the choice.{unproven} A link \
-         that is not in the pack is not proven to be absent from the log.</p>{chains}<p \
-         class=\"note\">All columns: <code>{}</code>.</p>\n",
+        "<h2>Sample {}</h2><p class=\"note\">{} of a population of {}, chosen by the seed <code>{}</code>. The verifier recomputes the \
+         population and the choice.{unproven} A link that is not in the pack is not proven to be absent from the log.</p>{chains}\
+         <p class=\"note\">All columns: <code>{}</code>.</p>\n",
         proof_badge(audit.is_proven(Topic::Events)),
         count(table.size(), "action", "actions"),
         grouped(audit.proof.population),
@@ -258,7 +254,6 @@ fn chain(row: Row<'_>, number: u64) -> String {
         minute(row.get("observed")),
     );
     format!(
-        "<section class=\"chain\"><h3>{number}. {agent}{person} <span class=\"note\">{when}, \
-         session {session}</span></h3><dl>{links}</dl></section>"
+        "<section class=\"chain\"><h3>{number}. {agent}{person} <span class=\"note\">{when}, session {session}</span></h3><dl>{links}</dl></section>"
     )
 }

@@ -5,11 +5,12 @@
 
 use std::fs;
 
-use proofline_kit::{expect, in_checkout};
+use proofline_kit::{AuditFile, expect, in_checkout};
 use proofline_proto::v1;
+use proofline_verifier::AUDIT_LAYOUT;
 use serde_json::{Value, json};
 
-use super::{COMPLETE, NOT_PROVEN, file::AuditFile, quarter::Quarter, stage::Stage, verify};
+use super::{COMPLETE, NOT_PROVEN, quarter::Quarter, stage::Stage, verify};
 
 const WRONG: i32 = 3;
 
@@ -46,6 +47,9 @@ pub(super) fn are_noticed(quarter: &Quarter, pack: &AuditFile, sampled: &AuditFi
         );
         file
     };
+    let mut with_report = pack.clone();
+    let report = b"<p>Nothing went wrong.</p>".to_vec();
+    with_report.members.insert("report.html".to_owned(), report);
     let swapped = bare().with_proofs(|page| {
         if let Some(at) = page.entries.iter().position(|one| one.index == approval) {
             let (before, after) = page.entries.split_at_mut(at);
@@ -243,11 +247,11 @@ pub(super) fn are_noticed(quarter: &Quarter, pack: &AuditFile, sampled: &AuditFi
             "a table names another approver",
         ),
         (
-            "report-edited",
-            edited("report.html", "shadow-bot", "invoice-bot"),
+            "report-added",
+            with_report,
             WRONG,
             "manifest",
-            "the report hides an agent",
+            "the file has a report, which no verifier wrote",
         ),
     ];
     keep("quarter", stage, &cases);
@@ -299,7 +303,8 @@ pub(super) fn keep(ledger: &str, stage: &Stage, cases: &[Case<'_>]) {
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 
-    let directory = in_checkout("verifier/vectors/audit").join(ledger);
+    let directory =
+        in_checkout("verifier/vectors/audit").join(format!("{ledger}-layout-{AUDIT_LAYOUT}"));
     if std::env::var_os("PROOFLINE_WRITE_VECTORS").is_some() && !directory.exists() {
         fs::create_dir_all(&directory).unwrap();
         fs::copy(

@@ -6,7 +6,7 @@ mod truth;
 
 use std::collections::BTreeMap;
 
-use proofline_kit::{Console, between, expect};
+use proofline_kit::{AuditFile, Console, between, expect};
 use proofline_proto::clock::now_unix_ns;
 use proptest::prelude::*;
 use serde_json::Value;
@@ -15,7 +15,7 @@ use self::{
     play::{AGENTS, Play, TENANTS},
     truth::{DAY_NS, Fate, Month, STAGES, Truth},
 };
-use super::{file::AuditFile, stage::Stage};
+use super::stage::Stage;
 
 const MONTHS: u32 = 4;
 

@@ -14,7 +14,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use super::{COMPLETE, file::AuditFile, stage::Stage, verify};
+use super::{AuditFile, COMPLETE, stage::Stage, verify};
 
 const RULES: &str = r#"@id("no-drop") @containment("deny") @severity("low")
     forbid(principal, action, resource) when { context.tool == "drop" };"#;

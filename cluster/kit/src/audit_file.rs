@@ -13,14 +13,18 @@ with zipfile.ZipFile(sys.argv[1], 'w', zipfile.ZIP_DEFLATED) as file:
     for name in sys.argv[2:]:
         file.write(name)";
 
+/// An audit file in memory.
 #[derive(Clone)]
-pub(super) struct AuditFile {
-    pub(super) manifest: Value,
-    pub(super) members: BTreeMap<String, Vec<u8>>,
+pub struct AuditFile {
+    /// What `manifest.json` says.
+    pub manifest: Value,
+    /// The other files, by name.
+    pub members: BTreeMap<String, Vec<u8>>,
 }
 
 impl AuditFile {
-    pub(super) fn read(path: &Path) -> Self {
+    /// Unpacks a file.
+    pub fn read(path: &Path) -> Self {
         let directory = tempfile::tempdir().unwrap();
         assert!(
             Command::new("python3")
@@ -45,7 +49,7 @@ impl AuditFile {
     }
 
     /// Writes the file, with a manifest that has the hashes of its members.
-    pub(super) fn write(&self, path: &Path) {
+    pub fn write(&self, path: &Path) {
         let describe = |(name, bytes): (&String, &Vec<u8>)| json!({ "name": name, "sha256": hex::encode(Sha256::digest(bytes)), "bytes": bytes.len().to_string() });
         let mut manifest = self.manifest.clone();
         manifest["members"] = self.members.iter().map(describe).collect();
@@ -67,12 +71,13 @@ impl AuditFile {
         assert!(python.status().unwrap().success());
     }
 
-    pub(super) fn text(&self, name: &str) -> &str {
+    /// Returns a member as text.
+    pub fn text(&self, name: &str) -> &str {
         std::str::from_utf8(&self.members[name]).unwrap()
     }
 
     /// Returns some columns of a table. Their names, and the cells of a row, are joined by `|`.
-    pub(super) fn table(&self, name: &str, columns: &str) -> Vec<String> {
+    pub fn table(&self, name: &str, columns: &str) -> Vec<String> {
         let lines = self
             .text(&format!("tables/{name}.csv"))
             .strip_prefix('\u{feff}')
@@ -97,7 +102,8 @@ impl AuditFile {
             .collect()
     }
 
-    pub(super) fn pages(&self) -> Vec<v1::TenantRecordPage> {
+    /// Returns the pages of the tenant's record.
+    pub fn pages(&self) -> Vec<v1::TenantRecordPage> {
         let pages = self
             .members
             .iter()
@@ -107,10 +113,8 @@ impl AuditFile {
             .collect()
     }
 
-    pub(super) fn with_pages(
-        mut self,
-        change: impl FnOnce(&mut Vec<v1::TenantRecordPage>),
-    ) -> Self {
+    /// Changes the pages.
+    pub fn with_pages(mut self, change: impl FnOnce(&mut Vec<v1::TenantRecordPage>)) -> Self {
         let mut pages = self.pages();
         change(&mut pages);
         self.members.retain(|name, _| !name.starts_with("pages/"));
@@ -123,7 +127,8 @@ impl AuditFile {
         self
     }
 
-    pub(super) fn with_proofs(self, change: impl FnMut(&mut v1::LineagePage)) -> Self {
+    /// Changes the proof of each page.
+    pub fn with_proofs(self, change: impl FnMut(&mut v1::LineagePage)) -> Self {
         self.with_pages(|pages| {
             pages
                 .iter_mut()
@@ -132,7 +137,8 @@ impl AuditFile {
         })
     }
 
-    pub(super) fn with_scope(mut self, change: impl FnOnce(&mut v1::AuditScope)) -> Self {
+    /// Changes what the file claims to be about.
+    pub fn with_scope(mut self, change: impl FnOnce(&mut v1::AuditScope)) -> Self {
         let mut scope = v1::AuditScope::decode(self.members["scope.binpb"].as_slice()).unwrap();
         change(&mut scope);
         self.members
@@ -140,16 +146,15 @@ impl AuditFile {
         self
     }
 
-    /// Drops the tables and the report, so that only the proofs can show an alteration.
-    pub(super) fn bare(mut self) -> Self {
-        self.members
-            .retain(|name, _| !name.starts_with("tables/") && name != "report.html");
+    /// Drops the tables, so that only the proofs can show an alteration.
+    pub fn bare(mut self) -> Self {
+        self.members.retain(|name, _| !name.starts_with("tables/"));
         self.with_scope(|scope| scope.layout = 0)
     }
 
     /// Leaves an entry out, as a dishonest node would: the others are still proven to be in the
     /// log. An event must be alone in its batch.
-    pub(super) fn without(self, index: u64) -> Self {
+    pub fn without(self, index: u64) -> Self {
         let mut is_found = false;
         let file = self.with_proofs(|page| {
             let Some(place) = page.entries.iter().position(|one| one.index == index) else {
