@@ -162,4 +162,10 @@ impl NodeContext {
     pub fn has_begun(&self) -> bool {
         self.progress.borrow().tree_size > TreeSize(0)
     }
+
+    /// Returns the size of the newest published checkpoint; 0 without one.
+    pub(crate) fn published_size(&self) -> TreeSize {
+        let published = self.published.borrow();
+        published.as_ref().map_or(TreeSize(0), |latest| latest.size)
+    }
 }

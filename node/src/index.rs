@@ -212,7 +212,8 @@ impl Indexer {
     async fn work(mut self, shutdown: CancellationToken) -> Result<(), IndexerError> {
         let mut round: Option<Round> = None;
         let mut states = KnownStates::default();
-        let mut work = IndexWorker::open(&self.state, &self.keys, *self.progress.borrow())?;
+        let progress = *self.progress.borrow();
+        let mut work = IndexWorker::open(&self.state, &self.keys, progress)?;
         states.push(head(&self.state)?);
         loop {
             let seen = *self.progress.borrow_and_update();

@@ -214,10 +214,8 @@ impl CosignerHandle {
         let until = tokio::time::Instant::now() + READY_TIMEOUT;
         let reached = self.progress.wait_for(|seen| seen.tree_size >= size);
         if !matches!(tokio::time::timeout_at(until, reached).await, Ok(Ok(_))) {
-            return Err(CosignError::Behind {
-                applied: self.progress.borrow().tree_size,
-                size,
-            });
+            let applied = self.progress.borrow().tree_size;
+            return Err(CosignError::Behind { applied, size });
         }
 
         let taken = self.progress.borrow().taken;

@@ -107,12 +107,14 @@ impl NodeContext {
             .or_else(|| self.progress_history.oldest())
             .map_or(progress.tree_size, |sample| sample.size);
         let vault = self.payloads.vault();
+        let leadership = *self.leadership.borrow();
+        let clock = self.clock.borrow().now();
 
         Vitals {
             has_begun: self.has_begun(),
             is_removed: !members.is_empty() && !members.contains_key(&self.peers.node_id()),
-            leadership: *self.leadership.borrow(),
-            clock: self.clock.borrow().now(),
+            leadership,
+            clock,
             disk: self.disk.state(),
             overdue_entries: earlier(APPLY_TIMEOUT)
                 .map_or(0, |sample| sample.cluster_applied.saturating_sub(applied)),
@@ -121,11 +123,7 @@ impl NodeContext {
                 .check_ready(size_to_cosign)
                 .err()
                 .map(|error| error.to_string()),
-            published: self
-                .published
-                .borrow()
-                .as_ref()
-                .map_or(TreeSize(0), |published| published.size),
+            published: self.published_size(),
             due_size: earlier(CHECKPOINT_TIMEOUT)
                 .map_or(TreeSize(0), |sample| sample.size_to_publish),
             held_step_ns: time::held_step_ns(),

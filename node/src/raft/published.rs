@@ -129,10 +129,11 @@ pub(crate) async fn watch_published(
     let followed = follow_published(state.clone(), progress, published, shutdown).await;
     if let Err(error) = followed {
         let reason = error.to_string();
+        let own = own.borrow().clone();
         failures.report(match error {
             DivergenceError::OtherTree { .. } => Failure::Diverged {
                 reason,
-                checkpoints: kept(&state, own.borrow().as_ref()),
+                checkpoints: kept(&state, own.as_ref()),
             },
             DivergenceError::Store(_) => Failure::StorageDamaged { reason },
         });

@@ -1,5 +1,5 @@
-//! Tests of the workspace as a whole: the direction of dependencies, import cycles, and the frozen
-//! layout of audit files.
+//! Tests of the workspace as a whole: the direction of dependencies, import cycles, lock guards,
+//! and the frozen layouts of audit files.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -9,6 +9,7 @@
 
 mod audit_layout;
 mod imports;
+mod locks;
 mod modules;
 mod packages;
 mod workspace;

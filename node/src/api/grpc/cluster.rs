@@ -75,11 +75,12 @@ impl Cluster for LogRouter {
             })
         };
 
+        let last_committed = api.progress.borrow().last_committed;
         Ok(Response::new(v1::ListMembersResponse {
             voters: membership.voter_ids().filter_map(voter).collect(),
             version: membership.log_id().map_or(0, |at| at.index),
             log_servers: api.log_servers.current(),
-            time_unix_ns: unix_ns().max(api.progress.borrow().last_committed.0),
+            time_unix_ns: unix_ns().max(last_committed.0),
         }))
     }
 

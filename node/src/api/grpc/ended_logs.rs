@@ -114,8 +114,9 @@ impl NodeContext {
         };
         let outcome = outcome.ok_or_else(|| log_ended(&self.newest_origin()))?;
 
+        let applied = self.progress.borrow().applied;
         Ok(ProposeResponse {
-            log_index: self.progress.borrow().applied.unwrap_or_default().0,
+            log_index: applied.unwrap_or_default().0,
             outcome: Some(outcome),
         })
     }

@@ -556,6 +556,8 @@ impl NodeContext {
         // this very head is preferred.
         let exact = self.history.borrow().index_of(head.size);
         let round = self.neighbours.borrow().clone();
+        let checkpoint_size = self.published_size().0;
+        let commitment_size = self.confirmed.borrow().size.0;
 
         Ok(NodeStatus {
             node_id,
@@ -569,12 +571,8 @@ impl NodeContext {
             state_digest: head.state_digest.0.to_vec(),
             applied_log_index: exact.map_or(applied, |index| index.0),
             applied_log_index_exact: exact.is_some(),
-            checkpoint_size: self
-                .published
-                .borrow()
-                .as_ref()
-                .map_or(0, |published| published.size.0),
-            commitment_size: self.confirmed.borrow().size.0,
+            checkpoint_size,
+            commitment_size,
             answered_size: indexed.map_or(0, |commitment| commitment.size.0),
             clock_offset_ms: 0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
