@@ -582,7 +582,7 @@ impl PreparedAccess {
             v1::AccessKind::Attestation => v1::Attestation::decode(access.question.as_slice())
                 .is_ok_and(|attestation| {
                     attestation.encode_to_vec() == access.question
-                        && crate::apply::note_size(&attestation.checkpoint).is_some()
+                        && proofline_proto::logs::note_size(&attestation.checkpoint).is_some()
                 }),
             v1::AccessKind::Unspecified => false,
         };

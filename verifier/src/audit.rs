@@ -198,7 +198,7 @@ impl Audit {
         ids.filter_map(|id| self.containments.get(*id)?.subject())
     }
 
-    fn reach_of(&self, incident: &Incident) -> Reach {
+    fn reach_of(&self, incident: &Incident) -> Option<Reach> {
         self.reach.of(self.subjects_of(incident))
     }
 }

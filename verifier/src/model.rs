@@ -38,8 +38,8 @@ pub use self::dating::{Dating, DatingFault, LATE_NS, SuspectStretch};
 pub use self::gaps::{Gap, GapKind, Gaps, SILENCE_NS};
 pub use self::grants::{Granted, Grants};
 pub use self::incidents::{Incident, Incidents, STAGES, StageStatus, stages, uncontained_ns};
-pub use self::money::Currency;
-pub use self::quantity::{Quantities, QuantityTally, grouped};
+pub use self::money::{Currency, grouped};
+pub use self::quantity::{Quantities, QuantityTally};
 pub use self::reach::{Reach, ReachTally};
 pub use self::rules::{Rule, RuleChange, RuleHistory};
 pub use self::watch::{

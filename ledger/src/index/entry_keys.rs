@@ -47,6 +47,15 @@ impl<'a> From<&'a str> for Value<'a> {
 }
 
 impl Key {
+    /// Returns the key of a tenant's entries of one kind.
+    pub(crate) fn of_kind(tenant: &str, kind: v1::EntryKind) -> Self {
+        Self {
+            dimension: Dimension::Kind,
+            tenant: tenant.to_owned(),
+            value: kind.label().to_owned(),
+        }
+    }
+
     pub(crate) fn of(message: &v1::Key) -> Self {
         Self {
             dimension: message.dimension(),

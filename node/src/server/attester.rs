@@ -146,10 +146,10 @@ impl Source {
             Ok(()) if had_failed => {
                 tracing::info!(attester = self.name, "attestations are recorded again")
             }
-            Err(error) if !had_failed => {
+            Err(error) => {
                 tracing::error!(attester = self.name, %error, "no attestation was recorded; trying again");
             }
-            Ok(()) | Err(_) => (),
+            Ok(()) => (),
         }
         context
             .metrics

@@ -378,8 +378,8 @@ impl NotProven {
                  not include their registrations"
             }
             Self::NodeSignature => {
-                "that the node that signed the delivery was registered, or that the receiver \
-                 responded as the node reports"
+                "that the node that signed a delivery or the record of a read was registered, or \
+                 that it happened as the node reports"
             }
             Self::RegistrationsComplete => {
                 "that the file includes every later registration and revocation of a key"

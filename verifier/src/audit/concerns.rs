@@ -77,7 +77,7 @@ impl Audit {
         facts.extend(
             uncontained.map(|time| match incident.step(IncidentStage::Contained) {
                 Some(_) => format!("was marked contained after {time}"),
-                None => format!("was still not contained after {time}"),
+                None => format!("was still not marked contained after {time}"),
             }),
         );
 
@@ -246,7 +246,11 @@ impl Audit {
     }
 }
 
-fn reached(reach: Reach) -> Vec<String> {
+fn reached(reach: Option<Reach>) -> Vec<String> {
+    let Some(reach) = reach else {
+        return vec!["has an unknown reach".to_owned()];
+    };
+
     let phrase = |intro: &str, phrases: Vec<String>| {
         (!phrases.is_empty()).then(|| format!("{intro} {}", phrases.join(" and ")))
     };

@@ -7,6 +7,7 @@ use super::Audit;
 use super::tables::gap_label;
 use crate::control::Topic;
 use crate::describe::{duration, grouped};
+use crate::markup;
 use crate::model::{ApprovalFate, ApprovalState, Quantities, stages, uncontained_ns};
 
 /// One figure of an audit.
@@ -121,7 +122,7 @@ impl Audit {
             .fold(0, u64::saturating_add);
         (
             counted.max(self.proof.actions),
-            format!("among {} events", grouped(self.events())),
+            format!("among {}", markup::count(self.events(), "event", "events")),
         )
     }
 

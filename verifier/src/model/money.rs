@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use super::quantity::grouped;
-
 /// The currencies of ISO 4217 whose minor unit is not a hundredth, by their number of decimals.
 const DECIMALS: [(u32, &str); 3] = [
     (
@@ -48,6 +46,16 @@ impl Currency {
 impl fmt::Display for Currency {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.escape_ascii().fmt(out)
+    }
+}
+
+/// Formats a number with commas between thousands.
+#[must_use]
+pub fn grouped(number: u64) -> String {
+    if number < 1_000 {
+        number.to_string()
+    } else {
+        format!("{},{:03}", grouped(number / 1_000), number % 1_000)
     }
 }
 

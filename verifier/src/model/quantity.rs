@@ -6,7 +6,7 @@ use proofline_proofs::LogEntry;
 use proofline_proto::v1::{self, OutcomeStatus, event::Body};
 
 use super::call;
-use super::money::Currency;
+use super::money::{Currency, grouped};
 
 /// What one event, or many, touched and paid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -159,15 +159,5 @@ impl QuantityTally {
             .values()
             .map(most)
             .fold(Quantities::default(), Quantities::plus)
-    }
-}
-
-/// Formats a number with commas between thousands.
-#[must_use]
-pub fn grouped(number: u64) -> String {
-    if number < 1_000 {
-        number.to_string()
-    } else {
-        format!("{},{:03}", grouped(number / 1_000), number % 1_000)
     }
 }

@@ -58,9 +58,10 @@ impl ReachTally {
         }));
     }
 
-    /// Returns what some subjects reached, with the sessions below those that are sessions.
+    /// Returns what some subjects reached, with the sessions below those that are sessions. `None`
+    /// if no subject is a session, an agent or a credential.
     #[must_use]
-    pub fn of<'a>(&self, subjects: impl IntoIterator<Item = &'a v1::Target>) -> Reach {
+    pub fn of<'a>(&self, subjects: impl IntoIterator<Item = &'a v1::Target>) -> Option<Reach> {
         let mut agents = BTreeSet::new();
         let mut credentials = BTreeSet::new();
         let mut pending = Vec::new();
@@ -75,6 +76,10 @@ impl ReachTally {
                 | TargetKind::Tenant
                 | TargetKind::Unspecified => (),
             }
+        }
+
+        if pending.is_empty() && agents.is_empty() && credentials.is_empty() {
+            return None;
         }
 
         let mut sessions = BTreeSet::new();
@@ -105,10 +110,10 @@ impl ReachTally {
             };
             tally.add_report(&touch.report);
         }
-        Reach {
+        Some(Reach {
             allowed: allowed.total(),
             despite_block: despite_block.total(),
-        }
+        })
     }
 
     fn link(&mut self, parent: &str, child: &str) {

@@ -23,7 +23,7 @@ pub(crate) const POLICY: &str = "policy";
 const STRETCHES_MAX: usize = 5;
 
 const UNATTESTED: &str = "nobody outside vouches for the times: they are the operator's claim, and the whole record may have been written just before its export";
-const LIMIT: &str = "such a statement shows only that entries existed. It excludes neither omissions nor a second history";
+const LIMIT: &str = "a timestamp or cosignature shows only that entries existed. It excludes neither omissions nor a second history";
 
 /// Says when some entries existed, according to those whom the reader trusts.
 pub(super) fn of_time(entries: Vec<EventRun>, attestations: &Attestations) -> Vec<Fact> {
@@ -167,25 +167,29 @@ fn name(attester: &Attester) -> String {
 fn describe(stretch: &SuspectStretch) -> String {
     let time = |unix_ns: u64| rfc3339::of_seconds(unix_ns / SECOND_NS);
     let (first, last) = (stretch.first, stretch.last);
-    let entries = format!(
-        "entries {} to {}, dated {} to {},",
-        first.index,
-        last.index,
-        time(first.unix_ns),
-        time(last.unix_ns)
-    );
+    let entries = if first.index == last.index {
+        format!("entry {}, dated {}", first.index, time(first.unix_ns))
+    } else {
+        format!(
+            "entries {} to {}, dated {} to {}",
+            first.index,
+            last.index,
+            time(first.unix_ns),
+            time(last.unix_ns)
+        )
+    };
     let stamped = stretch.stamped_unix_ns.map_or_else(String::new, time);
     let distance = duration(stretch.distance_ns);
 
     match stretch.fault {
         DatingFault::StampedLate => format!(
-            "{entries} were stamped up to {distance} late: they may have been made up or rewritten \
-             at any time until {stamped}"
+            "stamped up to {distance} late, so possibly made up or rewritten at any time until \
+             {stamped}: {entries}"
         ),
         DatingFault::DatedAfterStamp => format!(
-            "{entries} are dated up to {distance} after their stamp: they existed by {stamped}, so \
-             their commit times are false"
+            "dated up to {distance} after the stamp of {stamped}, so the commit time is false: \
+             {entries}"
         ),
-        DatingFault::NotStamped => format!("{entries} are not yet stamped"),
+        DatingFault::NotStamped => format!("not yet stamped: {entries}"),
     }
 }

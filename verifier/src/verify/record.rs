@@ -29,6 +29,7 @@ pub(super) struct AuditFile<'a> {
 
 /// What a report says of an audit, in the terms of the file's layout.
 struct Summary {
+    concerns: Vec<String>,
     figures: Vec<String>,
     entries: u64,
     segments: Vec<LogSegment>,
@@ -141,9 +142,9 @@ impl AuditFile<'_> {
             fact("contents", audit.title()),
             fact("period", audit.period()),
         ]);
-        report
-            .facts
-            .extend(summary.figures.iter().map(|figure| fact("figure", figure)));
+        let concerns = summary.concerns.iter().map(|line| fact("went wrong", line));
+        let figures = summary.figures.iter().map(|figure| fact("figure", figure));
+        report.facts.extend(concerns.chain(figures));
         report.facts.extend(self.sample_fact(audit));
 
         let exported = rfc3339::of_nanoseconds(bundle.manifest.exported_unix_ns);
@@ -274,6 +275,7 @@ impl Summary {
     fn of(audit: &Audit) -> Self {
         let figures = audit.figures().into_iter();
         Self {
+            concerns: audit.concerns(),
             figures: figures
                 .map(|one| figure(one.name, one.value, &one.detail, one.is_proven))
                 .collect(),
@@ -287,6 +289,7 @@ impl Summary {
     fn of_layout_1(audit: &layout1::Audit) -> Self {
         let figures = audit.figures().into_iter();
         Self {
+            concerns: Vec::new(),
             figures: figures
                 .map(|one| figure(one.name, one.value, &one.detail, one.is_proven))
                 .collect(),

@@ -122,7 +122,7 @@ fn retired_policy_key_only_warns() {
     let output = run(&["retired-node.session-evidence", "--policy", POLICY]);
     assert_eq!(output.status.code(), Some(0));
     assert!(stdout(&output).contains(
-        "warning: the policy's witness n3 holds the key of node 3, which entry 3 retired"
+        "warning: the policy's cosigner n3 holds the key of node 3, which entry 3 retired"
     ));
 }
 

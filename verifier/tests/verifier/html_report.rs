@@ -10,7 +10,7 @@ use v1::event::Body as EventBody;
 
 use crate::evidence_file::{EvidenceFile, intent};
 use crate::lineage::{Lineage, question};
-use crate::world::{START_NS, TENANT, World, alice, event, gateway, policy};
+use crate::world::{START_NS, TENANT, World, alice, bob, event, gateway, policy};
 
 /// Makes the page about the answer to a question; without keys about every entry.
 fn page(world: &World, starts: &[(D, &str)]) -> String {
@@ -39,6 +39,22 @@ fn decided(verdict: v1::Verdict, rules: &[&str]) -> v1::Decision {
         findings: rules.iter().map(finding).collect(),
         ..Default::default()
     }
+}
+
+/// Activates rules, and returns the digest that their decisions carry.
+fn activate(world: &mut World, rules: &str) -> Vec<u8> {
+    let activation = v1::ActivateRules {
+        rules: rules.to_owned(),
+        ..Default::default()
+    };
+    world.command(Action::ActivateRules(activation), &[&alice(), &bob()]);
+
+    let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 rule set");
+    for text in ["", include_str!("../../src/model/rules/schema.txt"), rules] {
+        hasher.update(&(text.len() as u64).to_be_bytes());
+        hasher.update(text.as_bytes());
+    }
+    hasher.finalize().as_bytes().to_vec()
 }
 
 fn with(body: EventBody, number: u8) -> v1::Event {
@@ -107,7 +123,7 @@ fn session_page_has_answer_first_proofs_last() {
         "Monitoring gap: s-main, from 2023-11-14T22:13:20Z on.",
         "<h2>Denials",
         "export crm://customers/all",
-        "Call to an unapproved MCP server <span class=\"note\">(D03-unknown-server)</span>; mine<",
+        ">D03-unknown-server; mine<",
         "payment (12900 minor units)",
         "<h2>Timeline",
         " on behalf of ",
@@ -180,12 +196,22 @@ fn control_counts_only_its_own_entries() {
         ..Default::default()
     };
     world.command(Action::RegisterAgent(agent), &[&alice()]);
-    world.decision = Some(decided(v1::Verdict::Deny, &["D03-unknown-server"]));
+    world.decision = Some(v1::Decision {
+        rule_set_digest: activate(
+            &mut world,
+            r#"@id("mine") @asi("ASI04") forbid(principal, action, resource);"#,
+        ),
+        ..decided(v1::Verdict::Deny, &["mine", "D01-admin-at-night"])
+    });
     world.batch(&gateway(), &[event("s-main", 3)]);
     let after = page(&world, &[]);
-    assert_eq!(row(&after, "SOC2-CC8.1").as_deref(), Some("2 changes"));
+    assert_eq!(row(&after, "SOC2-CC8.1").as_deref(), Some("3 changes"));
     assert_eq!(row(&after, "ASI04").as_deref(), Some("1 finding"));
-    assert_eq!(row(&after, "ASI03"), None);
+    assert_eq!(
+        row(&after, "ASI03"),
+        None,
+        "a shipped rule of that id is not active"
+    );
 }
 
 #[test]

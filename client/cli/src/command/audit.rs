@@ -17,7 +17,10 @@ use proofline_views::{
 };
 
 use super::evidence::{audit_file::AuditFile, options::ExportOptions};
-use crate::output::{CommandOutput, table};
+use crate::{
+    exit::UsageError,
+    output::{CommandOutput, table},
+};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("when").args(["period", "from", "to"]).multiple(true).required(true), after_help = "\
@@ -96,6 +99,10 @@ pub(super) async fn run(
         force,
         purpose,
     } = arguments;
+
+    if report.as_ref() == Some(&out) {
+        return Err(UsageError("--out and --report name the same file").into());
+    }
 
     let window = period.map_or(
         Window {

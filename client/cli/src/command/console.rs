@@ -21,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     audit,
-    evidence::{export, options::ExportOptions, prove},
+    evidence::{export, options::ExportOptions, prove, verify::timestamp_roots},
     signing,
 };
 use crate::{
@@ -66,6 +66,9 @@ pub(crate) struct ConsoleArguments {
     /// in $XDG_CACHE_HOME/proofline]
     #[arg(long, env = "PROOFLINE_INDEX_DIR", value_name = "DIR")]
     index_dir: Option<PathBuf>,
+    /// Root certificates of the timestamp authorities that you trust, in PEM, for audit reports
+    #[arg(long, value_name = "FILE")]
+    timestamp_roots: Option<PathBuf>,
     /// Port, or 0 for any. The links in outlet messages lead to the default
     #[arg(long, default_value_t = proofline_proto::console::PORT)]
     port: u16,
@@ -162,7 +165,11 @@ fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<Co
         connection.tenant_keys = connection.tenant_keys.with_older_file(file);
     }
 
-    let operations = Box::new(CommandOperations);
+    // A file that cannot be read is reported now, and not at the first download.
+    timestamp_roots(arguments.timestamp_roots.as_deref())?;
+    let operations = Box::new(CommandOperations {
+        timestamp_roots: arguments.timestamp_roots,
+    });
     Ok(ConsoleOptions {
         index_directory: arguments
             .index_dir
@@ -198,7 +205,9 @@ fn default_index_directory(profile: &Path) -> Result<PathBuf> {
         .join(format!("index-{:.16}", digest.to_hex().as_str())))
 }
 
-struct CommandOperations;
+struct CommandOperations {
+    timestamp_roots: Option<PathBuf>,
+}
 
 impl Operations for CommandOperations {
     fn export_evidence(
@@ -242,6 +251,7 @@ impl Operations for CommandOperations {
                 purpose,
                 out,
                 report,
+                timestamp_roots: self.timestamp_roots.clone(),
                 ..ExportOptions::default()
             };
             let scope = audit::scope(period, &frameworks, sample)?;

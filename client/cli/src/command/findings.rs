@@ -105,6 +105,6 @@ mod tests {
             RuleDescriptions::of_set(&RuleSet::parse(own).unwrap()).of("D06-blast-radius"),
             ""
         );
-        assert_ne!(RuleDescriptions::default().of("D06-blast-radius"), "");
+        assert_eq!(RuleDescriptions::default().of("D06-blast-radius"), "");
     }
 }

@@ -392,7 +392,10 @@ fn access(report: &AccessReport) -> String {
             }
         )
     });
-    let mut text = format!("purposes: {}\n", purposes.collect::<Vec<_>>().join(", "));
+    let mut text = match purposes.collect::<Vec<_>>().join(", ").as_str() {
+        "" => "purposes: none\n".to_owned(),
+        listed => format!("purposes: {listed}\n"),
+    };
     if !report.purposes.iter().any(|purpose| purpose.declared) {
         text.push_str(
             "no declared purpose applied, so nothing is granted: `proofline agent purpose \

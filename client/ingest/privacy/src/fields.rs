@@ -146,10 +146,10 @@ fn body(body: &mut Body, visit: Visitor<'_>) {
                 texts([&mut tool.name, &mut tool.r#type], visit);
             }
             resources(&mut intent.resources, visit);
-            texts([&mut intent.declared_purpose], visit);
+            texts([&mut intent.declared_purpose, &mut intent.currency], visit);
         }
         Body::ActionOutcome(outcome) => {
-            texts([&mut outcome.error_type], visit);
+            texts([&mut outcome.error_type, &mut outcome.currency], visit);
             for data_access in &mut outcome.accesses {
                 access(data_access, visit);
             }

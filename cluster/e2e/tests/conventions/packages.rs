@@ -373,6 +373,13 @@ fn no_unit_tests_in_untested_binaries() {
     }
 }
 
+fn library_name(package: &str) -> String {
+    match package {
+        "rustls-webpki" => "webpki".to_owned(),
+        _ => package.replace('-', "_"),
+    }
+}
+
 #[test]
 fn every_dependency_is_used() {
     let (packages, sources, mut unused) = (packages(), sources(), Vec::new());
@@ -401,7 +408,7 @@ fn every_dependency_is_used() {
         let missing = package
             .uses
             .iter()
-            .filter(|(name, ..)| !words.contains(name.replace('-', "_").as_str()));
+            .filter(|(name, ..)| !words.contains(library_name(name).as_str()));
         unused.extend(missing.map(|(name, ..)| format!("{} of {}", name, package.name)));
     }
     assert!(

@@ -136,7 +136,7 @@ async fn timestamps_date_every_entry_for_who_trusts_them() {
     stamped.append().await;
     stamped.kit.end_log();
     stamped.kit.publish();
-    let on_time = "every entry existed no later than 2 hours after its commit time, according to the timestamp authority CN=Stamper";
+    let on_time = "every entry existed no later than 2 hours after its commit time, according to the timestamp authority Stamper";
     assert_says(
         &stamped.times(),
         &[on_time, "neither omissions nor a second history"],
@@ -215,9 +215,9 @@ async fn suspect_stretches_are_named() {
         &stamped.times(),
         &[
             "every stamped entry existed no later than 32 hours after",
-            "are not yet stamped",
-            "were stamped up to 1 d 7 h late: they may have been made up",
-            "after their stamp: they existed by",
+            "not yet stamped: entr",
+            "stamped up to 1 d 7 h late, so possibly made up",
+            "so the commit time is false",
             "omissions",
         ],
     );

@@ -4,11 +4,10 @@ use proofline_proto::v1::{self, EntryKind, entry_core::Body};
 use prost::Message as _;
 
 use super::list::KeyList;
-use super::tenant_record::kind_key;
 use crate::apply::note_size;
 use crate::entry::damaged;
 use crate::ids::{EntryIndex, TreeSize};
-use crate::index::entry_keys::ParsedEntry;
+use crate::index::entry_keys::{Key, ParsedEntry};
 use crate::index::entry_kinds::ALL_TENANTS;
 use crate::reads::log_proof::LogTree;
 use crate::storage::store::{Store, StoreFault};
@@ -47,7 +46,10 @@ impl RecordedAttestation {
 
 /// Opens the list of the entries that hold attestations.
 pub(super) fn list<S: Store>(store: &S) -> Result<KeyList<'_, S>, StoreFault> {
-    KeyList::open(store, kind_key(ALL_TENANTS, EntryKind::Attestation).hash())
+    KeyList::open(
+        store,
+        Key::of_kind(ALL_TENANTS, EntryKind::Attestation).hash(),
+    )
 }
 
 /// Returns a page of the attestations that were recorded at `from` or later, each with the proof

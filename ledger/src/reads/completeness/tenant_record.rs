@@ -84,7 +84,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             .actions
             .get(..unkeyed.actions.partition_point(|index| *index < sample_end))
             .unwrap_or_default();
-        let mut actions = plan.list(&kind_key(&query.tenant_id, EntryKind::Action))?;
+        let mut actions = plan.list(&Key::of_kind(&query.tenant_id, EntryKind::Action))?;
         let keyed_actions = positions(
             &mut actions,
             &plan.keyed_part(plan.period.start..sample_end),
@@ -117,7 +117,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             // drawn from.
             for end in [plan.period.end, sample_end] {
                 plan.add_count(
-                    kind_key(&query.tenant_id, EntryKind::Action),
+                    Key::of_kind(&query.tenant_id, EntryKind::Action),
                     plan.period.start..end,
                 )?;
             }
@@ -141,7 +141,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
                     .copied(),
                 Some(position) if keyed_actions.contains(&position) => {
                     plan.want(
-                        kind_key(&query.tenant_id, EntryKind::Action),
+                        Key::of_kind(&query.tenant_id, EntryKind::Action),
                         position..position + 1,
                     );
                     Some(actions.index(position)?)
@@ -361,7 +361,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
     ) -> Result<Vec<u64>, StoreFault> {
         let mut added = Vec::new();
         for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS] {
-            let key = kind_key(tenant, kind);
+            let key = Key::of_kind(tenant, kind);
             let span = self.add_count(key.clone(), window.clone())?;
             let mut list = self.list(&key)?;
             for position in span.clone() {
@@ -383,7 +383,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         &mut self,
         should_continue: &mut dyn FnMut() -> bool,
     ) -> Result<(), LineageFault> {
-        let key = kind_key(&self.query.tenant_id, EntryKind::Event);
+        let key = Key::of_kind(&self.query.tenant_id, EntryKind::Event);
         let mut events = self.list(&key)?;
         let span = self.add_count(key, self.period.clone())?;
         for edge in [span.clone().next(), span.clone().next_back()]
@@ -472,7 +472,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         );
 
         // The entry that records this read shows how far the commitment reaches in time.
-        let mut reads = self.list(&kind_key(&self.query.tenant_id, EntryKind::Read))?;
+        let mut reads = self.list(&Key::of_kind(&self.query.tenant_id, EntryKind::Read))?;
         if after.is_none_or(|after| after > self.keyed.end)
             && let Some(newest) = reads.count().checked_sub(1)
         {
@@ -511,14 +511,6 @@ fn window_of(kind: EntryKind, period: &Range<u64>) -> Range<u64> {
         EntryKind::Change | EntryKind::Incident => 0..period.end,
         EntryKind::Review => period.start..u64::MAX,
         _ => period.clone(),
-    }
-}
-
-pub(super) fn kind_key(tenant: &str, kind: EntryKind) -> Key {
-    Key {
-        dimension: Dimension::Kind,
-        tenant: tenant.to_owned(),
-        value: kind.label().to_owned(),
     }
 }
 

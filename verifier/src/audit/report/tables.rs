@@ -118,7 +118,7 @@ fn explanation(topic: Topic) -> &'static str {
         }
         Topic::Containments => "Stops that were in force at any time in the period.",
         Topic::Incidents => {
-            "Incidents that were open in the period. Containing and preserving are due a day after the opening; scoping, classifying and revoking after three."
+            "Incidents that were open in the period. Containing and preserving are due a day after the opening; scoping, classifying and revoking after three. Only an incident with a contained session, agent or credential has a known reach."
         }
         Topic::Changes => "Signed commands for this tenant, and those that apply to all tenants.",
         Topic::Gaps => {

@@ -69,11 +69,13 @@ pub(super) fn containments(audit: &Audit) -> Table {
                 nonzero(known.summary.released_by_index)
             }),
             ("records_reached", &|(_, reach)| {
-                reach.allowed.records.to_string()
+                optional(reach.map(|reach| reach.allowed.records))
             }),
-            ("amount_paid", &|(_, reach)| paid(reach)),
+            ("amount_paid", &|(_, reach)| {
+                optional(reach.as_ref().map(paid))
+            }),
             ("records_despite_block", &|(_, reach)| {
-                reach.despite_block.records.to_string()
+                optional(reach.map(|reach| reach.despite_block.records))
             }),
         ],
     )
@@ -172,11 +174,13 @@ pub(super) fn incidents(audit: &Audit) -> Table {
             }),
             ("deadlines_missed", &|(incident, _)| missed(incident)),
             ("records_reached", &|(_, reach)| {
-                reach.allowed.records.to_string()
+                optional(reach.map(|reach| reach.allowed.records))
             }),
-            ("amount_paid", &|(_, reach)| paid(reach)),
+            ("amount_paid", &|(_, reach)| {
+                optional(reach.as_ref().map(paid))
+            }),
             ("records_despite_block", &|(_, reach)| {
-                reach.despite_block.records.to_string()
+                optional(reach.map(|reach| reach.despite_block.records))
             }),
         ],
     )

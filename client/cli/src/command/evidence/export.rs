@@ -21,6 +21,7 @@ use super::{
     controls,
     options::ExportOptions,
     prove::{HeldComparison, check_free, compared},
+    verify::timestamp_roots,
 };
 use crate::{
     arguments::{KeyArguments, ScopeArguments},
@@ -47,7 +48,7 @@ pub(crate) struct EvidenceArguments {
     /// Export every entry from --from to --to
     #[arg(long, conflicts_with = "control")]
     pub(crate) window: bool,
-    /// Export one tenant's evidence for a control, with its tables and a report;
+    /// Export one tenant's evidence for a control, with its tables;
     /// `proofline evidence controls` lists them
     #[arg(long, value_name = "ID")]
     pub(crate) control: Option<String>,
@@ -71,6 +72,9 @@ pub(crate) struct EvidenceArguments {
     /// Checkpoint that the reader has: the file then also proves that the log has only grown since
     #[arg(long, value_name = "CHECKPOINT")]
     pub(crate) consistent_with: Option<PathBuf>,
+    /// Root certificates of the timestamp authorities that you trust, in PEM
+    #[arg(long, value_name = "FILE")]
+    pub(crate) timestamp_roots: Option<PathBuf>,
 }
 
 pub(crate) async fn run(
@@ -88,6 +92,7 @@ pub(crate) async fn run(
         force,
         empty_is_fine,
         consistent_with,
+        timestamp_roots,
     } = arguments;
     if let Some(window) = period.map(Window::from) {
         reach.from = window.from;
@@ -100,7 +105,8 @@ pub(crate) async fn run(
         force,
         empty_is_fine,
         consistent_with,
-        ..ExportOptions::default()
+        report: None,
+        timestamp_roots,
     };
 
     let control = control.as_deref().map(find).transpose()?;
@@ -143,6 +149,7 @@ pub(crate) async fn export(
     question.starts.extend(cut_keys);
 
     let held = arguments.held_checkpoint()?;
+    let roots = timestamp_roots(arguments.timestamp_roots.as_deref())?;
     let asked = query::in_words(&question, control.as_ref());
     let order = EvidenceRequest {
         consistent_with: held.as_ref().map(|(_, size)| *size),
@@ -173,7 +180,10 @@ pub(crate) async fn export(
     let name = order.out.display().to_string();
     let report = verify_evidence(
         &bytes,
-        &connection.policy_for(&checkpoint).await?,
+        &connection
+            .policy_for(&checkpoint)
+            .await?
+            .with_timestamp_roots(roots),
         held.as_ref(),
         &mut |_| (),
     );

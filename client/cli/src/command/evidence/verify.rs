@@ -99,7 +99,7 @@ pub(crate) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Pol
 
 /// Reads the roots of the timestamp authorities that the reader trusts. Without a file, it trusts
 /// none.
-pub(super) fn timestamp_roots(path: Option<&Path>) -> Result<TimestampRoots> {
+pub(crate) fn timestamp_roots(path: Option<&Path>) -> Result<TimestampRoots> {
     let Some(path) = path else {
         return Ok(TimestampRoots::default());
     };

@@ -94,3 +94,17 @@ async fn older_log_does_not_prove_that_no_blocked_call_ran() {
         told(&output)
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn incident_without_containment_has_no_known_reach() {
+    let stage = denied_refund(4, "").await;
+    stage.sign(
+        "rita",
+        "incident open INC-1 --tenant acme --title Refunds --severity high",
+    );
+    let (pack, output) = export(&stage, "audit --from 0", "pack.zip", COMPLETE);
+
+    let columns = "incident|records_reached|records_despite_block";
+    assert_eq!(pack.table("incidents", columns), ["INC-1||"]);
+    expect(&output, COMPLETE, "has an unknown reach");
+}
