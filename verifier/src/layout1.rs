@@ -30,5 +30,7 @@ mod table;
 
 pub(crate) use self::builder::AuditBuilder;
 pub(crate) use self::contents::Audit;
+pub(crate) use self::describe::change;
 pub(crate) use self::report::STYLE;
+pub(crate) use self::responses::duration;
 pub(crate) use self::scope::AUDIT_LAYOUT;

@@ -108,8 +108,13 @@ pub trait Api: Fixture {
 
     /// Signs a new command with the keys of these operators.
     fn signed(&self, operators: &[&str], action: Action) -> v1::SignedCommand {
+        self.signed_for(ORIGIN, operators, action)
+    }
+
+    /// Like [`Self::signed`], for a later log.
+    fn signed_for(&self, origin: &str, operators: &[&str], action: Action) -> v1::SignedCommand {
         let mut command = v1::SignedCommand {
-            origin: ORIGIN.to_owned(),
+            origin: origin.to_owned(),
             nonce: random_id(),
             expires_unix_ns: clock::now_unix_ns() + COMMAND_TTL_NS,
             command: v1::Command {

@@ -59,3 +59,14 @@ pub fn files(under: &Path) -> Vec<PathBuf> {
         .chain(directories.iter().flat_map(|directory| files(directory)))
         .collect()
 }
+
+/// Returns the library that shifts the wall clock of a process which preloads it.
+#[must_use]
+pub fn libfaketime() -> String {
+    let directories = fs::read_dir("/usr/lib").unwrap();
+    let library = directories
+        .map(|entry| entry.unwrap().path().join("faketime/libfaketimeMT.so.1"))
+        .find(|path| path.exists())
+        .expect("libfaketime is installed by make setup");
+    library.display().to_string()
+}

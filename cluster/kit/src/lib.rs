@@ -45,7 +45,7 @@ pub use caller::{Caller, http};
 pub use collector::Collector;
 pub use command_line::{REGISTRARS, expect, program, told};
 pub use console::{Console, between};
-pub use fixture::{files, in_checkout};
+pub use fixture::{files, in_checkout, libfaketime};
 pub use kit::Kit;
 pub use log::{entries, events, model_names, outcomes};
 pub use publisher::PublishGuard;

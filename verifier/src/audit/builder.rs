@@ -84,7 +84,9 @@ impl AuditBuilder {
 
         // A review is signed off after its period. Nothing else counts from then.
         if kinds == [EntryKind::Review] {
-            audit.agents.add_sign_off(entry, &audit.query);
+            audit
+                .agents
+                .add_sign_off(entry, &audit.query, audit.proof.context.start.unix_ns);
         }
         if placement == Placement::After {
             return false;

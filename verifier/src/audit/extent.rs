@@ -62,12 +62,14 @@ impl Audit {
         let has_history = self.proof.unproven_before.is_empty();
         let has_activity = has_history && self.other_events() == 0;
 
+        let has_times = context.has_start_time && context.has_end_time;
+
         let has_its_entries = match topic {
             Topic::Agents => has_activity,
             Topic::Access => has_activity && self.proof.unproven_after.is_empty(),
-            Topic::Gaps => has_activity && Gaps::shows_silences(context),
-            Topic::Incidents => has_history,
-            Topic::Approvals => context.has_earlier_approvals,
+            Topic::Gaps => has_activity && has_times && Gaps::shows_silences(context),
+            Topic::Incidents => has_history && context.has_end_time,
+            Topic::Approvals => has_times && context.has_earlier_approvals,
             Topic::Containments => context.has_earlier_containments,
             Topic::Refusals | Topic::Findings | Topic::Changes | Topic::Events => true,
         };
@@ -80,7 +82,10 @@ impl Audit {
             .agents
             .iter()
             .flat_map(|(_, agent)| agent.access.tools.values());
-        tools.map(|uses| uses.unjudged).fold(0, u64::saturating_add)
+        let absent = self.calls.ran.iter().filter(|ran| ran.call.is_none());
+        tools
+            .map(|uses| uses.unjudged)
+            .fold(absent.count() as u64, u64::saturating_add)
     }
 
     /// Returns the events of the period that no activity with a name counts.
@@ -108,12 +113,16 @@ impl Audit {
                 "The file may lack approval requests from the two days before the period",
             ),
             (
-                lacks(Topic::Containments, context.has_earlier_containments),
+                [Topic::Containments, Topic::Agents].into_iter().any(|topic| lacks(topic, context.has_earlier_containments)),
                 "The file may lack containments that began before the period and were in force in it",
             ),
             (
                 lacks(Topic::Gaps, Gaps::shows_silences(context)),
                 "The file has too few events to show every day on which nothing was recorded",
+            ),
+            (
+                !(context.has_start_time && context.has_end_time),
+                "The file does not show the time of an entry that bounds the period, so silences, delays and expiries may be longer or more. Give the bounds as times",
             ),
         ]
         .into_iter()

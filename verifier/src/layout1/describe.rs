@@ -72,7 +72,7 @@ pub(super) fn event(entry: &LogEntry) -> String {
 }
 
 /// Names a command in the table of changes; `None` for a command that is no change.
-pub(super) fn change(action: &Action) -> Option<&'static str> {
+pub(crate) fn change(action: &Action) -> Option<&'static str> {
     Some(match action {
         Action::RegisterOperator(_) => "operator registered",
         Action::RevokeOperator(_) => "operator revoked",

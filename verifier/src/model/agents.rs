@@ -35,8 +35,7 @@ pub struct Agent {
     pub access: AgentAccess,
     /// The last sign-off that is for the period, or for a longer one.
     pub last_sign_off: Option<SignOff>,
-    /// The entry of its last call.
-    last_call_index: Option<u64>,
+    last_call: Option<Moment>,
 }
 
 impl Agent {
@@ -46,11 +45,15 @@ impl Agent {
         self.calls.values().copied().fold(0, u64::saturating_add)
     }
 
-    /// Returns the sign-off that covers all of its calls. None covers a call after it.
+    /// Returns the sign-off that covers all of its calls. None covers a call after it, or after the
+    /// period that it names.
     #[must_use]
     pub fn sign_off(&self) -> Option<&SignOff> {
-        let last = self.last_sign_off.as_ref();
-        last.filter(|sign_off| Some(sign_off.signed.index) > self.last_call_index)
+        self.last_sign_off.as_ref().filter(|sign_off| {
+            self.last_call.is_none_or(|call| {
+                call.index < sign_off.signed.index && call.unix_ns <= sign_off.review.to_unix_ns
+            })
+        })
     }
 
     /// Returns whether it needs an access review for the period.
@@ -83,14 +86,18 @@ impl Agents {
         }
     }
 
-    /// Adds a sign-off, if the period that it names holds that of the query.
-    pub fn add_sign_off(&mut self, entry: &LogEntry, query: &v1::TenantQuery) {
+    /// Adds a sign-off, if the period that it names holds that of the query, which begins at
+    /// `start_ns` unless it names a time.
+    pub fn add_sign_off(&mut self, entry: &LogEntry, query: &v1::TenantQuery, start_ns: u64) {
         let signed = v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body);
         let (Some(Action::SignOffReview(review)), Some(signed)) = (action_of(entry), signed) else {
             return;
         };
 
-        let begins_in_time = query.from_unix_ns == 0 || review.from_unix_ns <= query.from_unix_ns;
+        let begins_in_time = match query.from_unix_ns {
+            0 => review.from_unix_ns <= start_ns,
+            from_unix_ns => review.from_unix_ns <= from_unix_ns,
+        };
         let lasts = review.to_unix_ns >= query.to_unix_ns.max(query.from_unix_ns.saturating_add(1));
         if begins_in_time && lasts {
             let agent = self.agent(&review.agent_id);
@@ -110,7 +117,7 @@ impl Agents {
         if is_call {
             let calls = agent.calls.entry(activity.class).or_default();
             *calls = calls.saturating_add(events.events);
-            agent.last_call_index = agent.last_call_index.max(Some(events.last.index));
+            agent.last_call = agent.last_call.max(Some(events.last));
             agent.access.add_calls(activity, events, grants);
         }
     }

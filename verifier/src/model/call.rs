@@ -81,11 +81,17 @@ pub fn class(entry: &LogEntry) -> Option<ActivityClass> {
     })
 }
 
-/// Returns whether an outcome shows that its call ran: it succeeded, or its program gave an exit
-/// code.
+/// Returns whether an outcome shows that its call ran: it succeeded, its program gave an exit code,
+/// or it touched records or money.
 #[must_use]
 pub fn has_run(outcome: &v1::ActionOutcome) -> bool {
-    outcome.status() == v1::OutcomeStatus::Succeeded || outcome.error_type.starts_with("exit_code_")
+    let has_effects = outcome.records > 0
+        || outcome.amount_minor > 0
+        || outcome.accesses.iter().any(|access| access.records > 0);
+
+    outcome.status() == v1::OutcomeStatus::Succeeded
+        || outcome.error_type.starts_with("exit_code_")
+        || (has_effects && outcome.status() != v1::OutcomeStatus::Denied)
 }
 
 /// Returns the findings of an entry, built-in ones included.

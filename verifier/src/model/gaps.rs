@@ -179,7 +179,8 @@ impl Gaps {
                 "majority lost"
             };
             self.gaps.push(Gap {
-                count: Some(lost.loss.lost().count() as u64),
+                count: Some(lost.loss.lost().count() as u64)
+                    .filter(|known| *known > 0 || !lost.loss.from_backup),
                 detail: cause.to_owned(),
                 ..Gap::new(
                     GapKind::Lost,

@@ -13,17 +13,6 @@ use crate::{
 
 const REGISTRARS: &str = "--signer ALICE --signer BOB";
 
-fn faketime_library() -> String {
-    let mut libraries = fs::read_dir("/usr/lib")
-        .unwrap()
-        .map(|entry| entry.unwrap().path().join("faketime/libfaketimeMT.so.1"));
-    libraries
-        .find(|path| path.is_file())
-        .expect("libfaketime is installed by make setup")
-        .display()
-        .to_string()
-}
-
 for_each_release!(async old_verifier_refuses_a_time_repair, since 0.3);
 async fn old_verifier_refuses_a_time_repair(version: Version) {
     let release = release_with_a_key(version);
@@ -38,7 +27,7 @@ async fn old_verifier_refuses_a_time_repair(version: Version) {
     mixed.append_in(0, &old, "right");
 
     mixed.cluster.stop_all().await.unwrap();
-    let library = faketime_library();
+    let library = proofline_kit::libfaketime();
     let year_ahead = [
         ("LD_PRELOAD", library.as_str()),
         ("FAKETIME", "+365d"),

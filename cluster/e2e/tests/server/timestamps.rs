@@ -95,13 +95,9 @@ fn configure(kit: &mut Kit, table: &str) {
 fn facts(kit: &Kit, line: &str, name: &str) -> Vec<String> {
     let mut verify = program("proofline-verify");
     if !line.contains("--policy") {
-        kit.text(&[
-            "cluster",
-            "trust-policy",
-            "--force",
-            "--out",
-            &kit.path("newest.policy"),
-        ]);
+        let path = kit.path("newest.policy");
+        drop(fs::remove_file(&path));
+        kit.text(&["cluster", "trust-policy", "--out", &path]);
         verify.args(["--policy", "newest.policy"]);
     }
     let output = kit.output(verify.args(line.split(' ')).args(["--output", "json"]));

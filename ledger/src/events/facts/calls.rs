@@ -36,9 +36,15 @@ const REPORTERS_MAX: usize = 8;
 const DEDUP_WINDOW_NS: u64 = 60 * SECOND_NS;
 
 /// Returns whether an outcome shows that its call ran. A command that exited with an error code
-/// did.
+/// did, and so did a call that failed after it had touched records or money.
 pub(crate) fn has_run(outcome: &v1::ActionOutcome) -> bool {
-    outcome.status() == v1::OutcomeStatus::Succeeded || outcome.error_type.starts_with(EXIT_CODE)
+    let has_effects = outcome.records > 0
+        || outcome.amount_minor > 0
+        || outcome.accesses.iter().any(|access| access.records > 0);
+
+    outcome.status() == v1::OutcomeStatus::Succeeded
+        || outcome.error_type.starts_with(EXIT_CODE)
+        || (has_effects && outcome.status() != v1::OutcomeStatus::Denied)
 }
 
 /// A row of [`sets::Set::SessionCalls`]: the calls of one id, or of one content.

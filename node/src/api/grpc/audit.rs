@@ -18,9 +18,10 @@ use proofline_proto::{
         ListAttestationsResponse, ListSessionRequest, ListSessionResponse, ListSessionsRequest,
         ListSessionsResponse, ProveOwnEntryRequest, ProveOwnEntryResponse, ReadEntriesRequest,
         ReadTenantRecordRequest, SessionMember, SessionProof, TraceLineageRequest,
-        WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
+        WatchCheckpointsRequest, audit_server::Audit, command::Action, entry_core::Body,
     },
 };
+use proofline_verifier::{LogEntry, action_of};
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
@@ -115,13 +116,18 @@ impl Audit for OpenLog {
         let entry = self.read(move |view| view.entry(index)).await?;
         let tenant = tenant(&entry);
 
-        // Auditors of any tenant get the genesis with the registrations, too: every proof begins
-        // with it.
-        let is_genesis_read = index.0 == logs::first(self.log)
-            && self
-                .check_role(&caller, Rpc::GetRegistrations, TenantScope::AnyTenant)
-                .is_ok();
-        if !is_genesis_read {
+        // Auditors of any tenant get the genesis with the registrations, and the rules with their
+        // record, too: their evidence needs both.
+        let may_read_as = |rpc| {
+            self.check_role(&caller, rpc, TenantScope::AnyTenant)
+                .is_ok()
+        };
+        let is_shared = if index.0 == logs::first(self.log) {
+            may_read_as(Rpc::GetRegistrations)
+        } else {
+            has_rules(&entry) && may_read_as(Rpc::ReadTenantRecord)
+        };
+        if !is_shared {
             self.check_role(
                 &caller,
                 Rpc::GetEntry,
@@ -608,4 +614,13 @@ route_to_log! {
     get_session_proof(GetSessionProofRequest) -> GetSessionProofResponse;
     get_facts(GetFactsRequest) -> GetFactsResponse;
     get_registrations(GetRegistrationsRequest) -> GetRegistrationsResponse;
+}
+
+/// Returns whether an entry activates rules, or holds a part of their text.
+fn has_rules(entry: &[u8]) -> bool {
+    let action = LogEntry::parse(entry).ok().as_ref().and_then(action_of);
+    matches!(
+        action,
+        Some(Action::ActivateRules(_) | Action::StageRules(_))
+    )
 }

@@ -151,6 +151,7 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
                 "agent",
                 "tools_used",
                 "used_not_granted",
+                "used_grant_unknown",
                 "granted_not_used",
                 "decision",
                 "signed_by",

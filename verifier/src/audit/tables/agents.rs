@@ -128,6 +128,7 @@ pub(super) fn reviews(audit: &Audit) -> Table {
                 signed(row, |last| last.signed.index.to_string())
             }),
             ("outdated_sign_off_entry", &|row| outdated(row.agent)),
+            ("used_grant_unknown", &|row| tools(row, UNJUDGED)),
         ],
     )
 }
@@ -197,12 +198,13 @@ fn access_of<'a>(audit: &'a Audit, row: &AgentRow<'a>) -> Vec<AccessRow<'a>> {
 }
 
 const NOT_GRANTED: &str = "used, not granted";
+const UNJUDGED: &str = "used, grant unknown";
 const NOT_USED: &str = "granted, not used";
 
 fn finding(row: &AccessRow<'_>) -> &'static str {
     match row.uses.finding() {
         AccessFinding::NotGranted => NOT_GRANTED,
-        AccessFinding::Unjudged => "used, grant unknown",
+        AccessFinding::Unjudged => UNJUDGED,
         AccessFinding::Granted => "used and granted",
         AccessFinding::NotUsed if row.granting.is_empty() => "only blocked",
         AccessFinding::NotUsed => NOT_USED,

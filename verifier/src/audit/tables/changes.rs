@@ -1,10 +1,11 @@
 //! The table of changes: every signed command of the period that is not a response to an agent's
 //! action.
 
-use proofline_proofs::{LogEntry, Moment, command_in_words, signed_command};
+use proofline_proofs::{LogEntry, Moment, signed_command};
 use proofline_proto::v1::{command::Action, entry_core::Body};
 
 use super::{Table, joined, time};
+use crate::layout1;
 use crate::model::{ChangeHistory, FieldChange, RuleChange};
 
 /// The fields that say why a command was given.
@@ -75,7 +76,7 @@ impl ChangeRows {
                 Body::ErasureDeferred(deferred) => {
                     format!("erasure blocked by hold {}", deferred.hold_id)
                 }
-                _ => command_in_words(action).to_owned(),
+                _ => layout1::change(action).unwrap_or(action.name()).to_owned(),
             },
             details,
             is_for_all_tenants: tenant == Some("*"),

@@ -5,6 +5,7 @@ use proofline_proto::v1::{self, IncidentStage};
 use super::calls::amount;
 use super::{Table, joined, nonzero, optional, signers, target, time, words};
 use crate::audit::Audit;
+use crate::layout1;
 use crate::model::{self, Containment, Incident, Reach, SECOND_NS, StageStatus};
 
 pub(super) fn containments(audit: &Audit) -> Table {
@@ -110,7 +111,7 @@ pub(super) fn incidents(audit: &Audit) -> Table {
         to_contain_s(incident),
         incident.step(IncidentStage::Contained),
     ) {
-        (Some(seconds), _) => format_seconds(seconds),
+        (Some(seconds), _) => layout1::duration(seconds),
         (None, Some(_)) => "unknown".to_owned(),
         (None, None) => "not marked contained".to_owned(),
     };
@@ -237,8 +238,4 @@ fn signed_by(incident: &Incident, step: Option<&v1::IncidentStep>) -> String {
 fn paid(reach: &Reach) -> String {
     let all = reach.allowed.plus(reach.despite_block);
     amount(all.amount_minor, all.currency)
-}
-
-fn format_seconds(seconds: u64) -> String {
-    crate::describe::duration(seconds.saturating_mul(SECOND_NS))
 }

@@ -109,12 +109,13 @@ impl Authority {
     }
 
     fn openssl(&self, ahead_s: u64, arguments: &str) {
-        let output = Command::new("faketime")
-            .args(["-f", &format!("+{ahead_s}"), "openssl"])
+        let output = Command::new("openssl")
+            .env("LD_PRELOAD", proofline_kit::libfaketime())
+            .env("FAKETIME", format!("+{ahead_s}"))
             .args(arguments.split(' '))
             .current_dir(self.directory.path())
             .output()
-            .expect("`make setup` installs faketime");
+            .unwrap();
         assert!(
             output.status.success(),
             "openssl {arguments}: {}",

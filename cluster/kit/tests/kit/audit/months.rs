@@ -165,8 +165,8 @@ fn fate_of(request: &Value) -> Fate {
     match request["verdict"].as_str() {
         _ if has("withdrawn_index") => Fate::Withdrawn,
         _ if has("used_by_index") => Fate::Used,
-        Some("VERDICT_ALLOW") => Fate::Unused,
-        Some("VERDICT_DENY") => Fate::Refused,
+        Some("allow") => Fate::Unused,
+        Some("deny") => Fate::Refused,
         _ if age_ns > DAY_NS => Fate::Expired,
         _ => Fate::Waiting,
     }

@@ -77,6 +77,13 @@ impl Quarter {
             prompts,
             last_entries,
         };
+        // Agents work on four days, with a silence before each and after the last. Version 2 keeps
+        // no list that shows them.
+        if apply_version >= 3 {
+            let silences = vec!["nothing recorded|all agents||".to_owned(); 5];
+            quarter.tables.insert("gaps", silences);
+        }
+
         quarter.before().await;
         quarter.is_within = true;
         quarter.first_month().await;

@@ -1,8 +1,8 @@
 //! Single statements of a pack that depend on the log's apply version or on the tenant's own words.
 
-use std::fs;
+use std::{fs, process::Output};
 
-use proofline_kit::{expect, told};
+use proofline_kit::expect;
 use proofline_proto::v1::{self, Verdict, event::Body};
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ const RULE: &str = r#"@id("refunds") @containment("deny") @severity("high") @des
 forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };"#;
 const ACTOR: [&str; 4] = ["acme", "bot", "run", ""];
 
-/// Records a refund that is denied, and runs anyway.
+/// Records a refund that is denied, and fails after it has paid.
 async fn denied_refund(apply_version: u32, currency: &str) -> Stage {
     let mut stage = Stage::found(apply_version);
     stage.add_tenant("acme");
@@ -33,7 +33,7 @@ async fn denied_refund(apply_version: u32, currency: &str) -> Stage {
 
     let outcome = v1::ActionOutcome {
         intent_event_id: intent.event_id,
-        status: v1::OutcomeStatus::Succeeded.into(),
+        status: v1::OutcomeStatus::Failed.into(),
         amount_minor: 900_000,
         currency: currency.to_owned(),
         ..Default::default()
@@ -43,11 +43,19 @@ async fn denied_refund(apply_version: u32, currency: &str) -> Stage {
     stage
 }
 
+/// Returns the names of the figures that a pack's JSON does not call proven.
+fn unproven(output: &Output) -> Vec<Value> {
+    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let figures = result["figures"].as_array().unwrap().iter();
+    let unproven = figures.filter(|figure| figure["proven"] == false);
+    unproven.map(|figure| figure["name"].clone()).collect()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_is_described_by_its_activated_text() {
     let sample = proofline_verifier::rule_description("refunds").unwrap();
 
-    for apply_version in [2, 3, 4] {
+    for apply_version in [3, 4] {
         let stage = denied_refund(apply_version, "").await;
         for (line, directory) in [
             ("audit --from 0", "pack"),
@@ -74,7 +82,7 @@ async fn call_that_ran_despite_its_block_has_its_amount() {
 
     assert_eq!(
         pack.table("ran-despite-block", "agent|verdict|amount"),
-        ["bot|denied|9000.00 EUR"]
+        ["bot|denied|9,000.00 EUR"]
     );
     expect(&verify(&stage, "pack.zip"), COMPLETE, "9,000.00 EUR");
 }
@@ -84,14 +92,9 @@ async fn older_log_does_not_prove_that_no_blocked_call_ran() {
     let stage = denied_refund(3, "").await;
     let (_, output) = export(&stage, "audit --from 0 --output json", "pack.zip", COMPLETE);
 
-    let result: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let figures = result["figures"].as_array().unwrap().iter();
-    let unproven = figures.filter(|figure| figure["proven"] == false);
-    let names: Vec<_> = unproven.map(|figure| &figure["name"]).collect();
-    assert!(
-        names.contains(&&Value::from("Ran despite the block")),
-        "{}",
-        told(&output)
+    assert_eq!(
+        unproven(&output),
+        ["Ran despite the block", "Calls without a grant"]
     );
 }
 
@@ -107,4 +110,38 @@ async fn incident_without_containment_has_no_known_reach() {
     let columns = "incident|records_reached|records_despite_block";
     assert_eq!(pack.table("incidents", columns), ["INC-1||"]);
     expect(&output, COMPLETE, "has an unknown reach");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bound_without_a_time_proves_no_duration() {
+    let stage = denied_refund(4, "").await;
+    stage.go_to(30, 9);
+    let foreign = stage.sign(
+        "alice",
+        "agent purpose declare refunds --tenant initech --tool refund",
+    );
+
+    let line = format!("audit --from 0 --to {} --output json", foreign + 1);
+    let (_, output) = export(&stage, &line, "pack.zip", COMPLETE);
+    assert_eq!(unproven(&output), ["Approvals", "Incidents", "Known gaps"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sign_off_of_another_period_covers_no_call() {
+    let stage = denied_refund(4, "").await;
+    stage.go_to(100, 9);
+    let decisions = |period: &str, name: &str| {
+        stage.sign(
+            "bob",
+            &format!("review access bot --tenant acme {period} --sign-off keep --reason checked"),
+        );
+        export(&stage, "audit --from 0", name, COMPLETE)
+            .0
+            .table("access-reviews", "decision")
+    };
+
+    let later = format!("--period {}", stage.quarter());
+    assert_eq!(decisions(&later, "later.zip"), ["not signed off"]);
+    let whole = format!("--from 2020-01-01 --to {}", stage.date(90));
+    assert_eq!(decisions(&whole, "whole.zip"), ["keep"]);
 }

@@ -23,6 +23,11 @@ pub struct RecordContext {
     pub start: Moment,
     /// The index after the period, and the time up to which the file covers it.
     pub end: Moment,
+    /// Whether the time of `start` is exact. An index bound has one only if the file has the entry
+    /// at that bound.
+    pub has_start_time: bool,
+    /// The same for `end`.
+    pub has_end_time: bool,
     /// The tenant's events, in log order.
     pub events: Vec<EventRun>,
     /// The events of each activity, in log order.
@@ -44,9 +49,18 @@ impl RecordVerifier<'_> {
     ) -> Result<RecordContext, RecordError> {
         let (start, end) = self.bounds(proof, period);
         let is_log = |stretch: &Unproven| matches!(stretch, Unproven::Log(_));
+        let has_entry = |index| {
+            let mut entries = self.logs.iter().flat_map(|log| &log.entries);
+            entries.any(|entry| entry.index == index)
+        };
+        let starts_by_index = self.query.from_index != 0 && period.start == self.query.from_index;
+        let ends_by_index = proof.reaches_end && self.ends_by_index(period);
+
         let mut context = RecordContext {
             start,
             end,
+            has_start_time: !starts_by_index || has_entry(period.start),
+            has_end_time: !ends_by_index || has_entry(period.end - 1),
             has_earlier_containments: !proof.unproven_before.iter().any(is_log),
             has_blocked_calls_that_ran: proof.unproven.is_empty(),
             ..RecordContext::default()
@@ -109,10 +123,9 @@ impl RecordVerifier<'_> {
             unix_ns: query.from_unix_ns.max(first_ns),
         };
 
-        let ends_by_index = query.to_index != 0 && period.end == query.to_index;
         let end_ns = if !proof.reaches_end {
             proof.covered_unix_ns
-        } else if ends_by_index {
+        } else if self.ends_by_index(period) {
             let last = entries().rfind(|entry| entry.index < period.end);
             last.map_or(0, |entry| entry.unix_ns)
         } else {
@@ -123,6 +136,10 @@ impl RecordVerifier<'_> {
             unix_ns: end_ns,
         };
         (start, end)
+    }
+
+    fn ends_by_index(&self, period: &Range<u64>) -> bool {
+        self.query.to_index != 0 && period.end == self.query.to_index
     }
 
     /// Returns whether the file has every entry of a kind in a window of one log. A list proves

@@ -52,6 +52,8 @@ struct Blocked {
 pub(super) struct Play {
     pub(super) stage: Stage,
     pub(super) truths: BTreeMap<&'static str, Truth>,
+    /// That of the newest log.
+    origin: String,
     random: blake3::OutputReader,
     /// By tenant and purpose: the tools, and the expiry.
     grants: BTreeMap<[&'static str; 2], (Vec<&'static str>, u64)>,
@@ -86,6 +88,7 @@ impl Play {
         Self {
             stage,
             truths: TENANTS.map(|tenant| (tenant, Truth::default())).into(),
+            origin: proofline_cluster::ORIGIN.to_owned(),
             random: blake3::Hasher::new()
                 .update(&seed.to_be_bytes())
                 .finalize_xof(),
@@ -191,7 +194,9 @@ impl Play {
     }
 
     async fn command(&self, operators: &[&str], action: Action) {
-        self.stage.kit.command(operators, action).await.unwrap();
+        let kit = &self.stage.kit;
+        let command = kit.signed_for(&self.origin, operators, action);
+        kit.client("admin").submit(command).await.unwrap();
     }
 
     /// Records a call that must get a verdict, and returns its entry and its event's id.
@@ -484,7 +489,7 @@ impl Play {
         let review = v1::SignOffReview {
             tenant_id: tenant.to_owned(),
             agent_id: agent.to_owned(),
-            from_unix_ns: first.start_ns,
+            from_unix_ns: first.start_ns - DAY_NS,
             to_unix_ns: first.start_ns + 365 * DAY_NS,
             decision: v1::ReviewDecision::Keep.into(),
             reason: "looks fine".to_owned(),
@@ -498,7 +503,7 @@ impl Play {
             return;
         }
 
-        self.stage.kit.end_log();
+        self.origin = self.stage.kit.end_log();
         for truth in self.truths.values_mut() {
             truth.changes_ns.push(now_unix_ns());
             truth.log_began_ns = now_unix_ns();
