@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use proofline_proto::v1::{self, EntryKind};
+use proofline_proto::v1::{self, EntryKind, command::Action};
 use proofline_verifier::{
-    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize,
+    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize, action_of,
     model::{Containments, Incidents},
     sample_positions, verify_audit,
 };
@@ -31,6 +31,8 @@ use crate::{
 const FACTS_MAX: usize = 10_000;
 /// The most subjects that a node accepts in `reach_of`.
 const REACH_SUBJECTS_MAX: usize = 64;
+/// The same for `inherited_purposes`.
+const INHERITED_PURPOSES_MAX: usize = 1_024;
 
 /// The parameters of an audit file.
 #[derive(Clone, Debug)]
@@ -69,6 +71,8 @@ struct Draft<'a> {
     pages: u64,
     /// The subjects whose reach the file shows.
     reach_of: Vec<v1::Target>,
+    /// The purposes with an expiry with which each log began.
+    inherited_purposes: BTreeMap<u32, Vec<v1::DeclarePurpose>>,
 }
 
 impl Client {
@@ -92,6 +96,7 @@ impl Client {
             logs: BTreeMap::new(),
             pages: 0,
             reach_of: Vec::new(),
+            inherited_purposes: BTreeMap::new(),
         };
 
         draft.scope.loss_reports = self
@@ -115,7 +120,7 @@ impl Client {
             }
         }
 
-        draft.reach_of = self.contained_subjects(&draft, newest).await?;
+        self.survey(&mut draft, newest).await?;
         let mut offsets = self.draw_sample(&mut draft, newest).await?;
         let mut log = 0;
         // The newest log may end while it is read.
@@ -128,6 +133,10 @@ impl Client {
                         sample_offsets,
                         context: true,
                         reach_of: draft.reach_of.clone(),
+                        inherited_purposes: draft
+                            .inherited_purposes
+                            .remove(&log)
+                            .unwrap_or_default(),
                         ..draft.read_request(log)
                     },
                 )
@@ -196,24 +205,33 @@ impl Client {
         })
     }
 
-    /// Finds out who was contained. A session may have begun in an earlier log than its
-    /// containment, so this comes before any record is read. Nothing here needs a proof.
-    async fn contained_subjects(
-        &self,
-        draft: &Draft<'_>,
-        newest: u32,
-    ) -> Result<Vec<v1::Target>, EvidenceExportError> {
-        let query = draft.scope.query.as_ref();
-        let Some(query) =
-            query.filter(|query| query.kinds().any(|kind| kind == EntryKind::Containment))
-        else {
-            return Ok(Vec::new());
-        };
+    /// Finds out what one log needs to know of the others: who was contained, as a session may have
+    /// begun in an earlier log than its containment, and when the purposes of earlier logs expire.
+    /// Nothing here needs a proof.
+    async fn survey(&self, draft: &mut Draft<'_>, newest: u32) -> Result<(), EvidenceExportError> {
+        let query = draft.scope.query.clone().unwrap_or_default();
+        let has_containments = query.kinds().any(|kind| kind == EntryKind::Containment);
+        if !(has_containments || (query.activity && newest > 0)) {
+            return Ok(());
+        }
 
+        let mut expiries = BTreeMap::<String, u64>::new();
         let mut containments = Containments::default();
         let mut incidents = Incidents::default();
         let mut start = u64::MAX;
         for log in 0..=newest {
+            let expiring = expiries
+                .iter()
+                .filter(|(_, expiry)| **expiry > query.from_unix_ns);
+            let inherited = expiring.map(|(id, expiry)| v1::DeclarePurpose {
+                purpose_id: id.clone(),
+                expires_unix_ns: *expiry,
+                ..Default::default()
+            });
+            draft
+                .inherited_purposes
+                .insert(log, inherited.take(INHERITED_PURPOSES_MAX).collect());
+
             let mut request = v1::ReadTenantRecordRequest {
                 context: true,
                 ..draft.read_request(log)
@@ -229,15 +247,20 @@ impl Client {
                 {
                     start = start.min(entry.index.0);
                 }
+                if let Some(Action::DeclarePurpose(purpose)) = action_of(entry) {
+                    expiries.insert(purpose.purpose_id, purpose.expires_unix_ns);
+                }
                 containments.add(entry);
                 incidents.add(entry);
             };
             self.scan_record(log, request, add).await?;
         }
 
-        let mut subjects = containments.subjects_since(start, &incidents);
-        subjects.truncate(REACH_SUBJECTS_MAX);
-        Ok(subjects)
+        if has_containments {
+            draft.reach_of = containments.subjects_since(start, &incidents);
+            draft.reach_of.truncate(REACH_SUBJECTS_MAX);
+        }
+        Ok(())
     }
 
     /// Fixes where the population ends, and returns the offsets that the seed chooses in each log.

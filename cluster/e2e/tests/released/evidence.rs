@@ -53,11 +53,17 @@ fn verify(version: Version, program: &Path, file: &str, policy: &str) -> Said {
 for_each_release!(released_evidence_gets_the_same_verdict);
 fn released_evidence_gets_the_same_verdict(version: Version) {
     for (file, policy, is_verified) in files(version) {
-        let old = verify(version, &version.program("proofline-verify"), file, policy);
+        let mut old = verify(version, &version.program("proofline-verify"), file, policy);
         assert_eq!(
             old.code == Some(0),
             *is_verified,
             "{file}, {policy}: {old:?}"
+        );
+
+        // The releases called the ledger's own nodes witnesses.
+        old.out = old.out.replace(
+            "witnesses of the policy cosigned",
+            "cosigners of the policy signed",
         );
 
         // Scripts go by the name of what is not proven. Its sentence is for people.

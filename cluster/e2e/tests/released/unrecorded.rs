@@ -300,19 +300,20 @@ async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
         .lists(&["run-42", "before-upgrade", "after-upgrade"])
         .await;
 
-    // An auditor may keep the old verifier. The pack has both signatures of the passkey, and
-    // actions after the sample's end.
+    // An auditor may keep the old verifier, which checks all but the tables of a newer layout. The
+    // pack has both signatures of the passkey, and actions after the sample's end.
     stored.answer(
         "audit --from 0 --sample 1000 --seed tulip --payloads --consistent-with held --out \
          pack.zip",
     );
-    for verifier in [&old, &new].map(|binaries| binaries.path("proofline-verify")) {
-        let mut command = Command::new(verifier);
+    for (binaries, exit_code) in [(&old, 4), (&new, 0)] {
+        let mut command = Command::new(binaries.path("proofline-verify"));
         command
             .args(["pack.zip", "--consistent-with", "held", "--policy"])
             .arg(version.file("policy.txt"));
-        let report = succeed(command.current_dir(stored.release.path(""))).out;
-        assert!(report.contains("Incidents: 3 "), "{report}");
+        let said = crate::say(command.current_dir(stored.release.path("")));
+        let is_verified = said.out.contains(": VERIFIED") && said.out.contains("Incidents: 3 ");
+        assert!(is_verified && said.code == Some(exit_code), "{said:?}");
     }
     stored.answer("replay");
     drop(relay);

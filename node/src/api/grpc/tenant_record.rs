@@ -29,6 +29,7 @@ use crate::api::access::{Caller, Rpc, TenantScope};
 
 const PAGE_ENTRIES: usize = 500;
 const REACH_SUBJECTS_MAX: usize = 64;
+const INHERITED_PURPOSES_MAX: usize = 1_024;
 
 pub(super) type TenantRecordStream =
     Pin<Box<dyn Stream<Item = Result<TenantRecordPage, Status>> + Send>>;
@@ -54,6 +55,11 @@ impl OpenLog {
         }
         if request.reach_of.len() > REACH_SUBJECTS_MAX {
             let message = format!("`reach_of` has at most {REACH_SUBJECTS_MAX} targets");
+            return Err(malformed(Reason::MalformedQuestion, message));
+        }
+        if request.inherited_purposes.len() > INHERITED_PURPOSES_MAX {
+            let message =
+                format!("`inherited_purposes` has at most {INHERITED_PURPOSES_MAX} purposes");
             return Err(malformed(Reason::MalformedQuestion, message));
         }
         check_purpose(&request.purpose)?;

@@ -67,7 +67,7 @@ fn compare_pack(stage: &Stage, tenant: &str, truth: &Truth, month: &Month) {
     let figures = output["figures"].as_array().unwrap();
     assert!(
         figures.iter().all(|figure| figure["proven"] == true),
-        "{output:#}"
+        "{figures:#?}"
     );
 
     let found: BTreeMap<_, _> = figures

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use proofline_proto::feature::Feature;
-use proofline_proto::v1::{self, Dimension, EntryKind, command::Action, entry_core::Body};
+use proofline_proto::v1::{
+    self, DeclarePurpose, Dimension, EntryKind, command::Action, entry_core::Body,
+};
 use prost::Message as _;
 
 use super::{Plan, chain, check_cancelled, positions};
@@ -19,7 +21,6 @@ use crate::reads::completeness::attestations::{self, RecordedAttestation};
 use crate::reads::completeness::commitment::newest_commitment;
 use crate::reads::completeness::lineage::LineageFault;
 use crate::reads::completeness::reach::{committed, first_at};
-use crate::reads::listing;
 use crate::storage::store::{Store, StoreFault};
 
 /// A longer time without an event is a gap in an audit.
@@ -38,11 +39,12 @@ impl<S: Store> Plan<'_, '_, S> {
     pub(super) fn add_context(
         &mut self,
         size: TreeSize,
+        inherited: &[DeclarePurpose],
         should_continue: &mut dyn FnMut() -> bool,
     ) -> Result<(), LineageFault> {
         let query = self.query;
         let asks = |kind| query.kinds.contains(&i32::from(kind));
-        let changes = self.read_changes(size)?;
+        let changes = self.read_changes(size, inherited)?;
 
         if asks(EntryKind::Containment) || query.activity {
             self.add_entries_of(EntryKind::Containment, 0..self.period.end)?;
@@ -63,7 +65,11 @@ impl<S: Store> Plan<'_, '_, S> {
         Ok(())
     }
 
-    fn read_changes(&self, size: TreeSize) -> Result<Changes, StoreFault> {
+    fn read_changes(
+        &self,
+        size: TreeSize,
+        inherited: &[DeclarePurpose],
+    ) -> Result<Changes, StoreFault> {
         let start = size.start().0;
         let mut indexes = vec![start];
         for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS] {
@@ -73,7 +79,7 @@ impl<S: Store> Plan<'_, '_, S> {
         }
 
         // A purpose that an earlier log declared may expire in this one.
-        let mut purposes = listing::purposes(self.store, &self.query.tenant_id, "", usize::MAX)?;
+        let mut purposes = inherited.to_vec();
         let mut changes = Changes {
             grant_edges: BTreeSet::new(),
             outcomes_judged_from: u64::MAX,
