@@ -237,7 +237,13 @@ impl Client {
                 ..draft.read_request(log)
             };
             if let Some(query) = &mut request.query {
-                query.kinds = vec![EntryKind::Containment.into(), EntryKind::Incident.into()];
+                query.kinds = [
+                    EntryKind::Containment,
+                    EntryKind::Incident,
+                    EntryKind::Change,
+                ]
+                .map(i32::from)
+                .into();
                 query.activity = false;
             }
 
