@@ -120,7 +120,7 @@ impl Client {
             }
         }
 
-        self.survey(&mut draft, newest).await?;
+        self.read_ahead(&mut draft, newest).await?;
         let mut offsets = self.draw_sample(&mut draft, newest).await?;
         let mut log = 0;
         // The newest log may end while it is read.
@@ -208,7 +208,11 @@ impl Client {
     /// Finds out what one log needs to know of the others: who was contained, as a session may have
     /// begun in an earlier log than its containment, and when the purposes of earlier logs expire.
     /// Nothing here needs a proof.
-    async fn survey(&self, draft: &mut Draft<'_>, newest: u32) -> Result<(), EvidenceExportError> {
+    async fn read_ahead(
+        &self,
+        draft: &mut Draft<'_>,
+        newest: u32,
+    ) -> Result<(), EvidenceExportError> {
         let query = draft.scope.query.clone().unwrap_or_default();
         let has_containments = query.kinds().any(|kind| kind == EntryKind::Containment);
         if !(has_containments || (query.activity && newest > 0)) {
