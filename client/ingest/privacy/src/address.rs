@@ -13,9 +13,13 @@ const LOGIN_COMMANDS: &str = "mosh rsync scp sftp ssh ssh-copy-id";
 /// Accounts that name no person, in `account@host:path`.
 const SYSTEM_ACCOUNTS: &str = "admin deploy ec2-user hg root ubuntu";
 /// File extensions that are not top-level domains.
-const EXTENSIONS: &str = "avif bak conf css csv diff docx eml gif gz html ics jpeg jpg js json \
-                          jsonl jsx key lock log mbox mjs patch pdf pem png service socket svg \
-                          tar tgz timer toml ts tsx txt vcf webp xlsx xml yaml yml";
+const EXTENSIONS: &str = "arrow avif avro bak bin ckpt conf css csv diff docx eml gguf gif gz html \
+                          ics ipynb jar jpeg jpg js json jsonl jsx key lock log mbox mjs npy npz \
+                          onnx parquet patch pdf pem pkl png pptx pth safetensors service socket \
+                          sql sqlite svg tar tflite tgz timer toml ts tsv tsx txt vcf wasm wav \
+                          webp whl xlsx xml xz yaml yml zst";
+/// Letters that stand before the opening quote of a string in Python or SQL.
+const STRING_PREFIXES: &str = "b br e f fr n r rb rf u";
 /// The folder that Google Drive creates for an account.
 const DRIVE_PREFIX: &str = "GoogleDrive-";
 
@@ -70,6 +74,25 @@ fn around(text: &str, consumed: usize, at: usize, host_start: usize) -> Option<R
 }
 
 fn local_part(head: &str) -> Option<&str> {
+    let last = unquoted_part(head)?;
+
+    // An apostrophe between letters belongs to a name, as in `o'brien`. Any other is a quote.
+    let rest = before(head, head.len() - last.len());
+    let first = ["'", "’", "%27"].iter().find_map(|apostrophe| {
+        let rest = rest.strip_suffix(apostrophe)?;
+        let first = unquoted_part(rest)?;
+        let start = rest.len() - first.len();
+        let is_name = first.ends_with(char::is_alphabetic)
+            && last.starts_with(char::is_alphabetic)
+            && !is_listed(STRING_PREFIXES, first)
+            && !before(rest, start).ends_with('-');
+        is_name.then_some(start)
+    });
+    Some(first.map_or(last, |start| after(head, start)))
+}
+
+/// Returns the end of a local part, back to the nearest apostrophe.
+fn unquoted_part(head: &str) -> Option<&str> {
     let mut local = trailing(head, |character| {
         character.is_alphanumeric() || "._%+-".contains(character)
     });

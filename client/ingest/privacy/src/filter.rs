@@ -229,6 +229,7 @@ fn replace_addresses(text: &str, pseudonym: impl Fn(&str) -> String) -> Cow<'_, 
         let address = text
             .get(range.clone())?
             .replace("%40", "@")
+            .replace("%27", "'")
             .replace("%2B", "+")
             .replace("%2b", "+");
         Some((range, pseudonym(&address)))
