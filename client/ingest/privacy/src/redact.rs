@@ -1,11 +1,14 @@
 //! Finds secrets, and replaces each with a mark.
 //!
-//! [`rules`] say where a secret may be, [`value`] decides whether what is there looks like one, and
-//! [`guard`] keeps visible whatever an approver has to see.
+//! [`rules`] say where a secret may be, [`names`] what a name says about its value, and [`value`]
+//! whether what is there looks like a secret. [`guard`] keeps visible whatever an approver has to
+//! see.
 
 mod guard;
 mod json;
+mod names;
 mod patterns;
+mod repeats;
 mod rules;
 mod value;
 mod words;
@@ -19,12 +22,16 @@ use std::{
 pub use self::patterns::PatternError;
 use self::{
     guard::Guard,
+    repeats::Repeats,
     rules::{RuleSet, Secret},
 };
 use crate::text::replace;
 
 /// The start of the mark that replaces a secret: `[REDACTED:kind]`.
 pub const REDACTION_MARK: &str = "[REDACTED:";
+
+/// What to mask in a text, and the kind of each secret.
+type Masks<'r> = Vec<(Range<usize>, &'r str)>;
 
 static BUILT_IN: LazyLock<RuleSet> = LazyLock::new(RuleSet::built_in);
 
@@ -58,7 +65,8 @@ impl Redactor {
     }
 
     /// Returns a redactor for text that nobody approves, such as prompts and results. It also masks
-    /// secrets that look like commands.
+    /// secrets that look like commands or like the name of a target, and every further copy of a
+    /// secret that it found.
     #[must_use]
     pub fn strict(&self) -> Self {
         Self {
@@ -70,7 +78,13 @@ impl Redactor {
     /// Replaces the secrets in a text.
     #[must_use]
     pub fn redact<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        self.redact_with(text, |kind, _| mark(kind))
+        let guard = Guard::new([text]);
+        let mut masks = self.masks(text, self.find(text), &guard);
+
+        if let Some(repeats) = self.repeats(masked(text, &masks)) {
+            masks.extend(self.masks(text, repeats.find(text), &guard));
+        }
+        with_marks(text, masks)
     }
 
     /// Replaces the secrets in all strings of a JSON value, and the values of members with names
@@ -79,6 +93,8 @@ impl Redactor {
         json::redact(self, value);
     }
 
+    /// Replaces the secrets in a field of an event. Further copies stay, because rules match the
+    /// rest of the field.
     pub(crate) fn redact_with<'t>(
         &self,
         text: &'t str,
@@ -115,14 +131,25 @@ impl Redactor {
         secrets
     }
 
+    /// Returns a search for further copies of secrets. Arguments get none: an agent could hide any
+    /// target from the approver by also passing it as a password.
+    fn repeats<'t, 'r>(
+        &self,
+        secrets: impl Iterator<Item = (&'t str, &'r str)>,
+    ) -> Option<Repeats<'r>> {
+        match self.mode {
+            Mode::Strict => Repeats::of(secrets),
+            Mode::KeepCommands => None,
+        }
+    }
+
     /// Returns what to mask, in ascending order and without overlaps. Of two rules that match at
     /// one position, the earlier names the kind.
-    fn masks<'r>(
-        &self,
-        text: &str,
-        secrets: Vec<Secret<'r>>,
-        guard: &Guard<'_>,
-    ) -> Vec<(Range<usize>, &'r str)> {
+    fn masks<'r>(&self, text: &str, secrets: Vec<Secret<'r>>, guard: &Guard<'_>) -> Masks<'r> {
+        if secrets.is_empty() {
+            return Vec::new();
+        }
+
         let marks: Vec<Range<usize>> = existing_marks(text).collect();
         let mut masks = Vec::new();
         for secret in secrets {
@@ -144,7 +171,21 @@ impl Redactor {
     }
 }
 
-fn merge(mut masks: Vec<(Range<usize>, &str)>) -> Vec<(Range<usize>, &str)> {
+/// Returns the secrets under the masks, and their kinds.
+fn masked<'t, 'r>(text: &'t str, masks: &Masks<'r>) -> impl Iterator<Item = (&'t str, &'r str)> {
+    masks
+        .iter()
+        .filter_map(|(range, kind)| Some((text.get(range.clone())?, *kind)))
+}
+
+fn with_marks<'t>(text: &'t str, masks: Masks<'_>) -> Cow<'t, str> {
+    let marks = merge(masks)
+        .into_iter()
+        .map(|(range, kind)| (range, mark(kind)));
+    replace(text, marks)
+}
+
+fn merge(mut masks: Masks<'_>) -> Masks<'_> {
     masks.sort_by_key(|(range, _)| range.start);
     masks.dedup_by(|(next, _), (kept, _)| {
         let overlaps = next.start < kept.end;

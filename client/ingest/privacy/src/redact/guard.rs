@@ -8,8 +8,9 @@ use std::{cell::OnceCell, collections::HashSet, ops::Range, sync::LazyLock};
 use regex::bytes::Regex;
 
 use super::{
+    names,
     rules::{Evidence, Secret},
-    value, words,
+    words,
 };
 use crate::text::{after, before, is_listed, leading, trailing, window};
 
@@ -67,6 +68,10 @@ impl<'t> Guard<'t> {
 
     /// Returns the parts of a secret that may be masked.
     pub(super) fn maskable(&self, text: &str, secret: &Secret<'_>) -> Vec<Range<usize>> {
+        if secret.evidence == Evidence::Ambiguous {
+            return Vec::new();
+        }
+
         let head = window(text, secret.range.start, COMMAND_BYTES_MAX);
         let value = text.get(secret.range.clone()).unwrap_or_default();
         if self.may_be_used(head, assigned_variable(head), value) {
@@ -293,7 +298,7 @@ fn is_secret_position(head: &str) -> bool {
     let is_in_uri = head.ends_with(':')
         && trailing(head, |character| !character.is_whitespace()).contains("://");
     let is_named = is_listed("bearer basic -p", word)
-        || value::kind_of_name(word.trim_start_matches('-')).is_some();
+        || names::kind_of_ending(word.trim_start_matches('-')).is_some();
 
     // `SECRET=$TOKEN` only moves the value, and `TOKEN= $TOKEN` runs it.
     let is_assignment = head.trim_end().ends_with('=')

@@ -1,13 +1,24 @@
 //! Redacts JSON values. Only strings and numbers change, so the structure stays.
 
-use std::ops::Range;
+use std::{borrow::Cow, collections::HashMap};
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::{Guard, Mode, REDACTION_MARK, Redactor, mark, value};
-use crate::text::replace;
+use super::{
+    Guard, Masks, Mode, REDACTION_MARK, Redactor, masked,
+    names::{self, SecretName},
+    value, with_marks,
+};
+use crate::text::is_listed;
 
-type Masks<'r> = Vec<(Range<usize>, &'r str)>;
+/// Members that name the `value` beside them.
+const PAIR_NAMES: &str = "key name parameterkey";
+/// Members that describe the form field that gets the `text` or the `value` beside them.
+const FIELD_LABELS: &str = "element field label locator placeholder selector";
+/// Members that say whose secret it is, or where it goes. A `secret` beside one is the real thing.
+const OWNERS: &str = "account_name accountname app_id appid client_id clientid email endpoint \
+                      host id key login name url urls user username";
+const COOKIE_NAMES: &str = "cookie cookies set-cookie";
 
 pub(super) fn redact(redactor: &Redactor, value: &mut Value) {
     let mut texts = Vec::new();
@@ -15,94 +26,230 @@ pub(super) fn redact(redactor: &Redactor, value: &mut Value) {
     let mut walk = Walk {
         redactor,
         guard: Guard::new(texts),
-        leaves: 0,
-        replacements: Vec::new(),
+        leaves: Vec::new(),
     };
-    walk.value(value, None, Vec::new());
+    walk.value(value, Context::default(), Vec::new());
+    walk.mask_confirmations();
+    walk.mask_repeats();
 
-    let mut replacements = walk.replacements;
-    replacements.reverse();
+    let mut replacements: Vec<(usize, String)> = walk
+        .leaves
+        .into_iter()
+        .enumerate()
+        .filter(|(_, leaf)| !leaf.masks.is_empty())
+        .map(|(ordinal, leaf)| (ordinal, with_marks(&leaf.text, leaf.masks).into_owned()))
+        .rev()
+        .collect();
     apply(value, &mut 0, &mut replacements);
 }
 
-/// Computes the replacements while the guard borrows the whole value.
+/// Computes the masks while the guard borrows the whole value.
 struct Walk<'r, 'v> {
     redactor: &'r Redactor,
     guard: Guard<'v>,
-    /// The number of strings and numbers so far.
-    leaves: usize,
-    /// The ordinal of a leaf, and its new text.
-    replacements: Vec<(usize, String)>,
+    /// The strings and numbers so far.
+    leaves: Vec<Leaf<'r, 'v>>,
 }
 
-impl<'r> Walk<'r, '_> {
-    /// `masks` are those that the neighbors of a string imply.
-    fn value(&mut self, value: &Value, name: Option<&str>, masks: Masks<'r>) {
+struct Leaf<'r, 'v> {
+    name: &'v str,
+    text: Cow<'v, str>,
+    masks: Masks<'r>,
+}
+
+/// What a value's name and neighbors say about it.
+#[derive(Clone, Copy, Default)]
+struct Context<'v> {
+    /// Empty for an item of an array.
+    name: &'v str,
+    secret_name: Option<SecretName>,
+    /// The value may be the name of a secret instead of the secret.
+    may_be_target: bool,
+    cookies: Option<Cookies>,
+}
+
+#[derive(Clone, Copy)]
+enum Cookies {
+    /// `a=1; b=2`, or an array or an object of cookies.
+    List,
+    /// The value of one cookie.
+    Value,
+}
+
+impl<'r, 'v> Walk<'r, 'v> {
+    /// `masks` are those that the other words of a command line imply.
+    fn value(&mut self, value: &'v Value, context: Context<'v>, masks: Masks<'r>) {
         match value {
-            Value::String(text) => self.leaf(text, name, masks),
-            Value::Number(number) if name.and_then(value::kind_of_name) == Some("password") => {
-                self.leaf(&number.to_string(), name, masks)
+            Value::String(text) => self.leaf(Cow::Borrowed(text), context, masks),
+            Value::Number(number) => {
+                let is_password = context
+                    .secret_name
+                    .is_some_and(|name| name.kind == "password");
+                // Any other number only takes up its ordinal.
+                let text = if is_password {
+                    number.to_string()
+                } else {
+                    String::new()
+                };
+                self.leaf(Cow::Owned(text), context, masks);
             }
-            Value::Number(_) => self.leaves += 1,
             Value::Array(items) => {
+                let context = Context {
+                    cookies: context.cookies,
+                    ..Context::default()
+                };
                 let mut masks = self.command_line(items).into_iter();
-                items
-                    .iter()
-                    .for_each(|item| self.value(item, None, masks.next().unwrap_or_default()));
-            }
-            Value::Object(members) => {
-                // `{"name": "DB_PASSWORD", "value": "…"}`
-                let label = ["name", "key", "Name", "Key"]
-                    .iter()
-                    .find_map(|label| members.get(*label)?.as_str());
-                for (name, member) in members {
-                    let is_labelled = name.eq_ignore_ascii_case("value");
-                    let name = match label {
-                        Some(label) if is_labelled => label,
-                        _ => name.as_str(),
-                    };
-                    self.value(member, Some(name), Vec::new());
+                for item in items {
+                    self.value(item, context, masks.next().unwrap_or_default());
                 }
             }
+            Value::Object(members) => self.object(members, context),
             Value::Null | Value::Bool(_) => (),
         }
     }
 
-    fn leaf(&mut self, text: &str, name: Option<&str>, mut masks: Masks<'r>) {
-        let secrets = self.redactor.find(text);
-        masks.extend(self.redactor.masks(text, secrets, &self.guard));
+    fn object(&mut self, members: &'v Map<String, Value>, outer: Context<'v>) {
+        let listed = |list: &'static str| {
+            members
+                .iter()
+                .filter(move |(name, _)| is_listed(list, name))
+                .filter_map(|(_, member)| member.as_str())
+        };
+        // Of `name` and `key`, the one that says most counts.
+        let pair_name =
+            listed(PAIR_NAMES).max_by_key(|name| SecretName::of(name).map(|name| name.strength));
+        let pair = pair_name.and_then(|name| SecretName::of(name).or(SecretName::of_label(name)));
+        let field = listed(FIELD_LABELS).find_map(SecretName::of_label);
+        let has_owner = members.keys().any(|name| is_listed(OWNERS, name));
 
-        if let Some(name) = name
-            && let Some(kind) = value::kind_of_name(name)
+        for (name, member) in members {
+            let mut context = Context {
+                name,
+                secret_name: SecretName::of(name),
+                may_be_target: !has_owner,
+                cookies: None,
+            };
+
+            // `{"name": "DB_PASSWORD", "value": "…"}`, `{"element": "Password", "text": "…"}`
+            let is_value = is_listed("value", name) || name == "ParameterValue";
+            if is_value {
+                context.name = pair_name.unwrap_or(name);
+                context.secret_name = pair.or(field);
+                context.may_be_target = false;
+            } else if is_listed("text", name) {
+                context.secret_name = field;
+            }
+
+            // Cookies come as `{"sid": "…"}`, or as `{"name": "sid", "value": "…", "domain": "…"}`.
+            if is_listed(COOKIE_NAMES, context.name) {
+                context.cookies = Some(Cookies::List);
+            } else if matches!(outer.cookies, Some(Cookies::List))
+                && (is_value || (pair_name.is_none() && !value::is_cookie_attribute(name)))
+            {
+                context.cookies = Some(Cookies::Value);
+            }
+
+            self.value(member, context, Vec::new());
+        }
+    }
+
+    fn leaf(&mut self, text: Cow<'v, str>, context: Context<'v>, mut masks: Masks<'r>) {
+        let secrets = self.redactor.find(&text);
+        masks.extend(self.redactor.masks(&text, secrets, &self.guard));
+
+        if (context.secret_name.is_some() || context.cookies.is_some())
             && !text.contains(REDACTION_MARK)
         {
-            // The scheme of a value such as `Bearer …` is not secret, and stays visible.
-            let scheme = text
-                .split_once(' ')
-                .filter(|(scheme, _)| crate::text::is_listed("basic bearer bot token", scheme));
-            let secret = scheme.map_or(text, |(_, secret)| secret);
-            if value::is_secret(kind, secret) {
-                let start = text.len() - secret.len();
-                let ranges = match self.redactor.mode {
-                    Mode::Strict => Vec::from_iter(Some(0..secret.len())),
-                    Mode::KeepCommands => self.guard.maskable_member(name, secret),
-                };
-                masks.extend(
-                    ranges
-                        .into_iter()
-                        .map(|range| (start + range.start..start + range.end, kind)),
-                );
-            }
+            masks.extend(self.named_secret(&text, context));
+            masks.extend(self.cookies(&text, context));
         }
 
-        if !masks.is_empty() {
-            let marks = super::merge(masks)
-                .into_iter()
-                .map(|(range, kind)| (range, mark(kind)));
-            self.replacements
-                .push((self.leaves, replace(text, marks).into_owned()));
+        self.leaves.push(Leaf {
+            name: context.name,
+            text,
+            masks,
+        });
+    }
+
+    fn named_secret(&self, text: &str, context: Context<'_>) -> Masks<'r> {
+        // The scheme of a value such as `Bearer …` is not secret, and stays visible.
+        let secret = text
+            .split_once(' ')
+            .filter(|(scheme, _)| is_listed("basic bearer bot token", scheme))
+            .map_or(text, |(_, secret)| secret);
+        let is_target = self.redactor.mode == Mode::KeepCommands
+            && context.may_be_target
+            && names::is_target(context.name, text);
+
+        match context.secret_name {
+            Some(name) if name.holds(secret) && !is_target => {
+                self.member_masks(context.name, secret, text.len() - secret.len(), name.kind)
+            }
+            _ => Vec::new(),
         }
-        self.leaves += 1;
+    }
+
+    fn cookies(&self, text: &str, context: Context<'_>) -> Masks<'r> {
+        match context.cookies {
+            Some(Cookies::List) => value::cookies(text, 0..text.len())
+                .filter_map(|range| Some((range.start, text.get(range)?)))
+                .flat_map(|(start, secret)| {
+                    self.member_masks(context.name, secret, start, "cookie")
+                })
+                .collect(),
+            Some(Cookies::Value) if value::is_secret_cookie(text) => {
+                self.member_masks(context.name, text, 0, "cookie")
+            }
+            Some(Cookies::Value) | None => Vec::new(),
+        }
+    }
+
+    /// Returns the masks of a secret that is at `start` in a member's value.
+    fn member_masks(&self, name: &str, secret: &str, start: usize, kind: &'r str) -> Masks<'r> {
+        let ranges = match self.redactor.mode {
+            Mode::Strict => Vec::from_iter(Some(0..secret.len())),
+            Mode::KeepCommands => self.guard.maskable_member(name, secret),
+        };
+        ranges
+            .into_iter()
+            .map(|range| (start + range.start..start + range.end, kind))
+            .collect()
+    }
+
+    /// Masks a member such as `confirm` if it repeats a secret.
+    fn mask_confirmations(&mut self) {
+        let secrets: HashMap<&str, &'r str> = self.secrets().collect();
+        let masks: Vec<Masks<'r>> = self
+            .leaves
+            .iter()
+            .map(|leaf| match secrets.get(&*leaf.text) {
+                Some(kind) if names::is_confirmation(leaf.name) => {
+                    self.member_masks(leaf.name, &leaf.text, 0, kind)
+                }
+                _ => Vec::new(),
+            })
+            .collect();
+
+        for (leaf, masks) in self.leaves.iter_mut().zip(masks) {
+            leaf.masks.extend(masks);
+        }
+    }
+
+    fn mask_repeats(&mut self) {
+        let Some(repeats) = self.redactor.repeats(self.secrets()) else {
+            return;
+        };
+        for leaf in &mut self.leaves {
+            let copies = repeats.find(&leaf.text);
+            leaf.masks
+                .extend(self.redactor.masks(&leaf.text, copies, &self.guard));
+        }
+    }
+
+    fn secrets(&self) -> impl Iterator<Item = (&str, &'r str)> {
+        self.leaves
+            .iter()
+            .flat_map(|leaf| masked(&leaf.text, &leaf.masks))
     }
 
     /// Reads an array of strings as a command line, as in `["mysql", "--password", "…"]`, and

@@ -7,7 +7,8 @@ use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use regex::bytes::Regex;
 
 use super::{
-    value::{self, NAME_KEYWORDS, NAMES},
+    names::{KEYWORDS, NAMES},
+    value,
     words::compile,
 };
 
@@ -134,7 +135,32 @@ const PREFIXES: &[(&str, &str, &str)] = &[
         "aws_se",
         r"\bset +aws_(?:secret_access_key|session_token) +",
     ),
+    (
+        "secret",
+        "secret",
+        r"\bgh +secret +setARGS(?:-b|--body)[ =]+",
+    ),
+    (
+        "secret",
+        "secret",
+        r"\bkeyvault +secret +setARGS--value[ =]+",
+    ),
+    ("secret", "secret", r"--secret-(?:string|binary)[ =]+"),
 ];
+
+/// What stands between a name and its value.
+const SEPARATOR: &str = r#"(?:\\*["']\]?)?(?:[ \t]*(?::=|=>|[:=])[ \t]*|[ \t]+|>)"#;
+/// `name: NAME` and `value:` in YAML, JSON, XML or flags, also with line numbers between them.
+const PAIR: &str = concat!(
+    r#"(?i)(?:name|key)\\*["']?(?:[ \t]*[:=][ \t]*| +)\\*["']?([\w./-]+)\\*["']?"#,
+    r#"(?:[\s,]|\\[nrt])(?:[\s,0-9+:|-]|\\[nrt]|\xE2\x86\x92)*"#,
+    r#"(?:--value +|\\*["']?(?:parameter)?value\\*["']?[ \t]*[:=][ \t]*)"#,
+);
+/// `the password for admin is`, `set the API key to`
+const STATEMENT: &str = concat!(
+    r"(?i)\b(pass(?:word|phrase|code)|secret|token|(?:api|access|license|secret) key)",
+    r"(?: (?:for|of|on|to)(?: [\w.@'-]+){1,3}?)? (?:is|was|to)(?: now)?:? +`?",
+);
 
 /// A secret that a rule found.
 #[derive(Clone, Debug)]
@@ -151,6 +177,8 @@ pub(super) enum Evidence {
     Format,
     /// It follows a name or a flag.
     Position,
+    /// It follows a flag such as `--secret`, but is spelled like the name of the call's target.
+    Ambiguous,
     /// It matches an operator's pattern, which may match anything.
     Pattern,
 }
@@ -163,6 +191,8 @@ pub(super) enum Extraction {
     Pattern(Option<usize>),
     AfterPrefix,
     AfterName,
+    AfterPair,
+    AfterStatement,
     AfterBearer,
     QueryValue,
     UriPassword,
@@ -192,7 +222,7 @@ pub(super) struct RuleSet {
 
 impl RuleSet {
     pub(super) fn built_in() -> Self {
-        let names = format!(r#"{NAMES}(?:\\*["']\]?)?(?:[ \t]*(?::=|=>|[:=])[ \t]*|[ \t]+|>)"#);
+        let names = format!(r#"(?:{NAMES}|(?i:key))[\w-]*{SEPARATOR}"#);
         let query = r"(?i)[?&#;](?:(?:[a-z-]+[_-])?(?:sig|signature|hmac|jwt)|auth|code|key|(?:j|php)?sess(?:ion)?id)=";
         let others = [
             (
@@ -213,7 +243,14 @@ impl RuleSet {
                 query,
                 Extraction::QueryValue,
             ),
-            ("secret", NAME_KEYWORDS, &names, Extraction::AfterName),
+            ("secret", KEYWORDS, &names, Extraction::AfterName),
+            ("secret", KEYWORDS, PAIR, Extraction::AfterPair),
+            (
+                "secret",
+                "pass secret token key",
+                STATEMENT,
+                Extraction::AfterStatement,
+            ),
             (
                 "token",
                 "bearer",
@@ -224,6 +261,12 @@ impl RuleSet {
                 "cookie",
                 "cookie",
                 r#"(?i)\bcookie\\*["']?: *\\*["']?[^\r\n"']*"#,
+                Extraction::Cookies,
+            ),
+            (
+                "cookie",
+                "curl",
+                r#"\bcurlARGS(?:-b|--cookie) +("[^"\n]*|'[^'\n]*|[^\s;]+)"#,
                 Extraction::Cookies,
             ),
         ];
@@ -353,34 +396,45 @@ impl Rule {
                 continue;
             }
 
-            let positioned = match self.extraction {
-                Extraction::AfterPrefix => {
-                    scanner.after_prefix(found.end).map(|range| (range, kind))
-                }
-                Extraction::AfterName => scanner.after_name(found),
-                Extraction::AfterBearer => {
-                    scanner.after_bearer(found.end).map(|range| (range, kind))
-                }
-                Extraction::QueryValue => scanner.query_value(found).map(|range| (range, kind)),
-                Extraction::UriPassword => {
-                    scanner.uri_password(found.start).map(|range| (range, kind))
-                }
+            // Few rules need a group, and finding one is slower than finding the match.
+            let group = || {
+                let group = regex
+                    .captures(text.as_bytes().get(found.clone())?)?
+                    .get(1)?;
+                Some(found.start + group.start()..found.start + group.end())
+            };
+            let name = || text.get(group()?);
+
+            let mut ranges = Vec::new();
+            let mut named = None;
+            match self.extraction {
+                Extraction::AfterPrefix => ranges.extend(scanner.after_prefix(found.end)),
+                Extraction::AfterBearer => ranges.extend(scanner.after_bearer(found.end)),
+                Extraction::QueryValue => ranges.extend(scanner.query_value(found)),
+                Extraction::UriPassword => ranges.extend(scanner.uri_password(found.start)),
                 Extraction::Cookies => {
-                    for range in scanner.cookies(found) {
-                        add(range, kind, Evidence::Position);
-                    }
-                    None
+                    ranges.extend(value::cookies(text, group().unwrap_or(found)));
+                }
+                Extraction::AfterName => named = scanner.after_name(found),
+                Extraction::AfterPair => {
+                    named = name().and_then(|name| scanner.after_pair(name, found.end));
+                }
+                Extraction::AfterStatement => {
+                    named = name().and_then(|noun| scanner.after_statement(noun, found.end));
                 }
                 Extraction::PrivateKey => {
                     for range in scanner.private_key(found.end) {
                         add(range, kind, Evidence::Format);
                     }
-                    None
                 }
-                Extraction::Format | Extraction::Pattern(_) => None,
-            };
-            if let Some((range, kind)) = positioned {
+                Extraction::Format | Extraction::Pattern(_) => (),
+            }
+
+            for range in ranges {
                 add(range, kind, Evidence::Position);
+            }
+            if let Some(secret) = named {
+                add(secret.range, secret.kind, secret.evidence);
             }
         }
     }

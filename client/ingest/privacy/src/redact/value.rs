@@ -1,86 +1,28 @@
 //! Reads the value after a name, a flag or a marker, and decides whether it is a secret or ordinary
 //! code.
 
-use std::{ops::Range, sync::LazyLock};
+use std::ops::Range;
 
-use regex::bytes::Regex;
-
-use super::words;
+use super::{
+    names::{self, SecretName, Strength},
+    rules::Evidence,
+    words::{self, may_be_secret},
+};
 use crate::text::{after, before, is_listed, leading, trailing, window};
 
-/// Names of variables, flags, headers and members that hold a secret. A name counts if it ends with
-/// one of these.
-pub(super) const NAMES: &str = r"(?i)(?:pass(?:word|wd|phrase|code)?|pwd|secret|token|credentials?|authorization|(?:api|access|account|app|auth|client|encryption|license|master|private|secret|signing|subscription)[_-]?key(?:_base|-data)?|_auth)(?:[0-9]|_(?:prod|production|staging|dev|test|value))?";
-pub(super) const NAME_KEYWORDS: &str = "pass pwd secret token credential authorization key _auth";
 /// Nothing is searched for inside a value above this length, so that nested names cost linear time.
 const NESTED_BYTES_MAX: usize = 256;
 /// An RSA key of 16,384 bits takes less, even with line numbers.
 const PRIVATE_KEY_BYTES_MAX: usize = 16 << 10;
-/// Tokens that are positions or words, and authorize nothing.
-const ORDINARY_TOKENS: [&str; 11] = [
-    "page",
-    "next",
-    "continuation",
-    "pagination",
-    "sync",
-    "cursor",
-    "idempotency",
-    "cancellation",
-    "eos",
-    "bos",
-    "pad",
-];
+/// Words after which a `pass` is a round of work.
+const ROUNDS: &str = "1st 2nd 3rd another cleanup final first fourth initial last next quick \
+                      review second single third";
+/// Words of a command that manages secrets, and so refers to them by name.
+const MANAGEMENT_WORDS: &str =
+    "credentials delete describe destroy disable remove revoke rotate secrets";
+const COOKIE_ATTRIBUTES: &str = "domain expires max-age path samesite";
 const TYPES: &str =
     "any bool boolean bytes int number optional required str string text unknown varchar";
-
-static NAME: LazyLock<Regex> =
-    LazyLock::new(|| words::compile(&format!("{NAMES}$")).expect("the constant pattern is valid"));
-
-/// Returns the kind of secret that a variable, flag or member of this name holds.
-pub(super) fn kind_of_name(name: &str) -> Option<&'static str> {
-    let lower = name.to_ascii_lowercase();
-    if !NAME_KEYWORDS
-        .split(' ')
-        .any(|keyword| lower.contains(keyword))
-    {
-        return None;
-    }
-
-    let found = NAME.find(name.as_bytes())?;
-    let head = before(&lower, found.start());
-    let keyword = after(&lower, found.start());
-
-    if keyword.starts_with("pass") || keyword.starts_with("pwd") {
-        // Not "bypass", "OLDPWD", or the "PASS:" of a test runner.
-        let is_short = keyword == "pass" || keyword == "pwd";
-        let is_word = head.ends_with(['_', '-', '.'])
-            || is_listed("db ssh", head)
-            || (head.is_empty() && name != "PASS" && name != "PWD");
-        return (!is_short || is_word).then_some("password");
-    }
-
-    if keyword.starts_with("token") {
-        let qualifier = head.trim_end_matches(['_', '-']);
-        let is_ordinary = ORDINARY_TOKENS
-            .iter()
-            .any(|ordinary| qualifier.ends_with(ordinary));
-        return (!is_ordinary).then_some("token");
-    }
-
-    Some("secret")
-}
-
-/// Returns whether the literal value of a secret's name is a secret.
-pub(super) fn is_secret(kind: &str, value: &str) -> bool {
-    let is_word = value.len() < 8 && value.chars().all(char::is_alphabetic);
-    let is_small_number = value.len() < 6 && value.bytes().all(|byte| byte.is_ascii_digit());
-    let is_plausible = kind == "password"
-        || !(is_word || is_small_number || value.len() < 4 || value.contains(char::is_whitespace));
-    is_plausible
-        && !words::is_placeholder(value)
-        && !words::is_path(value)
-        && !words::is_recipient(value)
-}
 
 /// Reads values in one text, from left to right.
 pub(super) struct Scanner<'t> {
@@ -94,6 +36,34 @@ struct Value<'t> {
     is_quoted: bool,
 }
 
+/// A value that a name gives away.
+pub(super) struct Found {
+    pub(super) range: Range<usize>,
+    pub(super) kind: &'static str,
+    pub(super) evidence: Evidence,
+}
+
+impl Found {
+    fn new(start: usize, value: &str, kind: &'static str) -> Self {
+        Self {
+            range: start..start + value.len(),
+            kind,
+            evidence: Evidence::Position,
+        }
+    }
+}
+
+impl<'t> Value<'t> {
+    /// Returns the text without the punctuation that follows a bare word.
+    fn without_ending(&self, punctuation: &[char]) -> &'t str {
+        if self.is_quoted {
+            self.text
+        } else {
+            self.text.trim_end_matches(punctuation)
+        }
+    }
+}
+
 impl<'t> Scanner<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         Self { text, passed: 0 }
@@ -105,7 +75,7 @@ impl<'t> Scanner<'t> {
 
     pub(super) fn after_prefix(&mut self, start: usize) -> Option<Range<usize>> {
         let value = self.value(start, "")?;
-        (is_secret("password", value.text) && (value.is_quoted || !value.text.starts_with('-')))
+        (may_be_secret("password", value.text) && (value.is_quoted || !value.text.starts_with('-')))
             .then_some(value.range)
     }
 
@@ -113,14 +83,41 @@ impl<'t> Scanner<'t> {
         let value = self.value(start, ",")?;
         let is_token = words::is_random(value.text)
             || (value.text.len() >= 8 && words::count(value.text, u8::is_ascii_digit) > 0);
-        (is_token && is_secret("token", value.text)).then_some(value.range)
+        (is_token && may_be_secret("token", value.text)).then_some(value.range)
+    }
+
+    /// `start` follows `name: NAME, value:`.
+    pub(super) fn after_pair(&mut self, name: &str, start: usize) -> Option<Found> {
+        let name = SecretName::of(name)?;
+        let value = self.value(start, "")?;
+        let is_code = !value.is_quoted
+            && (after(self.text, value.range.end).starts_with(['(', '{'])
+                || value.text.starts_with(['[', '*', '-'])
+                || (is_expression(value.text.trim_end_matches(','))
+                    && !words::is_generated(value.text)));
+
+        let text = value.without_ending(&[',']);
+        (!is_code && name.holds(text)).then(|| Found::new(value.range.start, text, name.kind))
+    }
+
+    /// `start` follows `the password is`. Most such sentences continue with an ordinary word.
+    pub(super) fn after_statement(&mut self, noun: &str, start: usize) -> Option<Found> {
+        let kind = names::kind_of_ending(&noun.replace(' ', "_"))?;
+        let value = self.value(start, "")?;
+        let text = value.without_ending(&['.', ',', ':', '?']);
+
+        let has_form = if kind == "password" {
+            let is_pin = text.len() >= 4 && text.bytes().all(|byte| byte.is_ascii_digit());
+            let is_quoted_word = value.is_quoted && !text.contains(' ');
+            is_pin || is_quoted_word || words::is_password_like(text)
+        } else {
+            words::is_generated(text)
+        };
+        (has_form && may_be_secret(kind, text)).then(|| Found::new(value.range.start, text, kind))
     }
 
     /// `found` is the end of a name, and the separator after it.
-    pub(super) fn after_name(
-        &mut self,
-        found: Range<usize>,
-    ) -> Option<(Range<usize>, &'static str)> {
+    pub(super) fn after_name(&mut self, found: Range<usize>) -> Option<Found> {
         let is_part = |character: char| words::is_name_char(character) || character == '-';
         let name_end = found.start + leading(self.text.get(found.clone())?, is_part).len();
         let name = trailing(window(self.text, name_end, 96), is_part);
@@ -139,7 +136,9 @@ impl<'t> Scanner<'t> {
             return None;
         }
 
-        let kind = kind_of_name(name.trim_start_matches('-'))?;
+        let secret_name = SecretName::of(name.trim_start_matches('-'))?;
+        let kind = secret_name.kind;
+
         // `secret:prod/db` names a resource, and is no secret itself.
         let is_scheme = separator == ":"
             && name_end + 1 == found.end
@@ -150,14 +149,32 @@ impl<'t> Scanner<'t> {
         }
 
         let is_in_query = separator == "=" && head.ends_with(['?', '&', '#']);
+
+        // Reading a long value skips the names inside it, which a weak name does not justify.
+        let ends = if is_in_query { "#" } else { "" };
+        let value = match secret_name.strength {
+            Strength::Strong => self.value(found.end, ends),
+            Strength::Weak => self.short_value(found.end, ends),
+        };
         let Value {
             range,
             text: value,
             is_quoted,
-        } = self.value(found.end, if is_in_query { "#" } else { "" })?;
-        if is_in_query {
+        } = value?;
+        if is_in_query && secret_name.strength == Strength::Strong {
             return (!words::is_placeholder(value) && !value.contains("://"))
-                .then_some((range, kind));
+                .then(|| Found::new(range.start, value, kind));
+        }
+
+        // `First pass: refactor`
+        let previous = trailing(window(head, head.len(), 16).trim_end_matches(' '), is_part);
+        let is_prose = name.eq_ignore_ascii_case("pass")
+            && separator == ": "
+            && is_listed(ROUNDS, previous)
+            && !words::is_password_like(value)
+            && value.starts_with(char::is_alphabetic);
+        if is_prose {
+            return None;
         }
 
         let rest = after(self.text, range.end);
@@ -185,8 +202,15 @@ impl<'t> Scanner<'t> {
         } else {
             value.trim_end_matches(',')
         };
-        (is_literal && is_secret(kind, value))
-            .then(|| (range.start..range.start + value.len(), kind))
+        if !is_literal || !secret_name.holds(value) {
+            return None;
+        }
+
+        let mut secret = Found::new(range.start, value, kind);
+        if is_flag && names::is_target(name, value) && manages_secrets(head) {
+            secret.evidence = Evidence::Ambiguous;
+        }
+        Some(secret)
     }
 
     /// `found` is `?name=`. A `code` or a `key` is an ordinary id unless it looks random.
@@ -245,22 +269,6 @@ impl<'t> Scanner<'t> {
         }
     }
 
-    /// `found` is a whole header.
-    pub(super) fn cookies(&self, found: Range<usize>) -> impl Iterator<Item = Range<usize>> {
-        let mut start = found.start;
-        self.text
-            .get(found)
-            .unwrap_or_default()
-            .split_inclusive(';')
-            .filter_map(move |cookie| {
-                start += cookie.len();
-                let (_, rest) = cookie.split_once('=')?;
-                let value = leading(rest, is_bare_char);
-                (value.len() >= 8 && is_secret("cookie", value))
-                    .then(|| start - rest.len()..start - rest.len() + value.len())
-            })
-    }
-
     /// Returns the lines of base64 after the first marker of a private key. The second marker may
     /// be missing.
     pub(super) fn private_key(&mut self, start: usize) -> Vec<Range<usize>> {
@@ -305,6 +313,13 @@ impl<'t> Scanner<'t> {
             }
         }
         lines
+    }
+
+    /// Reads a value that is short enough to skip nothing.
+    fn short_value(&self, start: usize, ends: &str) -> Option<Value<'t>> {
+        let end = self.text.floor_char_boundary(start + NESTED_BYTES_MAX);
+        let value = Self::new(before(self.text, end)).value(start, ends)?;
+        (value.range.end < end || end == self.text.len()).then_some(value)
     }
 
     /// Reads a quoted string, or else a word that also ends at `ends`.
@@ -360,6 +375,51 @@ impl<'t> Scanner<'t> {
     }
 }
 
+/// Returns the secret values in `a=1; b=2`, which is at `found`.
+pub(super) fn cookies(text: &str, found: Range<usize>) -> impl Iterator<Item = Range<usize>> {
+    let mut start = found.start;
+    text.get(found)
+        .unwrap_or_default()
+        .split_inclusive(';')
+        .filter_map(move |cookie| {
+            start += cookie.len();
+            let (name, rest) = cookie.split_once('=')?;
+            let value = leading(rest, is_bare_char);
+            let is_attribute = is_cookie_attribute(name.trim()) && !words::is_generated(value);
+            (!is_attribute && is_secret_cookie(value))
+                .then(|| start - rest.len()..start - rest.len() + value.len())
+        })
+}
+
+pub(super) fn is_cookie_attribute(name: &str) -> bool {
+    is_listed(COOKIE_ATTRIBUTES, name)
+}
+
+/// Short cookies are settings, such as `theme=dark`.
+pub(super) fn is_secret_cookie(value: &str) -> bool {
+    value.len() >= 8 && may_be_secret("cookie", value)
+}
+
+/// Returns whether the command that a text ends in manages secrets.
+fn manages_secrets(head: &str) -> bool {
+    let command = trailing(window(head, head.len(), 256), |character| {
+        !";|&\n".contains(character)
+    });
+    let has_word = |list| command.split(' ').any(|word| is_listed(list, word));
+    // A command that stores a secret needs its value.
+    has_word(MANAGEMENT_WORDS) && !has_word("add create put set store update")
+}
+
+/// Returns whether a bare value is a variable or a member of a program, such as `args.token`.
+fn is_expression(value: &str) -> bool {
+    let is_identifier = value
+        .chars()
+        .all(|character| words::is_name_char(character) || ".[]?!:".contains(character));
+    is_identifier
+        && (value.contains(['.', '[', ':'])
+            || (value.contains('_') && !value.contains(char::is_numeric)))
+}
+
 fn is_bare_char(character: char) -> bool {
     !character.is_whitespace() && !character.is_control() && !"\"'`;|&<>(){}\\".contains(character)
 }
@@ -373,15 +433,9 @@ fn is_bare_literal(kind: &str, separator: &str, value: &str, rest: &str) -> bool
         return true;
     }
 
-    let is_identifier = value
-        .chars()
-        .all(|character| words::is_name_char(character) || ".[]?!:".contains(character));
-    let is_expression = is_identifier
-        && (value.contains(['.', '[', ':'])
-            || (value.contains('_') && !value.contains(char::is_numeric)));
     let is_type = is_listed(TYPES, value.trim_end_matches(char::is_numeric))
         || is_listed("u i uint", value.trim_end_matches(char::is_numeric));
-    if is_expression || is_type || separator.contains(":=") {
+    if is_expression(value) || is_type || separator.contains(":=") {
         return false;
     }
 
@@ -404,15 +458,5 @@ fn is_bare_literal(kind: &str, separator: &str, value: &str, rest: &str) -> bool
                     && value.contains(char::is_numeric)
                     && value.contains(char::is_alphabetic)
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn constant_pattern_compiles() {
-        LazyLock::force(&NAME);
     }
 }

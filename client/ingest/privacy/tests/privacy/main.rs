@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
+mod addresses;
 mod commands;
 mod events;
+mod names;
 mod patterns;
 mod secrets;
 

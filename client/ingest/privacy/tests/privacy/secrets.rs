@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::{private_key, token};
 
 /// `«secret»` marks what must be masked.
-fn assert_masks(redactor: &Redactor, cases: &[&str]) {
+pub(crate) fn assert_masks(redactor: &Redactor, cases: &[&str]) {
     let without_kinds = |text: &str| {
         let mut parts = text.split("[REDACTED:");
         parts.next().unwrap().to_owned()
