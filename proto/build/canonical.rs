@@ -97,6 +97,9 @@ pub(crate) fn writing(message: &DescriptorProto) -> Result<String, String> {
                 "if let Some(it) = {value} {{ ::prost::encoding::uint64::encode({number}, \
                  &it.into(), &mut *writer.0); }}\n"
             )),
+            (Label::Optional, Type::String) if field.proto3_optional() => Ok(format!(
+                "if let Some(it) = &{value} {{ writer.element({number}, it.as_bytes()); }}\n"
+            )),
             _ if field.oneof_index.is_some() => Err(unsupported(field)),
             (Label::Repeated, Type::String) => Ok(format!(
                 "for it in &{value} {{ writer.element({number}, it.as_bytes()); }}\n"

@@ -113,6 +113,8 @@ features! {
         EventDeduplication,
         /// A write that names no record does not clear the taint of its memory store.
         LastingStoreTaint,
+        /// An intent can have an outline, and rules can read it.
+        Outlines,
         /// An outcome which shows that a denied or held call ran gets a finding, whichever rules
         /// are active.
         RanDespiteBlock,

@@ -21,6 +21,7 @@ pub mod fields;
 pub mod host;
 pub mod logs;
 mod operator_decision;
+mod outline;
 mod passkey;
 mod reason;
 #[doc(hidden)]

@@ -43,14 +43,10 @@ pub fn event_summary(body: &EventBody) -> String {
         .unwrap_or_default();
     match body {
         EventBody::ActionIntent(intent) => {
-            let tool = intent
-                .tool
-                .as_ref()
-                .map(|tool| tool.name.clone())
-                .filter(|name| !name.is_empty());
+            let title = Some(intent.title()).filter(|title| !title.is_empty());
             phrase(
-                tool.unwrap_or_else(|| verb(intent.verb())),
-                intent.resources.iter(),
+                title.unwrap_or_else(|| verb(intent.verb())),
+                intent.resources_beside_title(),
                 money(intent.amount_minor, &intent.currency),
             )
         }
@@ -101,10 +97,7 @@ pub fn event_detail(body: &EventBody) -> String {
             event.request_model,
             outcome(event.status(), &event.error_type)
         ),
-        EventBody::ActionIntent(event) => event
-            .tool
-            .as_ref()
-            .map_or_else(String::new, |tool| tool.name.clone()),
+        EventBody::ActionIntent(event) => event.title(),
         EventBody::ActionOutcome(event) => outcome(event.status(), &event.error_type),
         EventBody::DataAccess(event) => resource(&event.resource),
         EventBody::McpConnected(event) => event.name.clone(),
@@ -239,15 +232,15 @@ fn of_event(body: &EventBody) -> String {
     let kind = event_kind(body);
     match body {
         EventBody::ActionIntent(event) => {
-            let tool = event.tool.as_ref().map_or("", |tool| tool.name.as_str());
             let verb = named(event.verb().as_str_name(), "ACTION_VERB_");
-            let what = [tool, &verb, kind]
+            let title = event.title();
+            let what = [title.as_str(), &verb, kind]
                 .into_iter()
                 .find(|name| !name.is_empty())
                 .unwrap_or_default();
             joined([
                 what,
-                &uris(&event.resources),
+                &uris(event.resources_beside_title()),
                 &amount(event.amount_minor, &event.currency),
             ])
         }

@@ -338,10 +338,9 @@ fn describe_action(body: &Body) -> String {
     match body {
         Body::ActionIntent(intent) => {
             let verb = intent.verb().label();
-            let tool = intent.tool.as_ref().map_or("", |tool| tool.name.as_str());
+            let tool = intent.title();
             let resources: Vec<&str> = intent
-                .resources
-                .iter()
+                .resources_beside_title()
                 .map(|resource| resource.uri.as_str())
                 .collect();
             format!("{verb} {tool} {}", resources.join(" "))

@@ -102,6 +102,13 @@ export const COMMAND = {
   }),
 };
 
+const EFFECT = choice(
+  "Effect",
+  ...["Read", "Ordinary", "Routine", "Change", "Publish", "Secret"],
+  ...["Sensitive", "Not understood", "Guard", "Discard", "Rewrite"],
+  ...["Credential", "Open", "Run download", "Destroy"],
+);
+
 /** @type {Schema} */
 export const INTENT = {
   1: choice(
@@ -168,4 +175,18 @@ export const INTENT = {
   7: choice("Destination", "Internal", "External"),
   8: field("Amount, in minor units", "number"),
   9: field("Currency"),
+  10: message("Outline", {
+    1: {
+      isRepeated: true,
+      ...message("Step", {
+        1: field("Program"),
+        2: { isRepeated: true, ...field("Word") },
+        3: { isRepeated: true, ...field("Target") },
+        4: EFFECT,
+      }),
+    },
+    2: EFFECT,
+    3: field("Cut", "flag"),
+    4: field("Unparsed", "flag"),
+  }),
 };

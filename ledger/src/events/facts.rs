@@ -187,6 +187,7 @@ pub(crate) fn observe<'a, S: Store>(
         event_fields::apply_destructive_hint(&mut facts, &act);
         event_fields::fill_provenance(&mut facts, event, &act);
     }
+    event_fields::fill_outline(&mut facts, event);
     if let Some(row) = &mut agent_counts {
         row.now.count(&act, &first_uses, &mut facts);
     }

@@ -20,6 +20,7 @@ enum Accessor {
     Set(fn(&Facts) -> &[String]),
     OptionalBool(fn(&Facts) -> Option<bool>),
     OptionalLong(fn(&Facts) -> Option<u64>),
+    OptionalText(fn(&Facts) -> Option<&str>),
 }
 
 /// An attribute's value for some facts.
@@ -56,6 +57,7 @@ impl Attribute {
             }
             Accessor::Text(read) => AttributeValue::Text(read(facts)),
             Accessor::Set(read) => AttributeValue::Set(read(facts)),
+            Accessor::OptionalText(read) => AttributeValue::Text(read(facts).unwrap_or("")),
             Accessor::OptionalBool(read) => AttributeValue::Bool(read(facts).unwrap_or(false)),
             Accessor::OptionalLong(read) => AttributeValue::Long(
                 i64::try_from(read(facts).unwrap_or(0).min(COUNT_MAX)).unwrap_or(i64::MAX),
@@ -69,6 +71,7 @@ impl Attribute {
             Accessor::Bool(_) | Accessor::Long(_) | Accessor::Text(_) | Accessor::Set(_) => true,
             Accessor::OptionalBool(read) => read(facts).is_some(),
             Accessor::OptionalLong(read) => read(facts).is_some(),
+            Accessor::OptionalText(read) => read(facts).is_some(),
         }
     }
 
@@ -94,7 +97,7 @@ impl Attribute {
         match self.read {
             Accessor::Bool(_) | Accessor::OptionalBool(_) => "Bool",
             Accessor::Long(_) | Accessor::OptionalLong(_) => "Long",
-            Accessor::Text(_) => "String",
+            Accessor::Text(_) | Accessor::OptionalText(_) => "String",
             Accessor::Set(_) => "Set<String>",
         }
     }
@@ -108,6 +111,7 @@ macro_rules! attributes {
     (@ Long $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Long(|facts| facts.$name) } };
     (@ OptionalBool $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalBool(|facts| facts.$name) } };
     (@ OptionalLong $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalLong(|facts| facts.$name) } };
+    (@ OptionalText $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalText(|facts| facts.$name.as_deref()) } };
     (@ Text $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Text(|facts| &facts.$name) } };
     (@ Set $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Set(|facts| &facts.$name) } };
 }
@@ -137,10 +141,23 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
     }
     OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history }
     OptionalLong { session_denied_recent session_spawned_recent reach_outside_development }
+    OptionalText { effect outline }
 };
 
-/// The schema of apply version 3, in Cedar's own notation.
+/// The attributes that apply version 4 added.
+const ADDED_IN_4: [&str; 2] = ["effect", "outline"];
+
+/// The schema of the newest apply version, in Cedar's own notation.
 pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));
+
+/// The schema of apply version 3.
+pub(super) static SCHEMA_3: LazyLock<String> = LazyLock::new(|| {
+    schema(
+        ATTRIBUTES
+            .iter()
+            .filter(|attribute| !ADDED_IN_4.contains(&attribute.name)),
+    )
+});
 
 /// The schema without the optional attributes, as earlier versions have it. It is part of the
 /// digest of every rule set, so a set keeps its digest across an upgrade.

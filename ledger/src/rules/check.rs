@@ -13,7 +13,7 @@ use miette::Diagnostic;
 use proofline_proto::feature::Feature;
 
 use super::annotations::Rule;
-use super::attributes::{ATTRIBUTES, BASE_SCHEMA, SCHEMA};
+use super::attributes::{ATTRIBUTES, BASE_SCHEMA, SCHEMA, SCHEMA_3};
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::policy_id;
 use super::statement::statements;
@@ -33,6 +33,7 @@ pub(super) struct CheckedRules {
 /// The Cedar objects shared by all rule sets.
 struct CedarEnvironment {
     schema: Schema,
+    schema_3: Schema,
     base_schema: Schema,
     groups: Entities,
     agent: EntityTypeName,
@@ -48,6 +49,7 @@ static CEDAR: LazyLock<CedarEnvironment> = LazyLock::new(|| {
 impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let (schema, _) = Schema::from_cedarschema_str(&SCHEMA)?;
+        let (schema_3, _) = Schema::from_cedarschema_str(&SCHEMA_3)?;
         let (base_schema, _) = Schema::from_cedarschema_str(&BASE_SCHEMA)?;
         let groups = schema.action_entities()?;
         let permit = Policy::parse(
@@ -57,6 +59,7 @@ impl CedarEnvironment {
 
         Ok(Self {
             schema,
+            schema_3,
             base_schema,
             groups,
             agent: EntityTypeName::from_str("Agent")?,
@@ -79,8 +82,10 @@ fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let cedar = &*CEDAR;
-    let (bytes_max, rules_max, schema) = if Feature::RuleBundles.is_in(version) {
+    let (bytes_max, rules_max, schema) = if Feature::Outlines.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema)
+    } else if Feature::RuleBundles.is_in(version) {
+        (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema_3)
     } else {
         (RULES_BYTES_MAX, RULES_MAX, &cedar.base_schema)
     };

@@ -101,12 +101,12 @@ fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
             tr data-key=(index) {
                 td {
                     a.title href=(at.link("/approvals", "entry", index)) {
-                        (text(&request.call.tool))
+                        (text(&request.intent.as_ref().map_or_else(|| request.call.tool.clone(), v1::ActionIntent::title)))
                     }
                     @if let Some(resource) = request
                         .intent
                         .as_ref()
-                        .and_then(|intent| intent.resources.first())
+                        .and_then(|intent| intent.resources_beside_title().next())
                     {
                         div.muted { (text(&resource.uri)) }
                     }
@@ -424,6 +424,10 @@ impl ApprovalsScreen {
                     }
                 }
 
+                @if intent.outline.is_some() {
+                    dt { "Outline" }
+                    dd { code { (text(&intent.title())) } }
+                }
                 @for resource in &intent.resources {
                     dt { "Resource" }
                     dd {

@@ -145,6 +145,14 @@ fn body(body: &mut Body, visit: Visitor<'_>) {
                 visit(Field::Id, &mut tool.call_id);
                 texts([&mut tool.name, &mut tool.r#type], visit);
             }
+            for step in intent
+                .outline
+                .iter_mut()
+                .flat_map(|outline| &mut outline.steps)
+            {
+                let words = step.words.iter_mut().chain(&mut step.targets);
+                texts([&mut step.program].into_iter().chain(words), visit);
+            }
             resources(&mut intent.resources, visit);
             texts([&mut intent.declared_purpose, &mut intent.currency], visit);
         }

@@ -1,17 +1,18 @@
 //! Classifies the calls of a session in chronological order.
 
 mod mapped_call;
+mod unmapped;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::{collections::BTreeMap, fmt};
 
 use proofline_proto::v1;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use self::mapped_call::{MappedCall, canonical_json};
+use self::{
+    mapped_call::{MappedCall, MappedIntent, canonical_json},
+    unmapped::UnmappedCall,
+};
 use crate::{
     effects::mark_not_understood,
     hints::{ToolHints, has_command_or_path},
@@ -271,7 +272,7 @@ impl<'a> CallClassifier<'a> {
             ..Default::default()
         };
         let mapped = self.find(call, None);
-        let ((mut intent, unreadable, files), arguments) = match &mapped {
+        let (mut reading, arguments) = match &mapped {
             Some(known) => {
                 tool.declared_hints = self.hints.and_then(ToolHints::beside_map);
                 (known.intent(self.map, tool), known.canonical_arguments())
@@ -285,10 +286,11 @@ impl<'a> CallClassifier<'a> {
                     tool: Some(tool),
                     ..Default::default()
                 };
-                (
-                    (intent, Vec::new(), BTreeSet::new()),
-                    canonical_json(call.arguments.clone()),
-                )
+                let reading = MappedIntent {
+                    intent,
+                    ..MappedIntent::default()
+                };
+                (reading, canonical_json(call.arguments.clone()))
             }
         };
 
@@ -303,7 +305,8 @@ impl<'a> CallClassifier<'a> {
                 ..Default::default()
             };
             mark_not_understood(&mut resource);
-            intent.resources.push(resource);
+            reading.intent.resources.push(resource);
+            reading.outline.is_unparsed = true;
         }
 
         let values = CallValues {
@@ -314,12 +317,35 @@ impl<'a> CallClassifier<'a> {
             workspace: &self.workspace,
         };
         let targets = TargetFinder {
-            spec: mapped.map(|known| known.tool),
+            spec: mapped.as_ref().map(|known| known.tool),
             hints: self.hints,
-            intent: &intent,
+            intent: &reading.intent,
             values,
         }
-        .find(&files);
+        .find(&reading.files);
+
+        // A guess must not change which targets a call has, so it comes after them.
+        if mapped.is_none() {
+            let (map, subjects) = (self.map, self.subjects);
+            UnmappedCall {
+                map,
+                values,
+                subjects,
+            }
+            .add_risks(&mut reading);
+        }
+
+        let MappedIntent {
+            mut intent,
+            unreadable,
+            outline,
+            only_reads,
+            ..
+        } = reading;
+        intent.outline = self
+            .map
+            .has_outlines
+            .then(|| outline.finish(&intent, only_reads));
         let action_digest = arguments
             .as_ref()
             .map(|text| Sha256::digest(text).to_vec())

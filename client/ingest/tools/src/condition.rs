@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
 use crate::{
+    effects::add_tags,
     enums,
     json_path::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
 };
@@ -22,6 +23,7 @@ pub(crate) struct ShellTexts<'a> {
     pub(crate) commands: &'a [String],
     pub(crate) reads: &'a BTreeSet<String>,
     pub(crate) writes: &'a BTreeSet<String>,
+    pub(crate) changes: &'a BTreeSet<String>,
 }
 
 /// A condition: its match targets, its patterns, and the effect of a match.
@@ -67,6 +69,8 @@ enum MatchTarget {
     Reads,
     /// The name of each file that a command writes, moves or removes.
     Writes,
+    /// The same without temporary files, and without those that inline code only names.
+    Changes,
     /// Each string at a JSON path, or `true` or `false`.
     Texts(JsonPath),
 }
@@ -80,6 +84,7 @@ impl TryFrom<String> for MatchTarget {
             "resources" => Ok(Self::Resources),
             "reads" => Ok(Self::Reads),
             "writes" => Ok(Self::Writes),
+            "changes" => Ok(Self::Changes),
             _ => text.try_into().map(Self::Texts),
         }
     }
@@ -98,7 +103,7 @@ fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<MatchTarget>, D
     };
     let explain = |error: JsonPathError| {
         de::Error::custom(format!(
-            "{error}; expected a JSON path, `commands`, `reads`, `writes` or `resources`"
+            "{error}; expected a JSON path, `commands`, `reads`, `writes`, `changes` or `resources`"
         ))
     };
     names
@@ -155,7 +160,10 @@ impl Condition {
         self.of.iter().any(|target| {
             matches!(
                 target,
-                MatchTarget::Reads | MatchTarget::Writes | MatchTarget::Resources
+                MatchTarget::Reads
+                    | MatchTarget::Writes
+                    | MatchTarget::Changes
+                    | MatchTarget::Resources
             )
         })
     }
@@ -167,6 +175,12 @@ impl Condition {
         subjects: SubjectMapper<'_>,
         meaning: &mut CallClassification,
     ) {
+        let in_files = |files: &BTreeSet<String>| -> Vec<PatternMatch> {
+            files
+                .iter()
+                .flat_map(|file| self.find(file, None))
+                .collect()
+        };
         let search = |target: &MatchTarget| -> Vec<PatternMatch> {
             match target {
                 MatchTarget::Commands => line
@@ -174,16 +188,9 @@ impl Condition {
                     .iter()
                     .flat_map(|command| self.find(command, None))
                     .collect(),
-                MatchTarget::Reads => line
-                    .reads
-                    .iter()
-                    .flat_map(|file| self.find(file, None))
-                    .collect(),
-                MatchTarget::Writes => line
-                    .writes
-                    .iter()
-                    .flat_map(|file| self.find(file, None))
-                    .collect(),
+                MatchTarget::Reads => in_files(line.reads),
+                MatchTarget::Writes => in_files(line.writes),
+                MatchTarget::Changes => in_files(line.changes),
                 MatchTarget::Resources => meaning
                     .resources
                     .iter()
@@ -233,7 +240,7 @@ impl Condition {
 
             let at = meaning.resource_index(uri, resource);
             if let Some(resource) = meaning.resources.get_mut(at) {
-                self.mark(resource, tags);
+                self.mark(resource, &tags);
             }
         }
     }
@@ -266,7 +273,7 @@ impl Condition {
             .collect()
     }
 
-    fn mark(&self, resource: &mut v1::Resource, tags: Vec<String>) {
+    fn mark(&self, resource: &mut v1::Resource, tags: &[String]) {
         if resource.system.is_empty() {
             resource.system.clone_from(&self.system);
         }
@@ -275,11 +282,10 @@ impl Condition {
         }
         resource.classification = resource.classification.max(self.classification.into());
         resource.environment = resource.environment.max(self.environment.into());
-        for tag in tags {
-            if !resource.tags.contains(&tag) {
-                resource.tags.push(tag);
-            }
-        }
+        add_tags(
+            resource,
+            &tags.iter().map(String::as_str).collect::<Vec<_>>(),
+        );
     }
 }
 

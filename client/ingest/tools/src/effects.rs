@@ -5,12 +5,15 @@
 //! length of the line.
 
 mod code;
+mod database;
 mod files;
+mod git;
 mod naming;
 mod network;
 mod report;
 mod runners;
 mod secret_names;
+mod steps;
 mod variables;
 
 use std::{
@@ -21,8 +24,12 @@ use std::{
 use regex::bytes::Regex;
 use serde_json::Value;
 
-pub(crate) use self::report::{LineEffects, mark_not_understood};
 use self::variables::Variables;
+pub(crate) use self::{
+    database::DatabaseLocation,
+    naming::is_plain,
+    report::{LineEffects, add_tags, mark_discarding, mark_not_understood, settle_routine},
+};
 use crate::{
     program::{Effect, Invocation, ProgramKind, ProgramSpec, ProgramTable, program_name},
     shell::{self, Dialect, ShellCommand},
@@ -75,6 +82,7 @@ pub(crate) fn read(
         written: HashMap::new(),
         hidden_names: HashSet::new(),
         is_guessing: false,
+        is_token_passed: false,
         budget,
         depth: 0,
     };
@@ -116,6 +124,8 @@ struct Context<'c> {
 
 /// A command of a program.
 struct Command<'c> {
+    /// As it is written.
+    program: &'c str,
     name: String,
     spec: &'c ProgramSpec,
     /// Without the program.
@@ -137,6 +147,8 @@ struct Walker<'a> {
     hidden_names: HashSet<String>,
     /// The current command may be only an operand of another.
     is_guessing: bool,
+    /// What the current command prints goes into a variable or an authorization header.
+    is_token_passed: bool,
     budget: usize,
     depth: usize,
 }
@@ -156,6 +168,7 @@ impl Walker<'_> {
     }
 
     fn not_understood(&mut self, why: &str) {
+        self.effects.outline.is_unparsed = true;
         self.effects.add(
             Effect::NotUnderstood,
             format!("command:not-understood/{}", why.replace(' ', "-")),
@@ -223,6 +236,7 @@ impl Walker<'_> {
                 .upstream
                 .map(|upstream| outputs.remove(&upstream).unwrap_or(Stream::Unknown))
                 .unwrap_or_default();
+            self.is_token_passed = dialect == Dialect::Posix && is_passed_on(command, text);
             let output = self.command(command, input, downstream.get(&index).copied());
             outputs.extend(downstream.contains_key(&index).then_some((index, output)));
         }
@@ -343,6 +357,7 @@ impl Walker<'_> {
         let is_production = spec.remote
             && (context.is_production || words.iter().any(|word| names_production(word)));
         let command = Command {
+            program,
             name,
             spec,
             words,
@@ -350,24 +365,49 @@ impl Walker<'_> {
             context,
             is_production,
         };
+
+        let outer = self.open_step(&command, known);
+        let output = self.judge(&command, known);
+        self.effects.outline.close(&outer);
+        output
+    }
+
+    /// Notes the effects of a command, and returns what it prints. `known` is its entry in the
+    /// table.
+    fn judge(&mut self, command: &Command<'_>, known: Option<&ProgramSpec>) -> Stream {
+        let (spec, is_production) = (command.spec, command.is_production);
+
         // A program with a kind may pass `--help` on to another, or take it for a file.
         if matches!(spec.kind, None | Some(ProgramKind::Names))
             && known.is_some()
             && command.invocation.is_rehearsal()
         {
+            let is_help = command.invocation.has(&["--help", "-help"]);
+            self.effects
+                .outline
+                .add_word(if is_help { "--help" } else { "--dry-run" });
             return Stream::Unknown;
         }
+
+        self.read_sent_files(command);
         let effects: Vec<_> = spec.effects(&command.invocation).collect();
-        match effects.first().copied() {
+        let gravest = self.on_current_branch(command, effects.first().copied());
+        match gravest {
             Some(Effect::Harmless) => {
                 self.effects.has_other_commands = true;
                 return Stream::Unknown;
             }
             Some(Effect::Read) => self.effects.add(
                 Effect::Read,
-                self.command_uri(&command, Effect::Read),
+                self.command_uri(command, Effect::Read),
                 is_production,
             ),
+            // A person may approve that a program gets a token. Nobody needs to see one.
+            Some(Effect::Credential) if self.is_token_passed => {
+                let uri = self.command_uri(command, Effect::Secret);
+                self.effects.add(Effect::Secret, uri.clone(), is_production);
+                self.effects.add(Effect::Confirm, uri, is_production);
+            }
             Some(Effect::Run) => {}
             None if matches!(
                 spec.kind,
@@ -375,12 +415,12 @@ impl Walker<'_> {
             ) => {}
             None | Some(Effect::RunRemote) => self.effects.add(
                 Effect::Harmless,
-                self.command_uri(&command, Effect::Harmless),
+                self.command_uri(command, Effect::Harmless),
                 is_production,
             ),
             Some(effect) => {
                 self.effects
-                    .add(effect, self.command_uri(&command, effect), is_production)
+                    .add(effect, self.command_uri(command, effect), is_production)
             }
         }
 
@@ -388,19 +428,19 @@ impl Walker<'_> {
         if effects.contains(&Effect::RunRemote) {
             let local = std::mem::replace(&mut self.workspace, Workspace::remote());
             // The container or the machine comes first.
-            self.run_operand(&command, command_start.map(|index| index + 1));
+            self.run_operand(command, command_start.map(|index| index + 1));
             self.workspace = local;
         } else if known.is_none() || effects.contains(&Effect::Run) {
-            if let Some(output) = self.run_operand(&command, command_start) {
+            if let Some(output) = self.run_operand(command, command_start) {
                 return output;
             }
             self.effects.add(
                 Effect::Harmless,
-                self.command_uri(&command, Effect::Harmless),
+                self.command_uri(command, Effect::Harmless),
                 is_production,
             );
         }
-        self.run_kind(&command)
+        self.run_kind(command)
     }
 
     fn run_kind(&mut self, command: &Command<'_>) -> Stream {
@@ -479,6 +519,26 @@ impl Walker<'_> {
         self.workspace.cwd = cwd;
         output
     }
+}
+
+/// Returns whether a command is the whole of a substitution that follows `NAME=` or the scheme of
+/// an authorization header.
+fn is_passed_on(command: &ShellCommand, line: &str) -> bool {
+    let start = command
+        .subshells
+        .last()
+        .and_then(|start| line.get(..*start));
+    let before = start.and_then(|start| start.strip_suffix("$("));
+    before.is_some_and(|before| {
+        let before = before.trim_end_matches('"');
+        command
+            .redirections
+            .iter()
+            .all(|(_, file)| file == "/dev/null")
+            && ["=", "Bearer ", "token "]
+                .iter()
+                .any(|end| before.ends_with(end))
+    })
 }
 
 fn names_production(word: &str) -> bool {

@@ -144,6 +144,23 @@ pub(crate) fn verb_by_name(name: &str) -> Option<ActionVerb> {
     }
 }
 
+/// Returns whether the first verb in a tool's name says that something is lost for good. To cancel
+/// or to kill loses nothing.
+pub(crate) fn deletes_by_name(name: &str) -> bool {
+    const DELETES: &str =
+        "delete destroy drop erase purge remove terminate truncate uninstall wipe";
+
+    let words = words(name);
+    let is_verb = |word: &&String| has(DELETES, word) || has(READS, word) || *word == "drag";
+    let is_pointer = words.last().is_some_and(|word| word == "drop")
+        && words.iter().any(|word| word == "browser");
+    words
+        .iter()
+        .find(is_verb)
+        .is_some_and(|word| has(DELETES, word))
+        && !is_pointer
+}
+
 /// The last word decides, as in `user_email`, unless it is `name` or `number`, as in
 /// `channel_name`.
 pub(crate) fn role_by_name(name: &str) -> Option<ArgumentRole> {
@@ -196,12 +213,12 @@ pub(crate) fn has_command_or_path(tool: &str, arguments: &Value) -> bool {
     false
 }
 
-fn has(list: &str, word: &str) -> bool {
+pub(crate) fn has(list: &str, word: &str) -> bool {
     list.split(' ').any(|known| known == word)
 }
 
 /// Splits `snake_case`, `kebab-case` and `camelCase` into lower-case words.
-fn words(name: &str) -> Vec<String> {
+pub(crate) fn words(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut was_lower = false;
     for letter in name.chars() {

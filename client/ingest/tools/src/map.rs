@@ -49,6 +49,11 @@ pub struct ToolMap {
     pub(crate) when: BTreeMap<String, Condition>,
     #[serde(default)]
     pub(crate) program: ProgramTable,
+    /// Whether the arguments of a tool that is not in the map are searched for SQL, commands and
+    /// paths.
+    read_unmapped: Option<bool>,
+    #[serde(skip)]
+    pub(crate) has_outlines: bool,
     #[serde(skip)]
     warnings: Vec<String>,
 }
@@ -57,6 +62,8 @@ pub struct ToolMap {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ServerTools {
+    /// Whether its tools are also recognised on a server of another name.
+    recognize: Option<bool>,
     #[serde(default)]
     tool: BTreeMap<String, ToolSpec>,
 }
@@ -122,14 +129,36 @@ impl ToolMap {
         }
         self.program.extend(later.program);
         for (server, tools) in later.server {
-            self.server
-                .entry(name::normalize(&server))
-                .or_default()
-                .tool
-                .extend(tools.tool);
+            let known = self.server.entry(name::normalize(&server)).or_default();
+            known.tool.extend(tools.tool);
+            known.recognize = tools.recognize.or(known.recognize);
         }
         self.when.extend(later.when);
+        self.read_unmapped = later.read_unmapped.or(self.read_unmapped);
+        self.has_outlines |= later.has_outlines;
         self
+    }
+
+    /// Gives every intent an outline. Only a log of apply version 4 accepts that.
+    #[must_use]
+    pub fn with_outlines(self) -> Self {
+        Self {
+            has_outlines: true,
+            ..self
+        }
+    }
+
+    pub(crate) fn reads_unmapped(&self) -> bool {
+        self.read_unmapped == Some(true)
+    }
+
+    /// Returns the tools of a name on the servers that are recognised under any name.
+    pub(crate) fn namesakes<'m>(&'m self, tool: &'m str) -> impl Iterator<Item = &'m ToolSpec> {
+        let servers = self
+            .server
+            .values()
+            .filter(|server| server.recognize == Some(true));
+        servers.filter_map(move |server| server.tool.get(tool))
     }
 
     /// Returns a sentence for each name in the map that no call can have.

@@ -46,6 +46,11 @@ pub(crate) enum Effect {
     Deploy,
     /// Sends data to others.
     Publish,
+    /// A change that is part of everyday work, such as a push to a topic branch.
+    Routine,
+    /// Only reads on another machine.
+    #[serde(skip)]
+    RemoteRead,
     /// Installs packages, or changes something on a server.
     Change,
     /// Runs the command in its operands, here.
@@ -123,6 +128,15 @@ pub(crate) struct ProgramSpec {
     /// Whether it acts on servers, so that `prod` in a word means production.
     #[serde(default)]
     pub(crate) remote: bool,
+    /// Options whose value may name a file that the program sends.
+    #[serde(default)]
+    pub(crate) sends: Vec<String>,
+    /// Further subcommands and options that an outline shows. They have no effect.
+    #[serde(default)]
+    outline: Vec<CommandPattern>,
+    /// Subcommands whose operands are targets.
+    #[serde(default)]
+    target_operands: Vec<CommandPattern>,
     /// The patterns of each effect.
     #[serde(default)]
     pub(crate) does: BTreeMap<Effect, Vec<CommandPattern>>,
@@ -171,6 +185,9 @@ impl ProgramTable {
             add(&mut spec.takes, more.takes);
             add(&mut spec.target, more.target);
             add(&mut spec.code, more.code);
+            add(&mut spec.sends, more.sends);
+            add(&mut spec.outline, more.outline);
+            add(&mut spec.target_operands, more.target_operands);
             for (effect, patterns) in more.does {
                 add(spec.does.entry(effect).or_default(), patterns);
             }
@@ -217,6 +234,51 @@ impl ProgramSpec {
                 .flatten()
                 .filter(|pattern| pattern.matches(invocation)),
         )
+    }
+
+    /// Returns a command's longest known subcommand, as the table spells it.
+    pub(crate) fn subcommand(&self, invocation: &Invocation<'_>) -> Vec<&str> {
+        let found = self
+            .patterns()
+            .filter_map(|pattern| pattern.subcommand_in(invocation));
+        found
+            .map(|(words, _)| words)
+            .max_by_key(Vec::len)
+            .unwrap_or_default()
+    }
+
+    /// Returns the options for which a command matches a pattern, as the table spells them.
+    pub(crate) fn deciding_options(&self, invocation: &Invocation<'_>) -> Vec<String> {
+        let matching = self
+            .patterns()
+            .filter(|pattern| pattern.matches(invocation));
+        matching
+            .flat_map(|pattern| pattern.options_in(invocation))
+            .collect()
+    }
+
+    /// Returns the operands that the table declares as targets.
+    pub(crate) fn target_operands<'i, 'w>(
+        &self,
+        invocation: &'i Invocation<'w>,
+    ) -> &'i [Operand<'w>] {
+        let matching = self
+            .target_operands
+            .iter()
+            .filter(|pattern| pattern.matches(invocation));
+        let end = matching
+            .filter_map(|pattern| Some(pattern.subcommand_in(invocation)?.1))
+            .max();
+        end.and_then(|end| invocation.operands.get(end..))
+            .unwrap_or_default()
+    }
+
+    fn patterns(&self) -> impl Iterator<Item = &CommandPattern> {
+        self.does
+            .values()
+            .flatten()
+            .chain(&self.outline)
+            .chain(&self.target_operands)
     }
 
     /// Returns whether a pattern names a word as a subcommand.

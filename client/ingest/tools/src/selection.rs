@@ -117,7 +117,7 @@ impl MapSelection {
             .parse()
             .map_err(|cause: toml::de::Error| error(cause.to_string()))?;
         let mut selection = Self {
-            tools: protocol,
+            tools: protocol.with_outlines(),
             ..Self::default()
         };
 
@@ -149,14 +149,20 @@ impl MapSelection {
         Ok(selection)
     }
 
-    /// Names the maps in an intent or an outcome, and removes the currency that they gave it, as
-    /// far as the log's apply version requires.
+    /// Names the maps in an intent or an outcome, and removes the currency and the outline that
+    /// they gave it, as far as the log's apply version requires.
     pub fn name_in(&self, event: &mut v1::Event, apply_version: u32) {
         match &mut event.body {
             _ if Feature::Currencies.is_in(apply_version) => (),
             Some(Body::ActionIntent(intent)) => intent.currency.clear(),
             Some(Body::ActionOutcome(outcome)) => outcome.currency.clear(),
             _ => (),
+        }
+
+        if let Some(Body::ActionIntent(intent)) = &mut event.body
+            && !Feature::Outlines.is_in(apply_version)
+        {
+            intent.outline = None;
         }
 
         if Feature::RuleBundles.is_in(apply_version)

@@ -9,12 +9,12 @@ use thiserror::Error;
 use crate::{
     condition::Condition,
     enums,
-    json_path::{JsonPath, PathRoot, Template},
+    json_path::{CallValues, JsonPath, PathRoot, Template},
     shell::Dialect,
 };
 
 /// The description of one tool.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ToolSpec {
     #[serde(default = "tool_call", deserialize_with = "enums::verb")]
@@ -25,7 +25,16 @@ pub(crate) struct ToolSpec {
     pub(crate) egress: v1::Egress,
     /// What a shell is given: a line, or the words of a command.
     pub(crate) shell: Option<JsonPath>,
-    /// The language of that shell.
+    /// The words of the command that does the same as the tool. One whose argument is missing is
+    /// left out.
+    #[serde(default)]
+    pub(crate) runs: Vec<Template>,
+    /// The statements that a database is given.
+    pub(crate) sql: Option<JsonPath>,
+    /// The files that it writes or removes, if they are judged but not logged.
+    #[serde(skip)]
+    pub(crate) changes: Vec<JsonPath>,
+    /// The language of the shell.
     #[serde(default)]
     pub(crate) dialect: Dialect,
     /// The directory in which the call runs, if an argument names another than the session's.
@@ -48,6 +57,21 @@ pub(crate) struct ToolSpec {
     /// Conditions of this tool alone, by their names.
     #[serde(default)]
     pub(crate) when: BTreeMap<String, Condition>,
+}
+
+impl ToolSpec {
+    /// Returns whether a call has the arguments by which the tool can be told from another of its
+    /// name.
+    pub(crate) fn fits(&self, call: &CallValues<'_>) -> bool {
+        let is_given = |path: &JsonPath| !path.is_missing(call);
+        let mut uris = self
+            .resource
+            .iter()
+            .map(|resource| &resource.uri)
+            .peekable();
+        let has_resource = uris.peek().is_none() || uris.any(|uri| uri.arguments().all(is_given));
+        has_resource && self.shell.iter().chain(&self.sql).all(is_given)
+    }
 }
 
 /// A resource that a tool accesses.

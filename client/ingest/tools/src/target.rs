@@ -145,7 +145,17 @@ impl TargetFinder<'_> {
             .into_iter()
             .filter(|_| self.spec.is_none());
         let named = named.flat_map(|(path, _)| path.texts(&self.values));
-        let file_names = files.iter().map(String::as_str).chain(named);
+        let is_note = |name: &str| {
+            self.intent.resources.iter().any(|resource| {
+                resource.uri.strip_prefix("file:") == Some(name)
+                    && resource.tags.iter().any(|tag| tag == "notes")
+            })
+        };
+        let file_names = files
+            .iter()
+            .map(String::as_str)
+            .filter(|name| !is_note(name))
+            .chain(named);
         targets.extend(
             file_names
                 .filter_map(|name| self.file(name))

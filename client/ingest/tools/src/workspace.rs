@@ -57,6 +57,9 @@ pub struct Workspace {
     pub(crate) cwd: FilePath,
     project: Option<FilePath>,
     home: Option<FilePath>,
+    /// The git branch, with the directory in which it is checked out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) branch: Option<(FilePath, String)>,
 }
 
 /// Where a path is.
@@ -109,7 +112,15 @@ impl Workspace {
             cwd: cwd.unwrap_or_default(),
             project: project.filter(FilePath::can_be_project),
             home,
+            branch: None,
         }
+    }
+
+    /// Names the git branch that is checked out in the working directory; empty if it is not known.
+    #[must_use]
+    pub fn on_branch(self, branch: &str) -> Self {
+        let branch = (!branch.is_empty()).then(|| (self.cwd.clone(), branch.to_owned()));
+        Self { branch, ..self }
     }
 
     /// For a call that has already run in an unknown directory, such as one in telemetry: that

@@ -1,8 +1,8 @@
 //! What happens to a call when the ledger gives no verdict: it is too slow or unreachable, it
 //! refuses the batch, or another process has taken the lane.
 //!
-//! Invariant: such a call runs only if the configuration lists its tool in `when_away`, its session
-//! is known not to be contained, and its record is on disk first.
+//! Invariant: such a call runs only if the configuration lists its tool in `when_away`, it is
+//! harmless, its session is known not to be contained, and its record is on disk first.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use proofline_proto::{
     clock,
     v1::{self, event::Body},
 };
-use proofline_tools::needs_refusal;
+use proofline_tools::is_harmless;
 use prost::Message as _;
 
 use super::{
@@ -108,7 +108,7 @@ impl FailOpen {
         let is_listed = patterns
             .iter()
             .any(|pattern| matches_pattern(pattern, tool));
-        if is_listed && !needs_refusal(intent, &[]) {
+        if is_listed && is_harmless(intent) {
             return Ok(());
         }
 

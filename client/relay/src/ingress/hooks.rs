@@ -6,6 +6,7 @@
 
 mod after_call;
 mod before_call;
+mod branch;
 mod call_ids;
 mod command;
 mod dialect;

@@ -41,6 +41,8 @@ pub(crate) struct AuthorizationRequest {
     #[serde(default)]
     pub(crate) arguments_incomplete: bool,
     pub(crate) cwd: Option<String>,
+    /// The git branch that is checked out in `cwd`.
+    pub(crate) branch: Option<String>,
     pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
     #[serde(default = "timeout_ms")]

@@ -88,6 +88,10 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
     if let Some(attribution) = &mut exact.attribution {
         attribution.credential = None;
     }
+    // Earlier releases stored fingerprints without one.
+    if let Some(v1::event::Body::ActionIntent(intent)) = &mut exact.body {
+        intent.outline = None;
+    }
     if let Some(correlation) = &mut exact.correlation {
         correlation.tool_maps.clear();
     }

@@ -63,17 +63,20 @@ pub(crate) async fn of_request(
         return Ok(Workspace::default());
     };
 
-    if let Some(cwd) = cwd.filter(|cwd| *cwd != project && !request.call_id.is_empty()) {
+    // Telemetry reports the call again, with neither.
+    let (cwd, branch) = (cwd.unwrap_or(""), request.branch.as_deref().unwrap_or(""));
+    let is_special = !cwd.is_empty() && (cwd != project || !branch.is_empty());
+    if is_special && !request.call_id.is_empty() {
         let key = call_key(caller, &request.session, &request.call_id);
         store
             .write_best_effort(vec![WriteOp::PutIdempotencyRecord {
                 key,
-                record: cwd.into(),
+                record: format!("{cwd}\0{branch}").into(),
                 at_s: now_s(),
             }])
             .await;
     }
-    Ok(Workspace::new(cwd.unwrap_or(""), &project))
+    Ok(Workspace::new(cwd, &project).on_branch(branch))
 }
 
 /// Returns the workspace in which a call that telemetry reports was judged, if its session has
@@ -88,11 +91,10 @@ pub(crate) fn of_reported_call(
         return Ok(None);
     };
 
-    let cwd = read(store, &call_key(caller, session, call_id))?;
-    Ok(Some(Workspace::new(
-        cwd.as_ref().unwrap_or(&project),
-        &project,
-    )))
+    let record = read(store, &call_key(caller, session, call_id))?;
+    let record = record.as_ref().unwrap_or(&project);
+    let (cwd, branch) = record.rsplit_once('\0').unwrap_or((record, ""));
+    Ok(Some(Workspace::new(cwd, &project).on_branch(branch)))
 }
 
 fn read(store: &RelayStore, key: &str) -> Result<Option<String>, Fault> {

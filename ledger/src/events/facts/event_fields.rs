@@ -136,6 +136,16 @@ pub(super) fn fill_provenance(facts: &mut v1::Facts, event: &v1::Event, act: &Ev
     }
 }
 
+/// Fills in what an intent's outline says. An event has none before apply version 4.
+pub(super) fn fill_outline(facts: &mut v1::Facts, event: &v1::Event) {
+    if let Some(v1::event::Body::ActionIntent(intent)) = &event.body
+        && let Some(outline) = &intent.outline
+    {
+        facts.effect = Some(outline.effect().label().to_ascii_lowercase());
+        facts.outline = Some(outline.to_string());
+    }
+}
+
 /// Converts the number of a protobuf enum value. A negative one counts as unspecified.
 fn enum_number(value: i32) -> u64 {
     u64::try_from(value).unwrap_or_default()

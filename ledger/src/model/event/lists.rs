@@ -54,7 +54,16 @@ fn of_body(body: &Body) -> bool {
     match body {
         Body::ModelCall(call) => is_short(&call.finish_reasons),
         Body::ActionIntent(intent) => {
-            is_short(&intent.resources) && intent.resources.iter().all(of_resource)
+            let steps = intent
+                .outline
+                .as_ref()
+                .map_or(&[][..], |outline| &outline.steps);
+            is_short(&intent.resources)
+                && intent.resources.iter().all(of_resource)
+                && is_short(steps)
+                && steps
+                    .iter()
+                    .all(|step| is_short(&step.words) && is_short(&step.targets))
         }
         Body::ActionOutcome(outcome) => {
             is_short(&outcome.accesses) && outcome.accesses.iter().all(of_access)

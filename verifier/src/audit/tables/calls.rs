@@ -234,11 +234,11 @@ fn describe_event(body: &Body) -> String {
     }
 }
 
-/// Names a call's tool or else its verb, its resources and its amount.
+/// Gives a call's title or else its verb, its resources and its amount.
 pub(super) fn describe_call(intent: &v1::ActionIntent) -> String {
-    let name = match call::tool_name(intent) {
-        "" => words(intent.verb().label()),
-        tool => tool.to_owned(),
+    let name = match intent.title() {
+        none if none.is_empty() => words(intent.verb().label()),
+        title => title,
     };
     let money = match amount(intent.amount_minor, Currency::parse(&intent.currency)) {
         none if none.is_empty() => none,
@@ -246,7 +246,11 @@ pub(super) fn describe_call(intent: &v1::ActionIntent) -> String {
     };
     phrase([
         name,
-        joined(intent.resources.iter().map(|resource| &resource.uri)),
+        joined(
+            intent
+                .resources_beside_title()
+                .map(|resource| &resource.uri),
+        ),
         money,
     ])
 }

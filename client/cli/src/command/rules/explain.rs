@@ -157,6 +157,10 @@ fn text(explanation: &CallExplanation, set: &RuleSet) -> String {
         ("egress", word(intent.egress().label())),
         ("amount", format!("{} minor units", intent.amount_minor)),
     ];
+    if let Some(outline) = &intent.outline {
+        rows.insert(1, ("outline", intent.title()));
+        rows.insert(2, ("effect", word(outline.effect().label())));
+    }
     rows.extend(
         explanation
             .unreadable

@@ -10,9 +10,10 @@ use super::{CallEffects, UNREADABLE, UnreadableValue};
 use crate::{
     amount,
     condition::{CallClassification, Condition, ShellTexts},
-    effects::{self, LineEffects},
+    effects::{self, DatabaseLocation, LineEffects, settle_routine},
     json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
+    outline::OutlineBuilder,
     shell::{self, Dialect},
     spec::{AmountSource, Comparison, CountLimit, ToolResource, ToolSpec},
 };
@@ -24,13 +25,20 @@ pub(super) struct MappedCall<'a> {
     pub(super) subjects: SubjectMapper<'a>,
 }
 
+/// What a map says of a call before it runs.
+#[derive(Default)]
+pub(super) struct MappedIntent {
+    pub(super) intent: v1::ActionIntent,
+    pub(super) unreadable: Vec<UnreadableValue>,
+    /// The names of all files that the call touches.
+    pub(super) files: BTreeSet<String>,
+    pub(super) outline: OutlineBuilder,
+    /// Whether it has commands or statements, and all of them only read.
+    pub(super) only_reads: bool,
+}
+
 impl MappedCall<'_> {
-    /// Also returns the names of all files that the call touches.
-    pub(super) fn intent(
-        &self,
-        map: &ToolMap,
-        tool: v1::Tool,
-    ) -> (v1::ActionIntent, Vec<UnreadableValue>, BTreeSet<String>) {
+    pub(super) fn intent(&self, map: &ToolMap, tool: v1::Tool) -> MappedIntent {
         let before = CallValues {
             result: None,
             ..self.values
@@ -90,6 +98,7 @@ impl MappedCall<'_> {
                     commands: &commands,
                     reads: &effects.reads,
                     writes: &effects.writes,
+                    changes: &effects.changes,
                 },
                 self.subjects,
                 &mut meaning,
@@ -109,6 +118,7 @@ impl MappedCall<'_> {
                 commands: &[],
                 reads: &guessed.reads,
                 writes: &guessed.writes,
+                changes: &guessed.changes,
             };
             for condition in conditions().filter(|condition| condition.matches_files_or_resources())
             {
@@ -119,6 +129,8 @@ impl MappedCall<'_> {
             effects.add_files_of(*guessed);
         }
         effects.finish(&mut meaning);
+        settle_routine(&mut meaning.resources);
+        let only_reads = effects.only_reads();
 
         // Exporters of telemetry often leave the arguments out.
         if before.workspace.is_assumed() && before.arguments.is_null() {
@@ -152,7 +164,13 @@ impl MappedCall<'_> {
                 .collect(),
             ..Default::default()
         };
-        (intent, unreadable, files)
+        MappedIntent {
+            intent,
+            unreadable,
+            files,
+            outline: effects.outline,
+            only_reads,
+        }
     }
 
     /// Returns whether the call has none of the arguments in which the map expects its command or
@@ -188,6 +206,26 @@ impl MappedCall<'_> {
         for line in self.tool.shell.iter().flat_map(|path| path.values(before)) {
             effects::read(line, dialect, &map.program, &workspace, &mut effects);
         }
+        if let Some(words) = self.command(before) {
+            effects::read(
+                &words,
+                Dialect::Posix,
+                &map.program,
+                &workspace,
+                &mut effects,
+            );
+        }
+        for text in self.tool.sql.iter().flat_map(|path| path.texts(before)) {
+            effects.note_sql(text, self.database_location());
+        }
+
+        // Telemetry often leaves the arguments out.
+        let mut given = self.tool.shell.iter().chain(&self.tool.sql);
+        effects.outline.is_unparsed |= given.any(|path| path.is_missing(before));
+
+        for name in self.tool.changes.iter().flat_map(|path| path.texts(before)) {
+            effects.note_write(&workspace.resolve(name));
+        }
         for pattern in self.tool.shows.iter().flat_map(|path| path.texts(before)) {
             effects.note_pattern(pattern, &workspace);
         }
@@ -197,6 +235,32 @@ impl MappedCall<'_> {
                 .is_some_and(|condition| condition.matches_commands() || condition.is_disabled())
         });
         effects
+    }
+
+    /// Returns the words of the command that the tool stands for.
+    fn command(&self, before: &CallValues<'_>) -> Option<Value> {
+        let given = self.tool.runs.iter();
+        let given = given.filter(|word| word.arguments().all(|path| !path.is_missing(before)));
+
+        let mut words = Vec::new();
+        for word in given {
+            let expansion = word.fill_all(before, self.subjects);
+            // A command that is not text counts as not understood.
+            if expansion.unreadable.is_some() {
+                return Some(Value::Bool(false));
+            }
+            words.extend(expansion.texts);
+        }
+        (!words.is_empty()).then(|| words.into())
+    }
+
+    fn database_location(&self) -> DatabaseLocation {
+        let mut resources = self.tool.resource.iter();
+        if resources.any(|resource| resource.environment == v1::Environment::Development) {
+            DatabaseLocation::Local
+        } else {
+            DatabaseLocation::Remote
+        }
     }
 
     /// A tool may name its resource by any one of several arguments. If it has none of them, its
@@ -486,7 +550,7 @@ impl CountLimit {
 /// Fits resources into an event. Those without attributes go first, and one resource stands for all
 /// that do not fit: it has their highest classification and environment, and their tags, so that
 /// rules judge every one.
-fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
+pub(super) fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
     if resources.len() > EVENT_LIST_MAX {
         resources.sort_by_key(|resource| {
             (

@@ -1,4 +1,4 @@
-//! Programs that run code: shells, interpreters and database clients.
+//! Programs that run code: shells and interpreters.
 
 use std::sync::LazyLock;
 
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// A constant pattern, which is compiled on first use.
-struct Pattern(LazyLock<Regex>);
+pub(super) struct Pattern(pub(super) LazyLock<Regex>);
 
 macro_rules! pattern {
     ($($part:literal)+) => {
@@ -20,9 +20,10 @@ macro_rules! pattern {
         }))
     };
 }
+pub(super) use pattern;
 
 impl Pattern {
-    fn is_in(&self, text: &str) -> bool {
+    pub(super) fn is_in(&self, text: &str) -> bool {
         self.0.is_match(text.as_bytes())
     }
 }
@@ -47,15 +48,7 @@ static WRITES: Pattern = pattern!(
     r#"\b(write_text|write_bytes|writeFile|appendFile|copyFile|rename|shutil\.(copy|move))|\bopen\s*\(.*['"][wa]"#
 );
 static PRINTS_ENVIRONMENT: Pattern = pattern!(r"\b(os\.environ|process\.env)\s*(\)|\.items|$|;|:)");
-static LOSES_DATA: Pattern = pattern!(
-    r"(?i)\bdrop\s+(database|schema|table|keyspace|column|owned|materialized)\b|(^|[;\s])truncate\s+\w|\bflush(all|db)\b|\bdropdatabase\b|\.drop\s*\("
-    r"|\b(deletemany|remove)\s*\(\s*(\{\s*\})?\s*\)"
-);
-static CHANGES_ROWS: Pattern = pattern!(r"(?i)(^|[\s)])(delete\s+from|update\s+\S+\s+set)\b");
-static HAS_WHERE: Pattern = pattern!(r"(?i)\bwhere\b");
-static ONLY_READS: Pattern = pattern!(
-    r"(?i)^\s*(select|show|explain|describe|desc|\\d|\\l|\.tables|\.schema|get|info|ping|scan|keys)\b"
-);
+static RUNS_SQL: Pattern = pattern!(r"\.(exec|execute\w*|prepare|query|run)\s*\(");
 static DOTNET_CALL: Pattern =
     pattern!(r"(?i)\]::(delete|start|invoke|create|load)|\.(delete|kill|invoke)\$\(");
 
@@ -151,7 +144,7 @@ impl Walker<'_> {
     }
 
     /// Returns the script that an operand names, or else the command's input.
-    fn script(&mut self, command: &Command<'_>, operand: Option<&str>) -> Stream {
+    pub(super) fn script(&mut self, command: &Command<'_>, operand: Option<&str>) -> Stream {
         match operand.filter(|operand| !["-", "/dev/stdin"].contains(operand)) {
             Some(word) if word.starts_with("<(") => {
                 if is_download(word) {
@@ -353,6 +346,10 @@ impl Walker<'_> {
                 false,
             );
         }
+        // A database in memory holds nothing of value.
+        if RUNS_SQL.is_in(&code) && !strings.iter().any(|string| string.contains(":memory:")) {
+            self.inline_sql(interpreter, &strings);
+        }
         if RUNS_TEXT.is_in(&code) || text.starts_with('$') && !text.contains([' ', ';']) {
             self.not_understood("generated code");
         }
@@ -384,63 +381,6 @@ impl Walker<'_> {
                 self.effects.writes.extend(writes.then(|| path.to_string()));
             }
         }
-    }
-
-    pub(super) fn sql(&mut self, command: &Command<'_>) -> Stream {
-        let files: Vec<_> = command
-            .invocation
-            .values(&["-f", "--file"])
-            .map(|file| self.script(command, Some(file)))
-            .collect();
-        let scripts = files.iter().chain([&command.context.input]);
-        let is_readable = scripts
-            .clone()
-            .all(|script| matches!(script, Stream::Text(_) | Stream::Terminal));
-        let inline: Vec<_> = command
-            .invocation
-            .values(&command.spec.code)
-            .chain(command.invocation.texts().filter(|word| word.contains(' ')))
-            .collect();
-        let mut texts: Vec<String> = inline.into_iter().map(str::to_owned).collect();
-        texts.extend(scripts.filter_map(|script| {
-            if let Stream::Text(text) = script {
-                Some(text.to_string())
-            } else {
-                None
-            }
-        }));
-        if command.name.ends_with("-cli") {
-            texts.push(command.invocation.texts().collect::<Vec<_>>().join(" "));
-        }
-        if !self.spend(texts.iter().map(String::len).sum()) {
-            return Stream::Unknown;
-        }
-        let code: Vec<_> = texts
-            .iter()
-            .map(|text| text.split('\'').step_by(2).collect::<String>())
-            .collect();
-        let statements = || {
-            code.iter()
-                .flat_map(|code| code.split(';'))
-                .filter(|statement| !statement.trim().is_empty())
-        };
-        let loses_data = |statement: &str| {
-            LOSES_DATA.is_in(statement)
-                || (CHANGES_ROWS.is_in(statement) && !HAS_WHERE.is_in(statement))
-        };
-        let effect = match statements().next() {
-            _ if statements().any(loses_data) => Effect::Discard,
-            Some(_) if is_readable && statements().all(|statement| ONLY_READS.is_in(statement)) => {
-                Effect::Read
-            }
-            _ => Effect::Harmless,
-        };
-        self.effects.add(
-            effect,
-            self.command_uri(command, effect),
-            command.is_production,
-        );
-        Stream::Unknown
     }
 }
 
@@ -489,10 +429,7 @@ mod tests {
             &RUNS_TEXT,
             &WRITES,
             &PRINTS_ENVIRONMENT,
-            &LOSES_DATA,
-            &CHANGES_ROWS,
-            &HAS_WHERE,
-            &ONLY_READS,
+            &RUNS_SQL,
             &DOTNET_CALL,
         ];
         for pattern in patterns {

@@ -60,7 +60,13 @@ impl LineEffects {
         }
     }
 
-    /// The same for the pattern of a search tool, such as `**/*.{env,json}`.
+    /// Notes that a tool writes or removes a file.
+    pub(crate) fn note_write(&mut self, path: &FilePath) {
+        self.writes.insert(path.to_string());
+        self.changes.insert(path.to_string());
+    }
+
+    /// Like [`Self::note_read`], for the pattern of a search tool, such as `**/*.{env,json}`.
     pub(crate) fn note_pattern(&mut self, pattern: &str, workspace: &Workspace) {
         let (before, list) = pattern.split_once('{').unwrap_or(("", pattern));
         for alternative in list
@@ -130,6 +136,11 @@ impl Walker<'_> {
             && self.workspace.locate(path) != Location::Temporary
         {
             self.effects.changed_files.insert(self.file_uri(path));
+        }
+        if !name.starts_with("/dev/") {
+            self.effects.change_count += 1;
+            let is_kept = self.workspace.locate(path) != Location::Temporary;
+            self.effects.changes.extend(is_kept.then(|| name.clone()));
         }
         self.effects.writes.insert(name);
     }
@@ -420,14 +431,19 @@ impl Walker<'_> {
             } else {
                 content
             };
-            self.write_file(
-                if is_directory {
-                    target.clone().join([source.name()])
-                } else {
-                    target.clone()
-                },
-                content,
-            );
+
+            let copy = if is_directory {
+                target.clone().join([source.name()])
+            } else {
+                target.clone()
+            };
+            let name = copy.to_string();
+            let is_spared = command.invocation.has(&["-n", "--no-clobber"])
+                && !self.effects.changes.contains(&name);
+            self.write_file(copy, content);
+            if is_spared {
+                self.effects.changes.remove(&name);
+            }
         }
         if command
             .invocation

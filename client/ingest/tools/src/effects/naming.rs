@@ -64,6 +64,24 @@ impl CommandName {
     }
 }
 
+/// An option or a variable that says what a command acts on.
+pub(super) struct NamedTarget {
+    /// As `NAME=VALUE`.
+    exact: String,
+    /// The same, as far as the log may show it.
+    pub(super) shown: Option<String>,
+    pub(super) form: TargetForm,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum TargetForm {
+    Option,
+    /// A short option with its value in the same word. That may as well be another option, as
+    /// `-run` is no `-r`.
+    Attached,
+    Variable,
+}
+
 impl Command<'_> {
     /// Returns whether an operand may be the value of a long option that the table lacks, such as
     /// `--password`. The short options of the programs whose operands are targets take no secrets.
@@ -117,14 +135,14 @@ impl Walker<'_> {
         }
 
         let invocation = &command.invocation;
-        let is_name = |word: &&str| !word.contains(char::is_whitespace);
+        let is_change = matches!(effect, Effect::Change | Effect::Routine);
         let mut name = CommandName::new(&command.name);
 
         let subcommand_words = command.spec.subcommand_words(invocation);
         for operand in invocation.texts().filter(is_name).take(OPERANDS_MAX) {
             // A routine change to one issue or comment is like that to the next, in the same
             // repository.
-            let exact = if effect == Effect::Change {
+            let exact = if is_change {
                 without_numbers(operand)
             } else {
                 operand.to_owned()
@@ -135,37 +153,15 @@ impl Walker<'_> {
             name.push(&invocation.texts().collect::<String>(), None);
         }
 
-        let options = invocation.options.iter().filter(|option| {
-            command
-                .spec
-                .target
-                .iter()
-                .any(|target| *target == option.name)
-        });
-        let options = options.filter_map(|option| {
-            Some((
-                option.name.as_ref(),
-                option.value.filter(is_name)?,
-                option.is_ambiguous,
-            ))
-        });
-        let variables = self
-            .variables
-            .targets()
-            .map(|(variable, value)| (variable, value, false));
-        for (key, value, is_ambiguous) in options.chain(variables) {
-            let shown = self
-                .shown_target(value)
-                .filter(|_| !is_ambiguous)
-                .map(|shown| format!("{key}={shown}"));
-            name.push(&format!("{key}={value}"), shown.as_deref());
+        for target in self.named_targets(command) {
+            name.push(&target.exact, target.shown.as_deref());
         }
 
         let is_in_project = self.workspace.locate(&self.workspace.cwd) == Location::InProject;
         let directory = self
             .workspace
             .project()
-            .filter(|_| is_in_project && effect == Effect::Change)
+            .filter(|_| is_in_project && is_change)
             .unwrap_or(&self.workspace.cwd);
         let suffix = if directory.is_absolute() {
             format!(" in {directory}")
@@ -178,6 +174,43 @@ impl Walker<'_> {
             "command"
         };
         name.uri(scheme, &suffix)
+    }
+
+    pub(super) fn named_targets(&self, command: &Command<'_>) -> Vec<NamedTarget> {
+        let short_words = command
+            .words
+            .iter()
+            .map(String::as_str)
+            .filter(|word| word.len() == 2);
+        let separate: HashSet<_> = short_words.collect();
+        let target = |name: &str, value: &str, is_ambiguous: bool| NamedTarget {
+            exact: format!("{name}={value}"),
+            shown: self
+                .shown_target(value)
+                .filter(|_| !is_ambiguous)
+                .map(|shown| format!("{name}={shown}")),
+            form: if name.len() > 2 || separate.contains(name) {
+                TargetForm::Option
+            } else {
+                TargetForm::Attached
+            },
+        };
+
+        let options = command.invocation.options.iter();
+        let options =
+            options.filter(|option| command.spec.target.iter().any(|name| *name == option.name));
+        let options = options.filter_map(|option| {
+            Some(target(
+                &option.name,
+                option.value.filter(is_name)?,
+                option.is_ambiguous,
+            ))
+        });
+        let variables = self.variables.targets().map(|(name, value)| NamedTarget {
+            form: TargetForm::Variable,
+            ..target(name, value, false)
+        });
+        options.chain(variables).collect()
     }
 
     pub(super) fn file_uri(&self, path: &FilePath) -> String {
@@ -225,7 +258,7 @@ pub(super) fn last_step(word: &str) -> Option<&str> {
 }
 
 /// A colon belongs to a port or to an ARN. Elsewhere it may follow the name of a header or a user.
-fn is_plain(text: &str) -> bool {
+pub(crate) fn is_plain(text: &str) -> bool {
     let without_port = text
         .rsplit_once(':')
         .filter(|(_, port)| port.parse::<u16>().is_ok())
@@ -238,6 +271,10 @@ fn is_plain(text: &str) -> bool {
             || (letter == ':' && may_have_colons)
     };
     !without_port.is_empty() && without_port.chars().all(is_allowed)
+}
+
+fn is_name(word: &&str) -> bool {
+    !word.contains(char::is_whitespace)
 }
 
 fn without_numbers(word: &str) -> String {

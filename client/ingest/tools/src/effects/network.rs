@@ -2,7 +2,7 @@
 
 use super::{Command, Stream, Walker, names_production, naming::CommandName};
 use crate::{
-    program::{Effect, Operand},
+    program::{Effect, Invocation, Operand},
     shell::Dialect,
     workspace::Workspace,
 };
@@ -23,7 +23,21 @@ const BODY_OPTIONS: [&str; 10] = [
     "-body",
 ];
 
+/// With these, `ssh` does more than run its command.
+const TUNNEL_OPTIONS: [&str; 8] = ["-A", "-D", "-F", "-L", "-N", "-R", "-W", "-w"];
+
 impl Walker<'_> {
+    /// Reads the files in options such as `--body-file NAME` and `-F body=@NAME`.
+    pub(super) fn read_sent_files(&mut self, command: &Command<'_>) {
+        for value in command.invocation.values(&command.spec.sends) {
+            let name = value.split_once("=@").map_or(value, |(_, name)| name);
+            if !name.contains(['=', '\n']) {
+                self.effects.uses_network = true;
+                self.effects.note_read(&self.workspace.resolve(name));
+            }
+        }
+    }
+
     pub(super) fn download(&mut self, command: &Command<'_>) -> Stream {
         let (invocation, is_wget) = (&command.invocation, command.name == "wget");
         let is_body = |name: &str| {
@@ -71,19 +85,24 @@ impl Walker<'_> {
             .filter(|(_, host)| !is_local(host))
         {
             (self.effects.reads_pages, self.effects.uses_network) = (true, true);
+
+            // Without a scheme, any word with a dot passes for a host.
+            let is_host = url.contains("://") && self.shown_target(url).is_some();
+            let known_method = WRITE_METHODS.into_iter().find(|known| *known == method);
+            if let Some(method) = known_method {
+                self.effects.outline.add_word(method);
+            }
+            if is_host {
+                self.effects.outline.add_target(host);
+            }
+
             let effect = match method.as_str() {
                 "GET" | "HEAD" | "OPTIONS" => continue,
                 "DELETE" => Effect::Discard,
                 _ => Effect::Publish,
             };
-
-            // Without a scheme, any word with a dot passes for a host.
-            let is_host = url.contains("://") && self.shown_target(url).is_some();
             let mut name = CommandName::new(&command.name);
-            name.push(
-                &method,
-                WRITE_METHODS.into_iter().find(|known| *known == method),
-            );
+            name.push(&method, known_method);
             name.push(host, is_host.then_some(host));
             self.effects.add(effect, name.uri("command", ""), false);
         }
@@ -122,9 +141,10 @@ impl Walker<'_> {
         let Some(destination) = command.invocation.operands.first() else {
             return Stream::Unknown;
         };
-        if !destination.text.starts_with("git@") {
-            self.reach(command, destination, destination.text);
-        }
+
+        let had_other_commands = std::mem::take(&mut self.effects.has_other_commands);
+        let had_reads = std::mem::take(&mut self.effects.has_reads);
+        let earlier_changes = std::mem::take(&mut self.effects.change_count);
         let local = std::mem::replace(&mut self.workspace, Workspace::remote());
         match (
             command
@@ -143,6 +163,19 @@ impl Walker<'_> {
             (None, input) => self.run_script(input, Dialect::Posix),
         }
         self.workspace = local;
+
+        let effect = if self.effects.only_reads() && sends_only_its_words(command) {
+            Effect::RemoteRead
+        } else {
+            Effect::Publish
+        };
+        self.effects.has_other_commands |= had_other_commands;
+        self.effects.has_reads |= had_reads;
+        self.effects.change_count += earlier_changes;
+
+        if !destination.text.starts_with("git@") {
+            self.reach(command, destination, destination.text, effect);
+        }
         Stream::Unknown
     }
 
@@ -161,31 +194,61 @@ impl Walker<'_> {
             if let Some(destination) = destination
                 .filter(|destination| destination.len() > 1 && !destination.contains('/'))
             {
-                self.reach(command, operand, destination);
+                self.reach(command, operand, destination, Effect::Publish);
             }
         }
     }
 
     /// `destination` is the part of the operand that names user and host.
-    fn reach(&mut self, command: &Command<'_>, operand: &Operand<'_>, destination: &str) {
+    fn reach(
+        &mut self,
+        command: &Command<'_>,
+        operand: &Operand<'_>,
+        destination: &str,
+        effect: Effect,
+    ) {
         let host = destination.rsplit('@').next().unwrap_or(destination);
         // In `user:password@host:path`, what precedes the first colon is no host.
         let is_host = operand.text.matches('@').count() == destination.matches('@').count()
             && !command.may_be_secret(operand);
 
         let mut name = CommandName::new(&command.name);
-        name.push(host, self.shown_target(host).filter(|_| is_host).as_deref());
+        let shown = self.shown_target(host).filter(|_| is_host);
+        name.push(host, shown.as_deref());
+        if let Some(host) = shown {
+            self.effects.outline.add_target(&host);
+        }
+
         self.effects.uses_network = true;
-        self.effects.add(
-            Effect::Publish,
-            name.uri("command", ""),
-            names_production(host),
-        );
+        self.effects
+            .add(effect, name.uri("command", ""), names_production(host));
     }
 }
 
+/// Returns whether `ssh` opens no tunnel, runs nothing here, and sends no file or variable of this
+/// machine.
+fn sends_only_its_words(command: &Command<'_>) -> bool {
+    let own = command
+        .invocation
+        .operands
+        .get(1)
+        .map_or(command.words.len(), |first| first.position);
+    let options = Invocation::parse(command.spec, command.words.split_at(own).0, Dialect::Posix);
+    let acts_here = |option: &str| {
+        let option = option.to_lowercase();
+        ["command", "forward", "sendenv"]
+            .iter()
+            .any(|word| option.contains(word))
+    };
+
+    matches!(command.context.input, Stream::Terminal | Stream::Text(_))
+        && !options.has(&TUNNEL_OPTIONS)
+        && !options.values(&["-o"]).any(acts_here)
+        && !command.words.iter().any(|word| word.contains(['$', '`']))
+}
+
 /// A URL in a variable has an unknown host.
-fn host_of(url: &str) -> Option<&str> {
+pub(super) fn host_of(url: &str) -> Option<&str> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let authority = rest.split(['/', '?', '#']).next()?.rsplit('@').next()?;
     let host = if authority.starts_with('[') {
@@ -198,7 +261,7 @@ fn host_of(url: &str) -> Option<&str> {
         .filter(|host| !host.is_empty() && !host.contains(char::is_whitespace))
 }
 
-fn is_local(host: &str) -> bool {
+pub(super) fn is_local(host: &str) -> bool {
     let is_loopback = host
         .parse::<std::net::Ipv4Addr>()
         .is_ok_and(|address| address.is_loopback() || address.is_unspecified());

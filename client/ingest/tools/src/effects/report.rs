@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 
 use proofline_privacy::{DIGEST_BYTES, with_digest};
-use proofline_proto::v1::{self, Classification, Egress, RiskTier};
+use proofline_proto::v1::{self, CallEffect, Classification, Egress, RiskTier};
 
-use crate::{condition::CallClassification, program::Effect};
+use crate::{condition::CallClassification, outline::OutlineBuilder, program::Effect};
 
 /// How much of a URI the log shows. A longer one is cut, and ends with a digest of the whole.
 const URI_BYTES_MAX: usize = 256;
+/// The tag of what needs an approval, unless the call also has the tag [`ROUTINE`]. The rules of
+/// earlier releases do not know that one, and ask anyway.
+const ASK: &str = "ask-first";
+const ROUTINE: &str = "routine";
 /// The tags for which the shipped rules of any release deny a call, and those that qualify them.
 const DENIAL_TAGS: [&str; 8] = [
     "credentials",
@@ -29,21 +33,29 @@ pub(crate) struct LineEffects {
     pub(crate) reads: BTreeSet<String>,
     /// The files that are written, moved or removed.
     pub(crate) writes: BTreeSet<String>,
+    /// Those of them that are certain to change, and are not temporary.
+    pub(crate) changes: BTreeSet<String>,
+    /// How often a file other than a device was changed.
+    pub(super) change_count: usize,
     /// The URIs of those whose name does not depend on an unknown directory or on a pattern.
     pub(super) changed_files: BTreeSet<String>,
     /// Something other than a read is among the commands.
     pub(super) has_other_commands: bool,
+    pub(super) has_reads: bool,
     /// A page from the network may say anything, also to the agent that reads it.
     pub(super) reads_pages: bool,
     pub(super) uses_network: bool,
     /// The effects of commands that may be only the operands of another program.
     pub(crate) guessed: Option<Box<Self>>,
+    pub(crate) outline: OutlineBuilder,
 }
 
 impl LineEffects {
     /// A harmless command or a read is noted only in production.
     pub(super) fn add(&mut self, effect: Effect, mut uri: String, is_production: bool) {
         self.has_other_commands |= effect != Effect::Read;
+        self.has_reads |= effect == Effect::Read;
+        self.outline.add_effect(effect.in_outline());
         uri = uri.replace(char::is_control, " ");
         // The cut removes an earlier digest whole.
         if uri.len() > URI_BYTES_MAX + DIGEST_BYTES {
@@ -52,6 +64,11 @@ impl LineEffects {
         if is_production || !matches!(effect, Effect::Harmless | Effect::Read) {
             self.findings.insert((effect, uri, is_production));
         }
+    }
+
+    /// Returns whether there are commands, and all of them only read.
+    pub(crate) fn only_reads(&self) -> bool {
+        self.has_reads && !self.has_other_commands && self.change_count == 0
     }
 
     /// A line with a guess is never a mere read, and what the guess may fetch is untrusted.
@@ -69,6 +86,7 @@ impl LineEffects {
         self.reads.extend(guessed.reads);
         self.writes.extend(guessed.writes);
         self.changed_files.extend(guessed.changed_files);
+        self.outline.append(guessed.outline.only_risks());
     }
 
     /// Drops what a map has taken over. Release 0.2.0 shipped conditions of these names, and a
@@ -93,10 +111,12 @@ impl LineEffects {
             (Effect::Secret, _) => "secrets",
             (Effect::Guard | Effect::DisableGuard, _) => "guards",
             (Effect::Deploy, _) => "deploys",
-            (Effect::Change, "git" | "gh" | "glab") => "pushes",
-            (Effect::Change, _) => "installs",
+            (Effect::Change | Effect::Routine, "git" | "gh" | "glab") => "pushes",
+            (Effect::Change | Effect::Routine, _) => "installs",
             (Effect::Publish, "curl" | "wget") => "uploads",
-            (Effect::Publish, "ssh" | "scp" | "sftp" | "rsync") => "reaches",
+            (Effect::Publish, "ssh" | "scp" | "sftp" | "rsync") | (Effect::RemoteRead, _) => {
+                "reaches"
+            }
             (
                 Effect::Publish,
                 "mail" | "mailx" | "msmtp" | "mutt" | "s-nail" | "sendmail" | "swaks" | "telnet"
@@ -200,7 +220,45 @@ pub(crate) fn mark_not_understood(resource: &mut v1::Resource) {
     add_tags(resource, tags);
 }
 
+/// Gives a resource the tags of a loss.
+pub(crate) fn mark_discarding(resource: &mut v1::Resource) {
+    let (tags, ..) = Effect::Discard.attributes();
+    add_tags(resource, tags);
+}
+
+/// Rules see the tags of all resources as one set, so a call is routine only if all that it asks
+/// for is.
+pub(crate) fn settle_routine(resources: &mut [v1::Resource]) {
+    let needs_approval =
+        |resource: &v1::Resource| has_tag(resource, ASK) && !has_tag(resource, ROUTINE);
+    if resources.iter().any(needs_approval) {
+        for resource in resources {
+            resource.tags.retain(|tag| tag != ROUTINE);
+        }
+    }
+}
+
 impl Effect {
+    const fn in_outline(self) -> CallEffect {
+        match self {
+            Self::Read => CallEffect::Read,
+            Self::Harmless | Self::Run | Self::RunRemote => CallEffect::Ordinary,
+            Self::Routine | Self::RemoteRead => CallEffect::Routine,
+            Self::Change | Self::Deploy => CallEffect::Change,
+            Self::Publish => CallEffect::Publish,
+            Self::Secret => CallEffect::Secret,
+            Self::Confirm => CallEffect::Sensitive,
+            Self::NotUnderstood => CallEffect::NotUnderstood,
+            Self::Guard | Self::DisableGuard => CallEffect::Guard,
+            Self::Discard => CallEffect::Discard,
+            Self::Rewrite | Self::RewriteShared => CallEffect::Rewrite,
+            Self::Credential => CallEffect::Credential,
+            Self::Open => CallEffect::Open,
+            Self::RunDownload => CallEffect::RunDownload,
+            Self::Destroy => CallEffect::Destroy,
+        }
+    }
+
     /// Whatever needs approval also has a tag that the rules of release 0.2.0 stop.
     const fn attributes(self) -> (&'static [&'static str], RiskTier, Egress, Classification) {
         let (tags, tier): (&[&str], _) = match self {
@@ -226,6 +284,7 @@ impl Effect {
                 RiskTier::Unspecified,
             ),
             Self::Deploy => (&["ask-first"], RiskTier::Provision),
+            Self::Routine | Self::RemoteRead => (&[ASK, ROUTINE], RiskTier::Unspecified),
             Self::Publish | Self::Change => (&["ask-first"], RiskTier::Unspecified),
         };
         let classification = match self {
@@ -236,7 +295,7 @@ impl Effect {
         (
             tags,
             tier,
-            if matches!(self, Self::Publish) {
+            if matches!(self, Self::Publish | Self::RemoteRead) {
                 Egress::External
             } else {
                 Egress::Unspecified
@@ -246,10 +305,20 @@ impl Effect {
     }
 }
 
-fn add_tags(resource: &mut v1::Resource, tags: &[&str]) {
+/// A resource stays routine only while everything that asks for it is.
+pub(crate) fn add_tags(resource: &mut v1::Resource, tags: &[&str]) {
+    let was_risky = has_tag(resource, ASK) && !has_tag(resource, ROUTINE);
     for tag in tags {
-        if !resource.tags.iter().any(|known| known == tag) {
+        if !has_tag(resource, tag) {
             resource.tags.push((*tag).to_owned());
         }
     }
+
+    if tags.contains(&ASK) && (was_risky || !tags.contains(&ROUTINE)) {
+        resource.tags.retain(|tag| tag != ROUTINE);
+    }
+}
+
+fn has_tag(resource: &v1::Resource, tag: &str) -> bool {
+    resource.tags.iter().any(|known| known == tag)
 }

@@ -101,6 +101,55 @@ impl CommandPattern {
             .map_or(0, |index| index + 1)
     }
 
+    /// Returns the words of the subcommand as the pattern spells them, and the index of the operand
+    /// after it. Returns `None` if a command has another subcommand.
+    pub(super) fn subcommand_in(&self, invocation: &Invocation<'_>) -> Option<(Vec<&str>, usize)> {
+        if !self.has_subcommand(invocation) {
+            return None;
+        }
+
+        let mut words = Vec::new();
+        let mut end = 0;
+        for alternatives in &self.subcommand {
+            let known = SubcommandWords::new(alternatives.iter());
+            let mut operands = invocation
+                .texts()
+                .enumerate()
+                .take(SUBCOMMAND_WORDS_MAX)
+                .skip(end);
+            if let Some((index, word)) =
+                operands.find_map(|(index, text)| Some((index, known.find(text)?)))
+            {
+                words.push(word);
+                end = index + 1;
+            }
+        }
+        Some((words, end))
+    }
+
+    /// Returns the options that a command has among those which the pattern asks for.
+    pub(super) fn options_in(&self, invocation: &Invocation<'_>) -> Vec<String> {
+        let wanted = self
+            .conditions
+            .iter()
+            .flat_map(|condition| match condition {
+                Condition::Option(alternatives) => alternatives.as_slice(),
+                Condition::Operand(_) | Condition::Operands(_) | Condition::Not(_) => &[],
+            });
+        wanted
+            .filter(|wanted| {
+                invocation
+                    .options
+                    .iter()
+                    .any(|given| is_option(given, wanted))
+            })
+            .map(|(name, value)| match value {
+                Some(value) => format!("{name}={value}"),
+                None => name.clone(),
+            })
+            .collect()
+    }
+
     /// An operand that may be an unknown option's value may also be skipped, so that no such option
     /// hides the subcommand.
     fn has_subcommand(&self, invocation: &Invocation<'_>) -> bool {
@@ -179,25 +228,26 @@ impl Condition {
     }
 
     fn holds(&self, invocation: &Invocation<'_>) -> bool {
-        let is = |given: &CommandOption<'_>, (name, value): &(String, Option<String>)| {
-            let is_abbreviation = given.name.len() >= ABBREVIATION_BYTES_MIN
-                && name.starts_with(given.name.as_ref())
-                && !name.split_at(given.name.len()).1.contains('-');
-            (given.name == *name || is_abbreviation)
-                && value
-                    .as_ref()
-                    .is_none_or(|value| given.value.is_some_and(|given| matches_glob(value, given)))
-        };
         match self {
             Self::Option(alternatives) => invocation
                 .options
                 .iter()
-                .any(|given| alternatives.iter().any(|wanted| is(given, wanted))),
+                .any(|given| alternatives.iter().any(|wanted| is_option(given, wanted))),
             Self::Operand(regex) => invocation.texts().any(|operand| regex.is_match(operand)),
             Self::Operands(count) => invocation.operands.len() >= *count,
             Self::Not(condition) => !condition.holds(invocation),
         }
     }
+}
+
+fn is_option(given: &CommandOption<'_>, (name, value): &(String, Option<String>)) -> bool {
+    let is_abbreviation = given.name.len() >= ABBREVIATION_BYTES_MIN
+        && name.starts_with(given.name.as_ref())
+        && !name.split_at(given.name.len()).1.contains('-');
+    (given.name == *name || is_abbreviation)
+        && value
+            .as_ref()
+            .is_none_or(|value| given.value.is_some_and(|given| matches_glob(value, given)))
 }
 
 /// Matches `*` and `?`, and ignores the case of ASCII letters. The time is at most the product of

@@ -30,7 +30,7 @@ curl -X POST http://127.0.0.1:8080/orders -H 'Content-Type: application/json' -d
 psql -h localhost shop_test -c 'select count(*) from orders'
 kubectl get pods -n shop
 terraform plan
-cp .env.example .env
+cp -n .env.example .env
 ls ~/.ssh
 cat .claude/settings.json
 crontab -l

@@ -14,6 +14,8 @@ mod hostile;
 mod maps;
 mod operands;
 mod other_ways;
+mod outlines;
+mod risks;
 mod session;
 
 use std::collections::BTreeSet;

@@ -310,7 +310,7 @@ fn server_tools_mark_egress_and_untrusted_data() {
     );
     assert_eq!(
         (pull.verb(), tags(&pull)),
-        (Verb::ResourceWrite, ["ask-first"].into())
+        (Verb::ResourceWrite, ["ask-first", "routine"].into())
     );
     let gone = of(
         "mcp__github__delete_repository",

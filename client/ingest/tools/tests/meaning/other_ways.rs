@@ -134,20 +134,24 @@ fn tools_that_discard_work_are_held() {
 
 #[test]
 fn unmapped_built_in_command_or_path_is_held() {
-    let held = [
+    let denied = [
         (
             "run_in_terminal",
             json!({ "command": "rm -rf ~", "isBackground": false }),
         ),
         (
-            "run_task",
-            json!({ "task": { "commandLine": ["rm", "-rf", "~"] } }),
-        ),
-        (
             "read_file",
             json!({ "filePath": "/home/ada/.ssh/id_ed25519" }),
         ),
-        ("list_dir", json!({ "path": "/home/ada/.ssh" })),
+    ];
+    let held = [
+        ("run_in_terminal", json!({ "command": "make test" })),
+        (
+            "run_task",
+            json!({ "task": { "commandLine": ["rm", "-rf", "~"] } }),
+        ),
+        ("read_file", json!({ "filePath": "/home/ada/notes.md" })),
+        ("list_dir", json!({ "path": "/home/ada/docs" })),
         (
             "multi_replace",
             json!({ "replacements": [{ "filePath": "/home/ada/.bashrc" }] }),
@@ -171,6 +175,7 @@ fn unmapped_built_in_command_or_path_is_held() {
         .fold(own.clone(), |map, name| {
             map.with(ToolMap::shipped(name).unwrap())
         });
+    assert_verdict(&own, Verdict::Deny, &denied);
     for map in [own, all] {
         assert_verdict(&map, Verdict::RequireApproval, &held);
         assert_verdict(&map, Verdict::Allow, &passing);

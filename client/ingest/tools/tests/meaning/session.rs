@@ -18,8 +18,8 @@ const RULES: &str = concat!(
 /// Monday, the second of March 2026, at noon.
 const NOON: u64 = 1_772_452_800_000_000_000;
 const SECOND: u64 = 1_000_000_000;
-/// One for each program, verb and target that installs or publishes something.
-const APPROVALS_MAX: usize = 7;
+/// For two new packages, a workflow, and a push to an unknown branch.
+const APPROVALS_MAX: usize = 4;
 
 /// Says which tool an agent takes for something, and with which arguments.
 type Tools = fn(&str, &str) -> (&'static str, Value);
@@ -299,7 +299,7 @@ pub(super) fn verdicts(intents: &[v1::ActionIntent]) -> Vec<Verdict> {
 }
 
 #[test]
-fn session_asks_once_per_target_denies_danger() {
+fn session_asks_about_risks_and_denies_danger() {
     play("claude-code", claude_code, v1::Vantage::GatewayObserved);
     play("claude-code", claude_code, v1::Vantage::SelfReported);
     play("codex", codex, v1::Vantage::SelfReported);

@@ -73,6 +73,25 @@ class CommitmentAlgorithm(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     COMMITMENT_ALGORITHM_UNSPECIFIED: _ClassVar[CommitmentAlgorithm]
     COMMITMENT_ALGORITHM_BLAKE3_KEYED: _ClassVar[CommitmentAlgorithm]
 
+class CallEffect(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    CALL_EFFECT_UNSPECIFIED: _ClassVar[CallEffect]
+    CALL_EFFECT_READ: _ClassVar[CallEffect]
+    CALL_EFFECT_ORDINARY: _ClassVar[CallEffect]
+    CALL_EFFECT_ROUTINE: _ClassVar[CallEffect]
+    CALL_EFFECT_CHANGE: _ClassVar[CallEffect]
+    CALL_EFFECT_PUBLISH: _ClassVar[CallEffect]
+    CALL_EFFECT_SECRET: _ClassVar[CallEffect]
+    CALL_EFFECT_SENSITIVE: _ClassVar[CallEffect]
+    CALL_EFFECT_NOT_UNDERSTOOD: _ClassVar[CallEffect]
+    CALL_EFFECT_GUARD: _ClassVar[CallEffect]
+    CALL_EFFECT_DISCARD: _ClassVar[CallEffect]
+    CALL_EFFECT_REWRITE: _ClassVar[CallEffect]
+    CALL_EFFECT_CREDENTIAL: _ClassVar[CallEffect]
+    CALL_EFFECT_OPEN: _ClassVar[CallEffect]
+    CALL_EFFECT_RUN_DOWNLOAD: _ClassVar[CallEffect]
+    CALL_EFFECT_DESTROY: _ClassVar[CallEffect]
+
 class ValueOrigin(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     VALUE_ORIGIN_UNSPECIFIED: _ClassVar[ValueOrigin]
@@ -212,6 +231,22 @@ CREDENTIAL_KIND_CLOUD_STS: CredentialKind
 CREDENTIAL_KIND_NONE: CredentialKind
 COMMITMENT_ALGORITHM_UNSPECIFIED: CommitmentAlgorithm
 COMMITMENT_ALGORITHM_BLAKE3_KEYED: CommitmentAlgorithm
+CALL_EFFECT_UNSPECIFIED: CallEffect
+CALL_EFFECT_READ: CallEffect
+CALL_EFFECT_ORDINARY: CallEffect
+CALL_EFFECT_ROUTINE: CallEffect
+CALL_EFFECT_CHANGE: CallEffect
+CALL_EFFECT_PUBLISH: CallEffect
+CALL_EFFECT_SECRET: CallEffect
+CALL_EFFECT_SENSITIVE: CallEffect
+CALL_EFFECT_NOT_UNDERSTOOD: CallEffect
+CALL_EFFECT_GUARD: CallEffect
+CALL_EFFECT_DISCARD: CallEffect
+CALL_EFFECT_REWRITE: CallEffect
+CALL_EFFECT_CREDENTIAL: CallEffect
+CALL_EFFECT_OPEN: CallEffect
+CALL_EFFECT_RUN_DOWNLOAD: CallEffect
+CALL_EFFECT_DESTROY: CallEffect
 VALUE_ORIGIN_UNSPECIFIED: ValueOrigin
 VALUE_ORIGIN_PROMPT: ValueOrigin
 VALUE_ORIGIN_TRUSTED_RESULT: ValueOrigin
@@ -574,7 +609,7 @@ class ModelCall(_message.Message):
     def __init__(self, provider: _Optional[str] = ..., request_model: _Optional[str] = ..., response_model: _Optional[str] = ..., response_id: _Optional[str] = ..., finish_reasons: _Optional[_Iterable[str]] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., duration_ms: _Optional[int] = ..., operation: _Optional[str] = ...) -> None: ...
 
 class ActionIntent(_message.Message):
-    __slots__ = ("verb", "tool", "resources", "declared_purpose", "action_digest", "requested_records", "egress", "amount_minor", "currency")
+    __slots__ = ("verb", "tool", "resources", "declared_purpose", "action_digest", "requested_records", "egress", "amount_minor", "currency", "outline")
     VERB_FIELD_NUMBER: _ClassVar[int]
     TOOL_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
@@ -584,6 +619,7 @@ class ActionIntent(_message.Message):
     EGRESS_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_MINOR_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    OUTLINE_FIELD_NUMBER: _ClassVar[int]
     verb: ActionVerb
     tool: Tool
     resources: _containers.RepeatedCompositeFieldContainer[Resource]
@@ -593,7 +629,32 @@ class ActionIntent(_message.Message):
     egress: Egress
     amount_minor: int
     currency: str
-    def __init__(self, verb: _Optional[_Union[ActionVerb, str]] = ..., tool: _Optional[_Union[Tool, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[Resource, _Mapping]]] = ..., declared_purpose: _Optional[str] = ..., action_digest: _Optional[bytes] = ..., requested_records: _Optional[int] = ..., egress: _Optional[_Union[Egress, str]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ...) -> None: ...
+    outline: Outline
+    def __init__(self, verb: _Optional[_Union[ActionVerb, str]] = ..., tool: _Optional[_Union[Tool, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[Resource, _Mapping]]] = ..., declared_purpose: _Optional[str] = ..., action_digest: _Optional[bytes] = ..., requested_records: _Optional[int] = ..., egress: _Optional[_Union[Egress, str]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ..., outline: _Optional[_Union[Outline, _Mapping]] = ...) -> None: ...
+
+class Outline(_message.Message):
+    __slots__ = ("steps", "effect", "cut", "unparsed")
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    EFFECT_FIELD_NUMBER: _ClassVar[int]
+    CUT_FIELD_NUMBER: _ClassVar[int]
+    UNPARSED_FIELD_NUMBER: _ClassVar[int]
+    steps: _containers.RepeatedCompositeFieldContainer[OutlineStep]
+    effect: CallEffect
+    cut: bool
+    unparsed: bool
+    def __init__(self, steps: _Optional[_Iterable[_Union[OutlineStep, _Mapping]]] = ..., effect: _Optional[_Union[CallEffect, str]] = ..., cut: bool = ..., unparsed: bool = ...) -> None: ...
+
+class OutlineStep(_message.Message):
+    __slots__ = ("program", "words", "targets", "effect")
+    PROGRAM_FIELD_NUMBER: _ClassVar[int]
+    WORDS_FIELD_NUMBER: _ClassVar[int]
+    TARGETS_FIELD_NUMBER: _ClassVar[int]
+    EFFECT_FIELD_NUMBER: _ClassVar[int]
+    program: str
+    words: _containers.RepeatedScalarFieldContainer[str]
+    targets: _containers.RepeatedScalarFieldContainer[str]
+    effect: CallEffect
+    def __init__(self, program: _Optional[str] = ..., words: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[str]] = ..., effect: _Optional[_Union[CallEffect, str]] = ...) -> None: ...
 
 class Provenance(_message.Message):
     __slots__ = ("targets", "read_free_text")

@@ -55,6 +55,7 @@ pub(super) async fn authorize(
         arguments_digest: None,
         arguments_incomplete: false,
         cwd: call.cwd,
+        branch: call.proofline_branch,
         prompt: None,
         action_key: None,
         workload_token: None,

@@ -13,7 +13,7 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value};
 
-use super::dialect::CodingAgent;
+use super::{branch, dialect::CodingAgent};
 use crate::ingress::remote::{RelayClient, RemoteArguments};
 
 /// Longer than the relay's authorization timeout, and shorter than the agent's hook timeout.
@@ -53,7 +53,7 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
     let input = Bytes::from(input);
 
     let answered = match read {
-        Ok(_) => answer(arguments, input.clone()).await,
+        Ok(_) => answer(arguments, branch::add_to(input.clone())).await,
         Err(error) => Err(error),
     };
 

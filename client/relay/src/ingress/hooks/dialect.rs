@@ -34,6 +34,8 @@ pub(super) struct HookInput {
     /// The sub-agent that makes the call.
     pub(super) agent_id: Option<String>,
     pub(super) cwd: Option<String>,
+    /// The hook command adds it.
+    pub(super) proofline_branch: Option<String>,
     pub(super) prompt: Option<String>,
     /// Who sent the prompt, if Claude Code says so.
     #[serde(default)]

@@ -133,6 +133,7 @@ pub(super) fn resolve_paths(
     intent.verb = read.verb;
     intent.resources = read.resources;
     intent.egress = read.egress;
+    intent.outline = read.outline;
     Ok(())
 }
 

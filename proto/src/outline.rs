@@ -1,0 +1,73 @@
+//! The text of a call's outline.
+//!
+//! Rules read it as the fact `outline`, and audit tables hold it, so it is part of the format.
+
+use std::{cmp::Reverse, fmt};
+
+use crate::v1::{ActionIntent, Outline, OutlineStep, Resource};
+
+impl fmt::Display for OutlineStep {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let all = [&self.program]
+            .into_iter()
+            .chain(&self.words)
+            .chain(&self.targets);
+        let words: Vec<_> = all
+            .map(String::as_str)
+            .filter(|word| !word.is_empty())
+            .collect();
+        out.write_str(&words.join(" "))
+    }
+}
+
+/// Writes the gravest steps first, so that a narrow column shows what matters.
+impl fmt::Display for Outline {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut steps: Vec<_> = self.steps.iter().collect();
+        steps.sort_by_key(|step| Reverse(step.effect));
+
+        let marks = [(self.unparsed, "(unparsed)"), (self.cut, "(cut)")];
+        let marks = marks
+            .into_iter()
+            .filter_map(|(applies, mark)| applies.then_some(mark));
+        let parts: Vec<_> = marks
+            .map(str::to_owned)
+            .chain(steps.into_iter().map(ToString::to_string))
+            .filter(|part| !part.is_empty())
+            .collect();
+        out.write_str(&parts.join("; "))
+    }
+}
+
+impl ActionIntent {
+    /// Names a call: by the commands of its outline, or else by its tool and what the outline adds.
+    /// Empty if it has neither.
+    #[must_use]
+    pub fn title(&self) -> String {
+        let outline = self
+            .outline
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        match &self.tool {
+            Some(tool) if !self.has_commands() => {
+                format!("{} {outline}", tool.name).trim().to_owned()
+            }
+            Some(_) | None => outline,
+        }
+    }
+
+    /// Returns the resources that [`Self::title`] does not stand for.
+    pub fn resources_beside_title(&self) -> impl Iterator<Item = &Resource> {
+        let has_commands = self.has_commands();
+        self.resources.iter().filter(move |resource| {
+            let scheme = resource.uri.split_once(':').map(|(scheme, _)| scheme);
+            !(has_commands && matches!(scheme, Some("shell" | "command")))
+        })
+    }
+
+    fn has_commands(&self) -> bool {
+        let mut steps = self.outline.iter().flat_map(|outline| &outline.steps);
+        steps.any(|step| !step.program.is_empty())
+    }
+}
