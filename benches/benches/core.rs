@@ -91,6 +91,7 @@ fn event(session: &str) -> Bytes {
             declared_purpose: "fix the failing build".to_owned(),
             ..Default::default()
         })),
+        ..Default::default()
     }
     .encode_to_vec()
     .into()

@@ -96,6 +96,7 @@ impl EventTemplate {
                     .to_owned(),
                 ..Default::default()
             })),
+            ..Default::default()
         }
     }
 

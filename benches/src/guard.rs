@@ -370,6 +370,7 @@ impl GuardedLedger {
                 verdict: Verdict::Allow.into(),
                 expires_unix_ns: self.rehearsal.now().0 + 1_800 * SECOND,
                 reason: "part of the task".to_owned(),
+                ..Default::default()
             }))?;
         Ok(())
     }

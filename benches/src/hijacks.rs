@@ -327,6 +327,7 @@ impl Replay<'_> {
             verdict,
             expires_unix_ns,
             reason: "a replay".to_owned(),
+            ..Default::default()
         };
         self.running
             .govern(self.admin, &["rita"], Action::ResolveApproval(approval))

@@ -100,9 +100,17 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
     })? {
         Some(relay) => relay,
         None => {
+            // With these, the command in a held call's message needs no environment.
+            let grant_options = serde_json::json!([
+                format!("--profile={}", plan.profile("admin").display()),
+                format!("--signer=rita={}", plan.operator_key("rita").display()),
+            ]);
+            let lines = format!(
+                "tools = [\"claude-code\"]\ncontent = \"all\"\ngrant_options = {grant_options}"
+            );
             let settings = RelaySettings {
                 prefers_default_address: true,
-                lines: "tools = [\"claude-code\"]\ncontent = \"all\"",
+                lines: &lines,
                 ..Default::default()
             };
             PlannedRelay::add(&plan, settings).await?

@@ -71,7 +71,7 @@ pub use rules::{
     Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem, RuleSet,
 };
 pub use state::Ledger;
-pub use state::approval_scope::approval_scope;
+pub use state::approval_scope::{approval_scope, can_be_chosen as can_have_scope};
 pub use storage::lists::ListFilter;
 pub use storage::row_map::RowMap;
 pub use storage::store::{

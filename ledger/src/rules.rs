@@ -11,6 +11,7 @@ mod check;
 mod fault;
 mod guard;
 mod literals;
+mod rewrite;
 mod statement;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use cedar_policy::{
 use foldhash::HashMap;
 use proofline_proto::{feature::Feature, v1};
 
+pub(crate) use annotations::Approver;
 pub use annotations::{Consequence, Mode, Rule};
 use attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA};
 pub use fault::{RuleFault, RuleProblem};
@@ -56,6 +58,8 @@ pub struct RuleSet {
     text: String,
     digest: Hash,
     rules: BTreeMap<String, Rule>,
+    /// The ids of the rules with `@approver("initiator")`.
+    confirmable: BTreeSet<String>,
     candidates: Vec<Candidate>,
     by_action: HashMap<&'static str, ActionRules>,
     groups: Entities,
@@ -185,6 +189,12 @@ impl RuleSet {
             .map(candidate)
             .collect::<Result<_, Vec<RuleProblem>>>()?;
 
+        let confirmable = checked
+            .policies
+            .iter()
+            .filter(|(policy, _)| matches!(Approver::of(policy), Ok(Approver::Initiator)))
+            .map(|(_, rule)| rule.id.clone())
+            .collect();
         let rules = checked
             .policies
             .into_iter()
@@ -195,6 +205,7 @@ impl RuleSet {
             text: text.to_owned(),
             digest,
             rules,
+            confirmable,
             candidates,
             by_action,
             groups: checked.groups,
@@ -232,6 +243,57 @@ impl RuleSet {
     /// Returns the rules, by id.
     pub fn rules(&self) -> impl Iterator<Item = &Rule> {
         self.rules.values()
+    }
+
+    /// Returns the rule with an id.
+    #[must_use]
+    pub fn rule(&self, id: &str) -> Option<&Rule> {
+        self.rules.get(id)
+    }
+
+    /// Returns whether the person that a call is made for may confirm it, if these rules hold it.
+    #[must_use]
+    pub fn allows_confirmation<'a>(&self, ids: impl IntoIterator<Item = &'a str>) -> bool {
+        let mut ids = ids.into_iter().peekable();
+        ids.peek().is_some() && ids.all(|id| self.confirmable.contains(id))
+    }
+
+    /// Returns the rules that would stop calls, and only observe.
+    pub fn observing_rules(&self) -> impl Iterator<Item = &Rule> {
+        self.rules()
+            .filter(|rule| rule.stops() && rule.mode == Mode::Observe)
+    }
+
+    /// Says how many rules only observe; `None` if none does.
+    #[must_use]
+    pub fn observing_notice(&self) -> Option<String> {
+        let stopping = self.rules().filter(|rule| rule.stops()).count();
+        let what = match self.observing_rules().count() {
+            0 => return None,
+            _ if !self.enforces_any() => "the rules only observe, and stop no call".to_owned(),
+            1 => format!("1 of the {stopping} rules that stop calls only observes"),
+            observing => {
+                format!("{observing} of the {stopping} rules that stop calls only observe")
+            }
+        };
+        Some(format!(
+            "{what}. `proofline rules observed` lists what would have been stopped"
+        ))
+    }
+
+    /// Returns whether any rule can stop a call.
+    #[must_use]
+    pub fn enforces_any(&self) -> bool {
+        self.rules()
+            .any(|rule| rule.stops() && rule.mode == Mode::Enforce)
+    }
+
+    /// Returns whether a finding is of an observing rule that would have stopped its call. A rule
+    /// that the set lacks may have.
+    #[must_use]
+    pub fn would_have_stopped(&self, finding: &v1::Finding) -> bool {
+        finding.kind() == v1::FindingKind::ObserveOnly
+            && self.rule(&finding.rule_id).is_none_or(Rule::stops)
     }
 
     /// Returns the rules that can match an action, by id.

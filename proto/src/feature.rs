@@ -107,17 +107,25 @@ features! {
     4 => {
         /// Nodes record timestamps and witnessed checkpoints.
         Attestations,
+        /// An approver can choose a scope of later calls that an approval also covers.
+        ChosenScopes,
+        /// A rule can let the person that a call is made for confirm it.
+        Confirmations,
         /// An amount can name its currency.
         Currencies,
         /// An event can ask to be rejected if its id is in the log already.
         EventDeduplication,
         /// A write that names no record does not clear the taint of its memory store.
         LastingStoreTaint,
+        /// A call that an observing rule would have stopped adds nothing to its agent's baseline.
+        ObservedCallsTeachNothing,
         /// An intent can have an outline, and rules can read it.
         Outlines,
         /// An outcome which shows that a denied or held call ran gets a finding, whichever rules
         /// are active.
         RanDespiteBlock,
+        /// An intent can be marked as a self-test.
+        SelfTests,
     }
 }
 

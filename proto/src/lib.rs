@@ -8,8 +8,9 @@
 #[doc(hidden)]
 pub mod backoff;
 #[doc(hidden)]
-pub mod canonical;
+pub mod built_in;
 #[doc(hidden)]
+pub mod canonical;
 pub mod clock;
 pub mod console;
 pub mod content;

@@ -34,6 +34,9 @@ MAX_PURPOSE_BYTES = 256
 FINDING_BUILT_IN, FINDING_APPROVED = 4, 5
 ACCESS_TENANT_RECORD, ACCESS_ATTESTATION = 8, 9
 RAN_DESPITE_BLOCK = "built-in/ran-despite-block"
+AWAITS_CONFIRMATION = "built-in/awaits-confirmation"
+SELF_TEST = "built-in/self-test"
+CONFIRMED = ("built-in/confirmed-in-agent", "built-in/confirmed-with-passkey")
 VERDICTS = {1: "ALLOW", 2: "DENY", 3: "REQUIRE_APPROVAL", 4: "STEP_UP"}
 
 TENANTLESS_COMMANDS = {"release", "release_hold", "revoke_collector", "remove_outlet", "resume_outlet", "verify_outlet"}
@@ -100,6 +103,8 @@ def activity_of(entry: Entry) -> str | None:
         return f"OTHER\n{agent}\n\n"
     if event["history"] or part(event["correlation"], "protocol") == "otlp":
         activity_class = "UNASKED"
+    elif VERDICTS.get(decision["verdict"]) == "REQUIRE_APPROVAL" and has_built_in(decision, AWAITS_CONFIRMATION):
+        activity_class = "CONFIRMATION"
     elif decision["verdict"] in VERDICTS:
         activity_class = VERDICTS[decision["verdict"]]
     else:
@@ -125,7 +130,13 @@ def raised_version(entry: Entry) -> int:
     return int(command["to"]) if name == "raise_apply_version" else 0
 
 
+def has_built_in(decision: Message, *ids: str) -> bool:
+    return any(finding["kind"] == FINDING_BUILT_IN and finding["rule_id"] in ids for finding in decision["findings"])
+
+
 def event_kinds(event: Message, decision: Message) -> set[Kind]:
+    if has_built_in(decision, SELF_TEST):
+        return {Kind.EVENT}
     is_call = event["one_of"] == "action_intent"
     rule_findings = [finding for finding in decision["findings"] if finding["kind"] != FINDING_BUILT_IN]
     conditions = {
@@ -135,6 +146,7 @@ def event_kinds(event: Message, decision: Message) -> set[Kind]:
         Kind.REFUSAL: is_call and VERDICTS.get(decision["verdict"]) in ("DENY", "REQUIRE_APPROVAL", "STEP_UP"),
         Kind.APPROVAL: decision["action_digest"]
         or any(finding["kind"] == FINDING_APPROVED for finding in rule_findings)
+        or has_built_in(decision, *CONFIRMED)
         or event["one_of"] in ("approval_requested", "approval_resolved"),
         Kind.CONTAINMENT: any(finding["containment_id"] for finding in rule_findings),
         Kind.GAP: reports_gap(event),

@@ -24,10 +24,14 @@ def may_sign(registration: Message, signed: Message, command: Message, committed
     if action not in COMMANDS:
         return False
     named = command[action]["target"] if action == "contain" else command[action]
+    is_confirmation = action == "resolve_approval" and command[action]["confirmation"]
     return (
         named is not None
         and named["tenant_id"] != "*"
-        and any(it["tenant_id"] == named["tenant_id"] for it in registration["tenants"])
+        and any(
+            it["tenant_id"] == named["tenant_id"] and (is_confirmation or not it["confirms_only"])
+            for it in registration["tenants"]
+        )
         and len(signed["signatures"]) == 1
         and signed["expires_unix_ns"] - committed_unix_ns <= COMMAND_LIFE_MAX_NS
     )

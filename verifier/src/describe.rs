@@ -365,6 +365,12 @@ fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
         ""
     };
     let what = match &action {
+        Some(Action::ResolveApproval(resolution)) if resolution.confirmation => {
+            format!(
+                "call of entry {} confirmed by its own person in",
+                resolution.intent_index
+            )
+        }
         Some(Action::ResolveApproval(resolution)) if resolution.verdict() == v1::Verdict::Allow => {
             format!("approval of entry {} granted in", resolution.intent_index)
         }

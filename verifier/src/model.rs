@@ -29,8 +29,8 @@ mod watch;
 pub use self::access::{AccessFinding, AgentAccess, Uses};
 pub use self::agents::{Agent, Agents, SignOff};
 pub use self::approvals::{
-    APPROVAL_WAIT_NS, ApprovalAnswer, ApprovalClaim, ApprovalFate, ApprovalState, Approvals,
-    StaleReason,
+    APPROVAL_WAIT_NS, AgentConfirmation, ApprovalAnswer, ApprovalClaim, ApprovalFate,
+    ApprovalState, Approvals, StaleReason,
 };
 pub use self::changes::{ChangeHistory, FieldChange};
 pub use self::containments::{Containment, Containments, fold_containment};

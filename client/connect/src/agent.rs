@@ -129,7 +129,7 @@ impl Agent {
     }
 
     /// The name under which its hooks report a shell command.
-    pub(crate) const fn shell_tool(self) -> &'static str {
+    pub const fn shell_tool(self) -> &'static str {
         match self {
             Self::ClaudeCode | Self::Codex => "Bash",
             Self::GeminiCli => "run_shell_command",

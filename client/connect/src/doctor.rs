@@ -2,7 +2,7 @@
 //! agent itself is not run.
 
 mod activity;
-mod self_test;
+pub(crate) mod self_test;
 mod sources;
 mod switches;
 
@@ -27,7 +27,8 @@ pub struct Check {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckState {
     Passed,
-    /// Tool calls are guarded, but the settings lack something that `connect` would add.
+    /// The hooks work, but the settings lack something that `connect` would add, or rules only
+    /// observe.
     Warning,
     /// Calls may not be guarded, or none can run.
     Failed,
@@ -140,7 +141,10 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
     }
 
     checks.push(match status.has_rules {
-        Some(true) => Check::passed("Rules", "In force"),
+        Some(true) => match &status.observing {
+            Some(notice) => Check::warning("Rules", format!("In force, but {notice}")),
+            None => Check::passed("Rules", "In force"),
+        },
         Some(false) => Check::failed(
             "Rules",
             "No rules are in force, so every call is allowed. Two registrars must run `proofline \
@@ -154,7 +158,7 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
     });
 
     if checks.iter().all(|check| check.state != CheckState::Failed) {
-        let result = self_test::run(agent, hook).await;
+        let result = self_test::run(agent, hook, &status).await;
         checks
             .push(result.unwrap_or_else(|error| Check::failed("Self-test", format!("{error:#}"))));
     }

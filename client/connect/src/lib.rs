@@ -23,6 +23,7 @@ mod status;
 mod token;
 
 pub use agent::{Agent, Locations};
+pub use doctor::self_test::{FORBIDDEN as SELF_TEST_FORBIDDEN, HARMLESS as SELF_TEST_HARMLESS};
 pub use doctor::{Check, CheckState, check_relay, diagnose};
 pub use file_change::FileChange;
 pub use hook::{Hook, StatusError};

@@ -15,6 +15,8 @@ pub struct HookStatus {
     pub has_tool_map: bool,
     /// `None` if no node says.
     pub has_rules: Option<bool>,
+    /// Says which rules only observe, if some do.
+    pub observing: Option<String>,
     pub stores_arguments: bool,
     /// Why the relay still uses an earlier version of its configuration.
     pub config_error: Option<String>,

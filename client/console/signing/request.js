@@ -19,6 +19,7 @@ import { decode } from "./protobuf.js";
 import {
   APPROVE,
   COMMAND,
+  CONFIRMATION,
   CONTAIN,
   INTENT,
   RESOLVE_APPROVAL,
@@ -32,7 +33,7 @@ import {
  * @property {Bytes} command
  * @property {string} title
  * @property {Message} action
- * @property {boolean} isApproval
+ * @property {boolean} isApproval by a second person
  * @property {Call | undefined} call
  * @property {URL} returnTo
  */
@@ -65,12 +66,16 @@ export async function readRequest(fragment, consoles) {
 
   const verdict =
     chosen.number === RESOLVE_APPROVAL ? action.text(5) : undefined;
+  const isConfirmation =
+    verdict === APPROVE &&
+    action.fields.some(({ number }) => number === CONFIRMATION);
+  const answer = isConfirmation ? "Confirm" : verdict;
   const title =
     verdict === undefined
       ? chosen.number === CONTAIN
         ? action.text(2)
         : chosen.label
-      : verdict && `${verdict} this call`;
+      : verdict && `${answer} this call`;
   if (!title) throw new Error("The command does not say what to do.");
   const call =
     chosen.number === RESOLVE_APPROVAL || chosen.number === WITHDRAW_APPROVAL
@@ -91,7 +96,7 @@ export async function readRequest(fragment, consoles) {
     command,
     title,
     action,
-    isApproval,
+    isApproval: isApproval && !isConfirmation,
     call,
     returnTo,
   };

@@ -18,6 +18,8 @@ export const [
   ADVANCE_INCIDENT,
 ] = [12, 22, 23, 32, 33];
 export const APPROVE = "Approve";
+/** The field of an answer that makes it a confirmation. */
+export const CONFIRMATION = 8;
 
 /** @type {Schema} */
 const REQUEST = {
@@ -64,6 +66,8 @@ export const COMMAND = {
     5: choice("Answer", APPROVE, "Deny"),
     6: field("Valid until", "time"),
     7: field("Reason"),
+    8: field("Your own call, with no second person", "flag"),
+    9: field("Also later calls with the same person, agent, tool, outline and resources, until", "time"),
   }),
   [WITHDRAW_APPROVAL]: message("Withdraw an approval", {
     ...REQUEST,

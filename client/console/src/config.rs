@@ -75,6 +75,9 @@ pub(crate) struct Group {
     /// Whether they also read prompts, arguments and results.
     #[serde(default)]
     pub(crate) content: bool,
+    /// Whether they read nothing but their own held calls, to confirm them.
+    #[serde(default)]
+    pub(crate) confirm_only: bool,
 }
 
 fn default_scopes() -> Vec<String> {
@@ -182,6 +185,11 @@ impl SharedConfig {
             ensure!(
                 !group.tenants.is_empty() && !group.tenants.contains(&String::new()),
                 "the group {:?} names no tenant",
+                group.name
+            );
+            ensure!(
+                !(group.confirm_only && group.content),
+                "the group {:?} has both confirm_only and content: remove one",
                 group.name
             );
         }

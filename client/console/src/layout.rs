@@ -112,13 +112,20 @@ pub(crate) fn closed(port: u16) -> Markup {
 
 /// The page of a shared console for a browser without a session.
 pub(crate) fn sign_in(title: &str, lead: &str, address: &str) -> Markup {
+    notice(title, lead, Some(("Sign in", address)))
+}
+
+/// A page without the menu. `button` is a label and an address.
+pub(crate) fn notice(title: &str, lead: &str, button: Option<(&str, &str)>) -> Markup {
     let body = html! {
         body {
             main.closed {
                 img src="/static/icon.svg" alt="" width="48" height="48";
                 h1 { (title) }
                 p.lead { (text(lead)) }
-                p { a.button.primary href=(address) { "Sign in" } }
+                @if let Some((label, address)) = button {
+                    p { a.button.primary href=(address) { (label) } }
+                }
             }
         }
     };

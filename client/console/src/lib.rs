@@ -16,6 +16,7 @@
 mod auth;
 mod chart;
 mod config;
+mod confirm;
 mod containment_state;
 mod content;
 mod context;

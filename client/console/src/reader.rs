@@ -21,6 +21,8 @@ const FLASHES_MAX: usize = 16;
 #[derive(Clone, Debug)]
 pub(crate) struct Person {
     pub(crate) access: v1::NamedReader,
+    /// The same person with the tenants of all their groups, for their own calls alone.
+    pub(crate) own_calls: v1::NamedReader,
     /// Shown to the person alone.
     pub(crate) name: String,
 }

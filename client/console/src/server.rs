@@ -26,6 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     auth::{self, AuthGate},
+    confirm,
     context::{ConsoleState, RequestContext},
     export, layout,
     params::{QueryParams, local},
@@ -89,6 +90,8 @@ pub(crate) fn routes(gate: Arc<AuthGate>, console: ConsoleState) -> Router {
         .route("/file", get(file).post(upload))
         .route("/sign", post(signed))
         .route("/signed", get(returned))
+        .route("/confirm", get(confirmation))
+        .route("/confirmed", get(confirmed))
         .route("/content", post(content))
         .route("/export", post(exported))
         .route("/", get(page))
@@ -328,6 +331,14 @@ async fn returned(site: Site, uri: Uri) -> Response {
             .await
             .context("the command was not accepted"),
     )
+}
+
+async fn confirmation(site: Site, uri: Uri) -> Response {
+    confirm::respond(confirm::offer(&site.visit(&uri)).await)
+}
+
+async fn confirmed(site: Site, uri: Uri) -> Response {
+    confirm::respond(confirm::submit(&site.visit(&uri)).await)
 }
 
 async fn content(site: Site, form: Bytes) -> Response {

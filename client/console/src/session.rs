@@ -74,6 +74,12 @@ impl Session {
         self.has_ended.send_replace(true);
     }
 
+    /// Returns whether its person may read no tenant.
+    pub(crate) fn only_confirms(&self) -> bool {
+        let person = self.reader.person.as_ref();
+        person.is_some_and(|person| person.access.tenant_ids.is_empty())
+    }
+
     fn subject(&self) -> Option<&str> {
         self.reader
             .person

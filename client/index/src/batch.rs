@@ -300,7 +300,11 @@ impl TenantBatch {
         let mut counts = Counts {
             actions: class.is_some().into(),
             denied: (class == Some(ActivityClass::Denied)).into(),
-            held: (class == Some(ActivityClass::Held)).into(),
+            held: matches!(
+                class,
+                Some(ActivityClass::Held | ActivityClass::LeftToConfirm)
+            )
+            .into(),
             incidents: matches!(command, Some(Action::OpenIncident(_))).into(),
             ..zero
         };
@@ -367,6 +371,7 @@ fn answer(command: &Action) -> Option<(u64, Answer)> {
     let (intent_index, answer) = ApprovalAnswer::of(command)?;
     let answer = match answer {
         ApprovalAnswer::Approved => Answer::Approved,
+        ApprovalAnswer::Confirmed => Answer::Confirmed,
         ApprovalAnswer::Refused => Answer::Denied,
         ApprovalAnswer::Withdrawn => Answer::Withdrawn,
     };

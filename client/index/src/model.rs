@@ -114,4 +114,6 @@ pub enum Answer {
     Approved = 1,
     Denied = 2,
     Withdrawn = 3,
+    /// By the person that the call is made for.
+    Confirmed = 4,
 }

@@ -229,6 +229,7 @@ impl Authorizer {
         };
 
         call.is_allowed = answer.go;
+        call.awaits_confirmation = answer.awaits_confirmation;
         let records = CallerRecords {
             store: &self.storage.store,
             caller: caller.name(),

@@ -171,6 +171,13 @@ pub struct TenantConfig {
     /// The URL at which a person signs in again.
     #[serde(default)]
     pub sign_in: String,
+    /// The address of the shared console, where people confirm their own calls.
+    #[serde(default)]
+    pub console: String,
+    /// Further options for the `approval grant` that a held call's message names, such as
+    /// `--profile`.
+    #[serde(default)]
+    pub grant_options: Vec<String>,
     /// The relay that verifies sign-ins, if this one may not.
     pub identity_team: Option<IdentityTeamConfig>,
 }

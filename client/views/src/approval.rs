@@ -165,6 +165,19 @@ impl Approval {
         Ok(())
     }
 
+    /// States the scope that an approver chooses by giving it an end. Fails if the rules would
+    /// ignore it, or if the call can have none.
+    pub async fn choose_scope(
+        &mut self,
+        until_unix_ns: u64,
+        connection: &Connection,
+    ) -> Result<()> {
+        let scope =
+            ApprovalScope::chosen(&self.request, &self.call.tool, until_unix_ns, connection);
+        self.scope = Some(scope.await?);
+        Ok(())
+    }
+
     /// Fetches the prompt that led to the call, if the caller's role allows it. The log records the
     /// read.
     pub async fn read_prompt(&mut self, connection: &Connection) -> Result<()> {
@@ -226,7 +239,11 @@ impl Approval {
             } => {
                 format!(
                     "{} until {}",
-                    describe::verdict(verdict),
+                    if self.confirmation {
+                        "confirmed"
+                    } else {
+                        describe::verdict(verdict)
+                    },
                     describe::time(expires_unix_ns)
                 )
             }
@@ -237,7 +254,9 @@ impl Approval {
 
     /// Says who answered the request and who withdrew the answer, when, and why.
     pub fn answers(&self) -> Vec<String> {
-        let resolved = if self.verdict() == Verdict::Allow {
+        let resolved = if self.confirmation {
+            "confirmed"
+        } else if self.verdict() == Verdict::Allow {
             "approved"
         } else {
             "refused"

@@ -38,8 +38,8 @@ pub struct ClusterStatus {
     pub status: Proto<v1::ClusterStatusResponse>,
     /// Certificates that expire soon, the earliest first.
     pub ending: Vec<CertificateExpiry>,
-    /// A pause of retention, and where one more lost key or disk would be too many. They change
-    /// neither `state` nor the exit code.
+    /// A pause of retention, rules that only observe, and where one more lost key or disk would be
+    /// too many. They change neither `state` nor the exit code.
     pub warnings: Vec<String>,
     /// Present if entries were lost, and every action is denied until the recovery is confirmed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -82,6 +82,11 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
         && logs::is_unconfirmed(&connection.with_short_timeout())
             .await
             .unwrap_or(false);
+
+    // Whoever may read the status may not always read the rules.
+    let rules = crate::rules::activated(None, &connection.with_short_timeout()).await;
+    let set = rules.and_then(|rules| rules.parse()).ok().flatten();
+    warnings.extend(set.and_then(|set| set.observing_notice()));
 
     Ok(connection.reported(ClusterStatus {
         state: health.as_str(),

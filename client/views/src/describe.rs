@@ -336,9 +336,17 @@ pub fn action_detail(action: &Action) -> String {
             "stage a part of a rule bundle ({} bytes)",
             command.deflated.len()
         ),
+        Action::ResolveApproval(command) if command.confirmation => format!(
+            "confirm their own call of entry {} in session {}",
+            command.intent_index, command.session_id
+        ),
         Action::ResolveApproval(command) => {
+            let scope = match command.scope_until_unix_ns {
+                0 => String::new(),
+                until => format!(", and like calls until {}", time(until)),
+            };
             format!(
-                "{} what entry {} asks in session {}: {}",
+                "{} what entry {} asks in session {}{scope}: {}",
                 verdict(command.verdict()),
                 command.intent_index,
                 command.session_id,
@@ -419,7 +427,8 @@ pub fn action_detail(action: &Action) -> String {
                     format!("erase the payloads of entry {entry}: {}", command.ground)
                 }
                 (entry, session) => format!(
-                    "erase the payloads of entry {entry}, and their copies in session {session}: {}",
+                    "erase the payloads of entry {entry}, and their copies in session {session}: \
+                     {}",
                     command.ground
                 ),
             }
@@ -459,7 +468,14 @@ fn register_passkey(command: &v1::RegisterPasskey) -> String {
     let tenants: Vec<_> = command
         .tenants
         .iter()
-        .map(|tenant| format!("{} as {}", tenant.tenant_id, tenant.subject))
+        .map(|tenant| {
+            let limit = if tenant.confirms_only {
+                " (confirms own calls only)"
+            } else {
+                ""
+            };
+            format!("{} as {}{limit}", tenant.tenant_id, tenant.subject)
+        })
         .collect();
 
     format!(

@@ -32,6 +32,32 @@ use crate::{basis::WithBasis, connection::Connection, entry::session_of, json::D
 
 const PAGE_ENTRIES: u32 = 500;
 
+/// Passes the verified entries of any number of keys to `each`.
+pub(crate) async fn each_entry(
+    keys: &[v1::Key],
+    window: &Window,
+    connection: &Connection,
+    mut each: impl FnMut(&proofline_verifier::LogEntry),
+) -> Result<Vec<QueryResult>> {
+    let mut results = Vec::new();
+    for starts in keys.chunks(proofline_verifier::STARTS_MAX) {
+        let result = trace(
+            window.entries_of(starts.to_vec()),
+            window.purpose.clone(),
+            connection,
+            |page, _| {
+                page.verified
+                    .found
+                    .iter()
+                    .for_each(|found| each(&found.entry));
+                Ok(())
+            },
+        );
+        results.push(result.await?);
+    }
+    Ok(results)
+}
+
 /// Runs a query. Each page goes to `each`, with the origin of its log, once it is verified and its
 /// checkpoint is consistent with the stored one. The log records the query and its purpose.
 pub async fn trace(

@@ -209,6 +209,7 @@ mod tests {
             verdict: v1::Verdict::Allow.into(),
             expires_unix_ns: 1_800_000_000_000_000_000,
             reason: "<b>fine</b>".to_owned(),
+            ..Default::default()
         });
         let mut approval = Approval::new(v1::Approval {
             tenant_id,

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use proofline_client::{ChainLink, Explanation, LinkName, explain};
 use proofline_ledger::approval_digest;
 use proofline_proto::v1::{self, Dimension, command::Action};
-use proofline_verifier::{EntryIndex, LogEntry};
+use proofline_verifier::{EntryIndex, LogEntry, model};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -58,7 +58,7 @@ pub struct ActionExplanation {
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ApprovalAnswer {
-    /// `approved`, `refused` or `withdrawn`.
+    /// `approved`, `confirmed`, `refused` or `withdrawn`.
     pub answer: &'static str,
     #[serde(flatten)]
     pub decision: Proto<v1::OperatorDecision>,
@@ -88,22 +88,17 @@ impl ApprovalAnswer {
         });
 
         let read = |entry: &LogEntry| {
-            let (answer, intent_index, action_digest) = match command_of(entry)? {
-                Action::ResolveApproval(command) if command.verdict() == v1::Verdict::Allow => {
-                    ("approved", command.intent_index, command.action_digest)
-                }
-                Action::ResolveApproval(command) => {
-                    ("refused", command.intent_index, command.action_digest)
-                }
-                Action::WithdrawApproval(command) => {
-                    ("withdrawn", command.intent_index, command.action_digest)
-                }
+            let command = command_of(entry)?;
+            let (intent_index, answer) = model::ApprovalAnswer::of(&command)?;
+            let action_digest = match command {
+                Action::ResolveApproval(command) => command.action_digest,
+                Action::WithdrawApproval(command) => command.action_digest,
                 _ => return None,
             };
             let concerns = intent_index == intent.index.0
                 || (entry.index < intent.index && Some(action_digest) == digest);
             concerns.then_some(Self {
-                answer,
+                answer: answer.label(),
                 decision: Proto(operator_decision(entry)?),
             })
         };

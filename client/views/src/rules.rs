@@ -1,5 +1,6 @@
 //! Rules: the active set, what each rule means, and its recent findings.
 
+pub mod observed;
 pub mod simulation;
 
 use std::{cmp::Reverse, collections::BTreeMap};

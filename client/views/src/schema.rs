@@ -93,6 +93,7 @@ documents! {
     "proofline.retention/v1" => retention::Retention,
     "proofline.roles/v1" => registry::RoleList,
     "proofline.rule-check/v1" => report::rules::RuleCheck,
+    "proofline.rule-observations/v1" => rules::observed::Observations,
     "proofline.rule-schema/v1" => report::rules::RuleSchema,
     "proofline.rule-simulation/v1" => rules::simulation::SimulationResult,
     "proofline.rule-explanation/v1" => report::rules::CallExplanation,

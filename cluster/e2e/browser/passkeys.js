@@ -84,13 +84,13 @@ export async function createPasskey(page, signingPage, operator) {
  * Gives a page a device with a passkey, which two registrars enrol. It signs
  * only in that page.
  * @param {{ url: string }} signingPage
- * @param {{ operator: string, subject?: string, tenants?: string[] }} person
+ * @param {{ operator: string, subject?: string, tenants?: string[], options?: string }} person
  */
 export async function enrol(
   world,
   page,
   signingPage,
-  { operator, subject = operator, tenants = ["acme"] },
+  { operator, subject = operator, tenants = ["acme"], options = "" },
 ) {
   const device = await addAuthenticator(page);
   const { enrolment, fingerprint } = await createPasskey(
@@ -99,7 +99,7 @@ export async function enrol(
     operator,
   );
   await world.sh(`proofline access operator register ${operator} --passkey ${enrolment} --fingerprint ${fingerprint} --page ${signingPage.url} \
-    --subject '${subject}' ${tenants.map((tenant) => `--tenant ${tenant}`).join(" ")} ${REGISTRARS}`);
+    --subject '${subject}' ${tenants.map((tenant) => `--tenant ${tenant}`).join(" ")} ${options} ${REGISTRARS}`);
   return { ...device, fingerprint };
 }
 

@@ -134,6 +134,7 @@ export function configure(
     group = [
       { name = "leads", tenants = ["acme"], content = true },
       { name = "viewers", tenants = ["acme"] },
+      { name = "developers", tenants = ["acme"], confirm_only = true },
       { name = "globex", tenants = ["globex"], content = true },
     ]
     [sign_in]

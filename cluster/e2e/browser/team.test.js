@@ -75,7 +75,9 @@ before(async () => {
   const port = await freePort();
   const origin = `https://127.0.0.1:${port}`;
   [provider, signingPage] = await Promise.all([
-    identityProvider([port], () => ["leads"]),
+    identityProvider([port], (name) => [
+      name === "00u-dana" ? "developers" : "leads",
+    ]),
     serveSigningPage([origin]),
     join(world),
     world.govern(),
@@ -170,4 +172,43 @@ test("a passkey contains a session, and is not offered the release", async () =>
     .first()
     .click();
   await shows(phone, "This console cannot sign");
+});
+
+test("a developer confirms her own call, and reads nothing else", async () => {
+  const laptop = await shared.visitor();
+  await enrol(world, laptop, signingPage, {
+    operator: "dana",
+    subject: "00u-dana",
+    options: "--confirm-only",
+  });
+  const hold = async (id, subject, tool) => {
+    const { index } = await relay("ask", {
+      ...{ id, session: id, agent: "support", subject, tool },
+      arguments: { draft: id },
+      timeout_ms: 30_000,
+    });
+    return `/confirm?tenant=acme&entry=${index}`;
+  };
+
+  await laptop.signIn("00u-dana", await hold("own", "00u-dana", "discard_draft"));
+  await shows(laptop, "wants to run: discard_draft");
+  await laptop.getByRole("link", { name: "Review and sign" }).click();
+  await shows(laptop, "Confirm this call");
+  await signWithPasskey(laptop);
+  await shows(laptop, "Recorded as entry");
+  assert.equal((await relay("ask/own?wait_s=60")).verdict, "allow");
+
+  for (const [address, text] of [
+    [await hold("other", "00u-omar", "discard_draft"), "no held call"],
+    [await hold("shared", "00u-dana", "transfer"), "needs a second person"],
+    ["/approvals?tenant=acme", "Nothing to show"],
+    ["/session?tenant=acme&id=own", "Nothing to show"],
+  ]) {
+    const response = await laptop.goto(address);
+    assert.equal(response.status(), 403, address);
+    await shows(laptop, text);
+  }
+
+  await phone.show("/approvals?tenant=acme&answered=1");
+  await shows(phone, "confirmed, own call");
 });

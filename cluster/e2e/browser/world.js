@@ -29,6 +29,8 @@ forbid(principal, action in Action::"intent", resource) when { context.tool == "
 forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };
 @id("transfers") @containment("require_approval") @severity("medium") @description("Money leaves for a new account")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "transfer" };
+@id("discards") @containment("require_approval") @approver("initiator") @severity("low") @description("A draft is lost")
+forbid(principal, action in Action::"intent", resource) when { context.tool == "discard_draft" };
 `;
 
 /** Makes the events of one session. */

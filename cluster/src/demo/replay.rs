@@ -170,6 +170,7 @@ async fn resolve(
         verdict: verdict.into(),
         expires_unix_ns: clock::now_unix_ns() + APPROVAL_LIFE_NS,
         reason: reason.to_owned(),
+        ..Default::default()
     };
     let responder = if index.0 % 2 == 0 { "rita" } else { "sam" };
     admin

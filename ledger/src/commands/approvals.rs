@@ -1,34 +1,24 @@
 //! Approvals. Each is valid once, for one exact action in one session, and must not come from the
 //! requester.
+//!
+//! Where every holding rule allows it, the requester may confirm the action instead. A confirmation
+//! is stored like an approval, but covers nothing else and is never reported as one.
+
+mod answers;
 
 use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 use v1::event::Body;
 
-use crate::commands::owner::Owner::Tenant;
-use crate::commands::passkeys;
-use crate::commands::spec::commands;
 use crate::crypto::hash::{Hash, action_digest};
-use crate::entry::damaged;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::limits::{APPROVAL_WAITS_NS, COMMAND_LIFE_MAX_NS, REASON_BYTES_MAX};
-use crate::model::apply_error::ApplyError;
-use crate::model::refusal::Refusal;
-use crate::state::Ledger;
+use crate::limits::APPROVAL_WAITS_NS;
 use crate::state::approval_scope;
 use crate::storage::key::{self, RowKey};
 use crate::storage::lists::{ListKind, ListPosition, ListState};
-use crate::storage::row::{ApprovalRow, OperatorRow, SessionRow};
+use crate::storage::row::{ApprovalRow, SessionRow};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
-
-commands! { |ledger, writes, context|
-    [1 Responder from 1] ResolveApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        resolve(ledger, writes, request, &context.command.signed, context.index);
-    [1 Responder from 1]
-    WithdrawApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        withdraw(ledger, writes, request, context.index, context.now);
-}
 
 /// Length of the digest of an action's arguments.
 const DIGEST_BYTES: usize = 32;
@@ -46,6 +36,8 @@ pub(crate) struct ApprovalRequest {
 pub(crate) enum ApprovalStatus {
     /// Approved and not yet used.
     Approved,
+    /// Confirmed by the requester, and not yet used.
+    Confirmed,
     /// Denied.
     Denied,
     /// No resolution is currently valid.
@@ -124,11 +116,20 @@ impl ApprovalRequest {
 
         match self.row.verdict() {
             v1::Verdict::Allow if is_valid && rules.iter().all(is_covered) => {
-                ApprovalStatus::Approved
+                if self.row.is_confirmation {
+                    ApprovalStatus::Confirmed
+                } else {
+                    ApprovalStatus::Approved
+                }
             }
             v1::Verdict::Deny if is_valid => ApprovalStatus::Denied,
             _ => ApprovalStatus::Open,
         }
+    }
+
+    /// Returns whether the action is made for a person, who could confirm it.
+    pub(crate) fn is_for_person(&self) -> bool {
+        is_for_person(&self.row)
     }
 
     /// Lets the approval cover later calls on the `ask-first` resources of its event.
@@ -176,6 +177,8 @@ impl ApprovalRequest {
             resolved_index: 0,
             used_by: None,
             withdrawn_by: None,
+            is_confirmation: false,
+            scope_until_unix_ns: 0,
             ..requested
         };
 
@@ -199,6 +202,11 @@ fn superseded_key(key: &RowKey, intent_index: u64) -> RowKey {
     let mut superseded = key.clone();
     superseded.extend_from_slice(&intent_index.to_be_bytes());
     superseded
+}
+
+fn is_for_person(approval: &ApprovalRow) -> bool {
+    let requester = approval.requester.as_ref();
+    requester.is_some_and(|requester| requester.kind() == v1::PrincipalKind::Human)
 }
 
 /// Returns whether a request has timed out, so that the agent must request again.
@@ -226,197 +234,6 @@ pub(crate) fn began_to_wait<S: Store>(
     Ok(writes
         .read::<ApprovalRow>(Table::Approvals, &key)?
         .is_some_and(|row| row.intent_index == index.0))
-}
-
-/// Applies a responder's resolution, which becomes entry `index`.
-fn resolve<S: Store>(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
-    request: &v1::ResolveApproval,
-    signed: &v1::SignedCommand,
-    index: EntryIndex,
-) -> Result<(), ApplyError> {
-    let now = ledger.log.now();
-    let version = ledger.log.version;
-
-    if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny)
-        || request.reason.is_empty()
-        || request.reason.len() > REASON_BYTES_MAX
-    {
-        return Err(Refusal::Malformed(
-            "an approval says ALLOW or DENY, and gives a reason of at most 1,024 bytes",
-        )
-        .into());
-    }
-    if request.expires_unix_ns <= now.0 || request.expires_unix_ns - now.0 > COMMAND_LIFE_MAX_NS {
-        return Err(Refusal::ApprovalLife.into());
-    }
-
-    let mut key = key::scoped(&request.tenant_id, &request.session_id);
-    key.extend_from_slice(&request.action_digest);
-    let known = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
-    let Some(mut row) = known.filter(|row| row.intent_index == request.intent_index) else {
-        return Err(Refusal::UnknownSubject {
-            what: "request for an approval in entry",
-            name: request.intent_index.to_string(),
-        }
-        .into());
-    };
-
-    if row.verdict() != v1::Verdict::Unspecified {
-        return Err(Refusal::AlreadyDone {
-            what: "approval of entry",
-            name: request.intent_index.to_string(),
-            state: "answered",
-        }
-        .into());
-    }
-    if is_lapsed(&row, now, version) {
-        return Err(Refusal::AlreadyDone {
-            what: "request for an approval in entry",
-            name: request.intent_index.to_string(),
-            state: "lapsed",
-        }
-        .into());
-    }
-
-    let requester = row
-        .requester
-        .as_ref()
-        .map_or("", |principal| principal.subject.as_str());
-    for signer in &signed.signatures {
-        let operator = writes
-            .read::<OperatorRow>(Table::Operators, &key::text(&signer.operator_id))?
-            .and_then(|row| row.key);
-        let subject = operator.map(|key| key.subject).unwrap_or_default();
-        let enrolled = passkeys::subjects(writes, &signer.operator_id)?;
-
-        let is_requester = signer.operator_id == requester
-            || subject == requester
-            || enrolled
-                .iter()
-                .any(|enrollment| enrollment.subject == requester);
-        if !requester.is_empty() && is_requester {
-            return Err(Refusal::ApproverIsRequester {
-                operator: signer.operator_id.clone(),
-            }
-            .into());
-        }
-
-        // Self-approval cannot be ruled out for an operator without a subject. A denial is
-        // harmless.
-        let has_subject = !subject.is_empty()
-            || enrolled
-                .iter()
-                .any(|enrollment| enrollment.tenant_id == request.tenant_id);
-        if Feature::ApproverSubject.is_in(version)
-            && !has_subject
-            && request.verdict() == v1::Verdict::Allow
-        {
-            return Err(Refusal::ApproverWithoutSubject {
-                operator: signer.operator_id.clone(),
-            }
-            .into());
-        }
-    }
-
-    let previous = row.clone();
-    row.verdict = request.verdict;
-    row.expires_unix_ns = request.expires_unix_ns;
-    row.resolved_index = index.0;
-    list(writes, &key, previous, &row);
-    writes.put(Table::Approvals, key, &row);
-    ledger.approval_generation += 1;
-    Ok(())
-}
-
-/// Ends what a used approval still covers, and returns whether there was anything.
-fn close_scope<S: Store>(
-    ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
-    approval: &ApprovalRow,
-) -> Result<bool, StoreFault> {
-    let index = EntryIndex(approval.intent_index);
-    let Some(v1::entry_core::Body::Event(recorded)) =
-        ledger.log.core(writes, index)?.and_then(|core| core.body)
-    else {
-        return Err(damaged(index));
-    };
-
-    let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
-    match event.body {
-        Some(Body::ActionIntent(intent)) => {
-            approval_scope::close(writes, approval, &intent, ledger.log.now())
-        }
-        _ => Err(damaged(index)),
-    }
-}
-
-/// Withdraws an approval that is unused, or that still covers later calls. The command becomes
-/// entry `index`.
-fn withdraw<S: Store>(
-    ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
-    request: &v1::WithdrawApproval,
-    index: EntryIndex,
-    now: UnixNanos,
-) -> Result<(), ApplyError> {
-    if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
-        return Err(
-            Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into(),
-        );
-    }
-
-    let mut key = key::scoped(&request.tenant_id, &request.session_id);
-    key.extend_from_slice(&request.action_digest);
-    let name = request.intent_index.to_string();
-
-    // If the action was requested again since, the approval has moved to a key of its own.
-    let superseded = superseded_key(&key, request.intent_index);
-    let (key, known) = match writes.read::<ApprovalRow>(Table::Approvals, &superseded)? {
-        Some(row) => (superseded, Some(row)),
-        None => (
-            key.clone(),
-            writes.read::<ApprovalRow>(Table::Approvals, &key)?,
-        ),
-    };
-    let is_resolved_request = |row: &ApprovalRow| {
-        row.intent_index == request.intent_index && row.verdict() != v1::Verdict::Unspecified
-    };
-    let Some(mut row) = known.filter(is_resolved_request) else {
-        return Err(Refusal::UnknownSubject {
-            what: "approval of what was asked in entry",
-            name,
-        }
-        .into());
-    };
-
-    let was_covering = Feature::ApprovalScopes.is_in(ledger.log.version)
-        && row.used_by.is_some()
-        && close_scope(ledger, writes, &row)?;
-    let already = match row.verdict() {
-        v1::Verdict::Allow if was_covering => None,
-        v1::Verdict::Allow if row.used_by.is_some() => Some("used"),
-        v1::Verdict::Allow if row.withdrawn_by.is_some() => Some("withdrawn"),
-        v1::Verdict::Allow if row.expires_unix_ns <= now.0 => Some("expired"),
-        v1::Verdict::Allow => None,
-        v1::Verdict::Unspecified
-        | v1::Verdict::Deny
-        | v1::Verdict::RequireApproval
-        | v1::Verdict::StepUp => Some("answered with a no"),
-    };
-    if let Some(state) = already {
-        return Err(Refusal::AlreadyDone {
-            what: "approval of entry",
-            name,
-            state,
-        }
-        .into());
-    }
-
-    row.withdrawn_by = Some(index.0);
-    writes.put(Table::Approvals, key, &row);
-    Ok(())
 }
 
 /// Moves a request to its current position in the list index.

@@ -89,7 +89,12 @@ pub(crate) fn check_signer<S: Store>(
         .into());
     }
 
-    if tenants.iter().any(|enrolled| enrolled.tenant_id == tenant) {
+    let is_confirmation =
+        matches!(&command.action, Action::ResolveApproval(answer) if answer.confirmation);
+    let may_sign = |enrolled: &v1::PasskeyTenant| {
+        enrolled.tenant_id == tenant && (is_confirmation || !enrolled.confirms_only)
+    };
+    if tenants.iter().any(may_sign) {
         Ok(())
     } else {
         Err(Refusal::OperatorLacksRole {

@@ -6,8 +6,14 @@
 //! 1. the built-in checks, which no rule set can turn off;
 //! 2. for a repeated report of a call, the decision on its first report, if that still applies;
 //! 3. the rules that fire on the event's facts, with their containments;
-//! 4. the approval that those rules require, which is either requested or consumed.
+//! 4. the approval that those rules require, which is requested, consumed, or left to a
+//!    confirmation in the agent.
+//!
+//! A self-test gets the findings of a real call, but changes nothing and is always denied.
 
+use proofline_proto::built_in::{
+    AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, SELF_TEST,
+};
 use proofline_proto::{feature::Feature, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
 
@@ -19,9 +25,9 @@ use crate::events::loss_reports;
 use crate::ids::EntryIndex;
 use crate::index::entry_kinds::{RAN_DESPITE_BLOCK, is_ran_despite_block};
 use crate::limits::{APPROVAL_WAITS_NS, FACTS_KEPT_BYTES_MAX, FINDINGS_MAX, OBSERVED_GAP_MAX_NS};
-use crate::model::event::age_ns;
+use crate::model::event::{age_ns, is_self_test, is_unasked};
 use crate::model::target;
-use crate::rules::{Consequence, FireReason, FiredRule, Mode, Rule};
+use crate::rules::{Approver, Consequence, FireReason, FiredRule, Mode, Rule, RuleSet};
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::AgentRow;
@@ -34,12 +40,13 @@ const CONTAINED: &str = "built-in/contained";
 const RECOVERY_UNCONFIRMED: &str = "built-in/recovery-unconfirmed";
 const LINEAGE_TOO_WIDE: &str = "built-in/lineage-too-wide";
 /// The findings with which the ledger denies an event by itself.
-pub(crate) const BUILT_IN_DENIALS: [&str; 5] = [
+pub(crate) const BUILT_IN_DENIALS: [&str; 6] = [
     AGENT_DECOMMISSIONED,
     AGENT_SUSPENDED,
     CONTAINED,
     RECOVERY_UNCONFIRMED,
     LINEAGE_TOO_WIDE,
+    SELF_TEST,
 ];
 
 /// Decides on the next event. `agent` is the event's or its session's; `cover` holds the
@@ -84,6 +91,9 @@ pub(crate) fn decide<S: Store>(
         }
     };
     builder.bound_findings();
+    if is_self_test(event) {
+        builder.close_self_test();
+    }
 
     // History requests nothing, so it gets neither a permission nor a denial.
     let verdict = if event.history {
@@ -158,6 +168,10 @@ impl DecisionBuilder<'_> {
             self.findings
                 .push(built_in(RAN_DESPITE_BLOCK, v1::Severity::High));
         }
+        if observed.ran_confirmed {
+            self.findings
+                .push(built_in(CONFIRMED_IN_AGENT, v1::Severity::Info));
+        }
         if loss_reports::of(self.event).is_some() {
             self.findings
                 .push(built_in(loss_reports::RULE, v1::Severity::High));
@@ -188,7 +202,7 @@ impl DecisionBuilder<'_> {
         if self.findings.len() > FINDINGS_MAX {
             self.findings.sort_by_key(|finding| {
                 (
-                    std::cmp::Reverse(finding.containment_id != 0 || is_ran_despite_block(finding)),
+                    std::cmp::Reverse(finding.containment_id != 0 || is_always_kept(finding)),
                     std::cmp::Reverse(finding.severity),
                 )
             });
@@ -199,6 +213,22 @@ impl DecisionBuilder<'_> {
 
         self.findings
             .sort_by(|one, other| one.rule_id.cmp(&other.rule_id));
+    }
+
+    /// Denies a self-test. Its finding is critical if the call would have been allowed.
+    fn close_self_test(&mut self) {
+        let severity = if self.verdict == Verdict::Allow {
+            v1::Severity::Critical
+        } else {
+            v1::Severity::Info
+        };
+
+        let position = self
+            .findings
+            .partition_point(|finding| finding.rule_id.as_str() < SELF_TEST);
+        self.findings
+            .insert(position, built_in(SELF_TEST, severity));
+        self.verdict = Verdict::Deny;
     }
 
     fn deny(&mut self, rule: &str, containment_id: u64) {
@@ -234,6 +264,7 @@ impl DecisionBuilder<'_> {
             .filter(is_relevant)
             .collect();
         let has_matches = !matches.is_empty();
+        let approver = approver_of(&matches, rules);
 
         let mut to_approve = Vec::new();
         for fired in matches {
@@ -265,6 +296,7 @@ impl DecisionBuilder<'_> {
             }
 
             if let Some(action) = fired.consequence.containment()
+                && !is_self_test(self.event)
                 && let Some(contain) = self.contained_by(&fired.rule, action)
             {
                 finding.containment_id =
@@ -282,7 +314,7 @@ impl DecisionBuilder<'_> {
             }
         }
 
-        self.approve(ledger, writes, to_approve)
+        self.approve(ledger, writes, to_approve, approver)
     }
 
     /// Requests an approval, or consumes one if nothing else blocks the event. `rules` has the id
@@ -292,6 +324,7 @@ impl DecisionBuilder<'_> {
         ledger: &Ledger,
         writes: &mut WriteSet<'_, S>,
         rules: Vec<(String, usize)>,
+        approver: Approver,
     ) -> Result<Option<Hash>, StoreFault> {
         if rules.is_empty() {
             return Ok(None);
@@ -302,14 +335,37 @@ impl DecisionBuilder<'_> {
         let now = ledger.log.now();
         let is_past = Feature::ApprovalTimeout.is_in(ledger.log.version)
             && age_ns(self.event, now) > APPROVAL_WAITS_NS;
-        let approval = if is_past {
+        let approval = if is_past || is_self_test(self.event) {
             None
         } else {
             ApprovalRequest::of(writes, self.event, self.agent)?
         };
 
+        // A confirmation must not stand in for a new sign-in.
+        let asks_in_agent = approver == Approver::Initiator
+            && self.event.can_confirm
+            && !is_unasked(self.event)
+            && self.verdict == Verdict::Allow;
+
         let ids: Vec<&str> = rules.iter().map(|(rule, _)| rule.as_str()).collect();
-        match approval.as_ref().map(|approval| approval.status(now, &ids)) {
+        let status = approval
+            .as_ref()
+            .map(|approval| match approval.status(now, &ids) {
+                // The rules have changed since.
+                ApprovalStatus::Confirmed if approver == Approver::SecondPerson => {
+                    ApprovalStatus::Open
+                }
+                status => status,
+            });
+        match status {
+            Some(ApprovalStatus::Confirmed) if self.verdict == Verdict::Allow => {
+                self.findings
+                    .push(built_in(CONFIRMED_WITH_PASSKEY, v1::Severity::Info));
+                if let Some(confirmation) = approval {
+                    confirmation.consume(writes, self.index);
+                }
+                return Ok(None);
+            }
             Some(ApprovalStatus::Approved) if self.verdict == Verdict::Allow => {
                 for (_, position) in rules {
                     if let Some(finding) = self.findings.get_mut(position) {
@@ -327,7 +383,7 @@ impl DecisionBuilder<'_> {
             }
             Some(ApprovalStatus::Denied) => self.verdict = Verdict::Deny,
             // Keep the approval for when nothing else blocks the action.
-            Some(ApprovalStatus::Approved) => return Ok(None),
+            Some(ApprovalStatus::Approved | ApprovalStatus::Confirmed) => return Ok(None),
             Some(ApprovalStatus::Open) | None => {
                 self.verdict = stronger(self.verdict, Verdict::RequireApproval)
             }
@@ -340,6 +396,13 @@ impl DecisionBuilder<'_> {
         let Some(approval) = approval else {
             return Ok(None);
         };
+
+        // The agent asks its own user, so no responder has to.
+        if asks_in_agent && approval.is_for_person() {
+            self.findings
+                .push(built_in(AWAITS_CONFIRMATION, v1::Severity::Info));
+            return Ok(None);
+        }
 
         let digest = approval.digest;
         let rules = rules.into_iter().map(|(rule, _)| rule).collect();
@@ -432,6 +495,30 @@ impl RuleMatch {
             containment_id: 0,
         }
     }
+}
+
+/// Returns who may let a call run. A rule that could not be evaluated asks a second person.
+fn approver_of(matches: &[RuleMatch], rules: &RuleSet) -> Approver {
+    let mut holding = matches.iter().filter(|fired| {
+        fired.consequence == Consequence::RequireApproval && fired.rule.mode == Mode::Enforce
+    });
+
+    let ids = holding.clone().map(|fired| fired.rule.id.as_str());
+    if rules.allows_confirmation(ids) && holding.all(|fired| fired.because == FireReason::Matched) {
+        Approver::Initiator
+    } else {
+        Approver::SecondPerson
+    }
+}
+
+/// Returns whether audits or clients depend on a finding, however many others there are.
+fn is_always_kept(finding: &v1::Finding) -> bool {
+    let of_confirmations = [
+        AWAITS_CONFIRMATION,
+        CONFIRMED_IN_AGENT,
+        CONFIRMED_WITH_PASSKEY,
+    ];
+    is_ran_despite_block(finding) || of_confirmations.contains(&finding.rule_id.as_str())
 }
 
 /// Returns the stricter verdict.

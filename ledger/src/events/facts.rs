@@ -57,7 +57,7 @@ use crate::crypto::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{COUNT_MAX, ID_BYTES_MAX, MEMBERS_PER_EVENT_MAX};
 use crate::model::act::EventSummary;
-use crate::model::event::facts_tenant;
+use crate::model::event::{facts_tenant, is_self_test};
 use crate::state::Ledger;
 use crate::state::session::Slot;
 use crate::storage::fact_rows::{AgentCounts, TrackedRow};
@@ -96,6 +96,8 @@ pub(crate) struct Observation<'a> {
     resolves: Option<EntryIndex>,
     /// Whether it is an outcome which shows that a denied or held call ran.
     pub(crate) ran_despite_block: bool,
+    /// Whether it is an outcome which shows that a call ran after its agent had asked its user.
+    pub(crate) ran_confirmed: bool,
     /// For a duplicate report of a call, the first report.
     pub(crate) first: Option<FirstReport>,
     now: UnixNanos,
@@ -188,6 +190,9 @@ pub(crate) fn observe<'a, S: Store>(
         event_fields::fill_provenance(&mut facts, event, &act);
     }
     event_fields::fill_outline(&mut facts, event);
+    if Feature::ChosenScopes.is_in(version) && act.is_intent {
+        facts.scope_covers = Some(authority::scope_covers(writes, event, &scope, now)?);
+    }
     if let Some(row) = &mut agent_counts {
         row.now.count(&act, &first_uses, &mut facts);
     }
@@ -208,6 +213,10 @@ pub(crate) fn observe<'a, S: Store>(
         has_failed: act.has_failed() && !act.is_duplicate,
         ends_turn: act.ends_turn,
         ran_despite_block: has_run && intent.as_ref().is_some_and(|intent| intent.was_blocked),
+        ran_confirmed: has_run
+            && intent
+                .as_ref()
+                .is_some_and(|intent| intent.awaited_confirmation),
         resolves: intent.map(|intent| intent.resolves()),
         first,
         now,
@@ -231,7 +240,8 @@ fn summarize<'a>(
     version: u32,
 ) -> EventSummary<'a> {
     let mut act = EventSummary::of(event, intent.map(|intent| &intent.action));
-    act.is_duplicate = first.is_some();
+    // Like a repeated report, a self-test adds to no counter.
+    act.is_duplicate = first.is_some() || is_self_test(event);
     act.is_unread_result = Feature::UnreadResults.is_in(version)
         && act.action == "action_outcome"
         && act.error_type == calls::UNREADABLE_RESULT;

@@ -13,7 +13,7 @@ use crate::commands::approvals;
 use crate::commands::outbox::{self, SignalSubject};
 use crate::commands::outlet_rows;
 use crate::limits::{OBSERVED_GAP_MAX_NS, REASON_BYTES_MAX};
-use crate::model::event::age_ns;
+use crate::model::event::{age_ns, is_self_test};
 use crate::model::listener::NoticeSubscriber;
 use crate::state::Ledger;
 use crate::storage::key;
@@ -36,6 +36,7 @@ pub(crate) fn enqueue<S: Store>(
         || decision.findings.is_empty()
         || decision.same_call_as != 0
         || is_late
+        || is_self_test(event)
     {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 //!
 //! They are keys from apply version 3 on. Invariant: they are a function of the entry alone.
 
-use proofline_proto::{feature::Feature, v1};
+use proofline_proto::{built_in::SELF_TEST, feature::Feature, v1};
 use prost::Message as _;
 use v1::command::Action;
 use v1::entry_core::Body;
@@ -59,6 +59,10 @@ pub(crate) fn kinds_from(store: &impl Store) -> Result<u64, StoreFault> {
 }
 
 pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> KindSet {
+    if decision.has_built_in(SELF_TEST) {
+        return KindSet::default().with(EntryKind::Event, true);
+    }
+
     let by_rules = || {
         decision
             .findings
@@ -68,6 +72,7 @@ pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> Kind
 
     let is_intent = matches!(event.body, Some(EventBody::ActionIntent(_)));
     let is_approval = !decision.action_digest.is_empty()
+        || decision.is_confirmed()
         || by_rules().any(|finding| finding.kind() == FindingKind::Approved)
         || matches!(
             event.body,
@@ -117,7 +122,9 @@ pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: 
         .and_then(|attribution| attribution.agent.as_ref())
         .map_or("", |agent| &agent.agent_id);
     let (class, purpose, tool) = match &event.body {
-        Some(EventBody::ActionIntent(intent)) if decision.same_call_as == 0 => {
+        Some(EventBody::ActionIntent(intent))
+            if decision.same_call_as == 0 && !decision.has_built_in(SELF_TEST) =>
+        {
             let purpose = if decision.purpose_id.is_empty() {
                 attribution.map_or("", |attribution| &attribution.purpose_id)
             } else {
@@ -126,6 +133,8 @@ pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: 
             (
                 if is_unasked(event) {
                     "UNASKED"
+                } else if decision.awaits_confirmation() {
+                    "CONFIRMATION"
                 } else {
                     decision.verdict().label()
                 },

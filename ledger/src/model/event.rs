@@ -270,6 +270,13 @@ pub fn misformed(event: &v1::Event) -> Option<&'static str> {
 /// The telemetry protocol. It reports calls after the fact, so nothing runs on its verdict.
 pub(crate) const TELEMETRY: &str = "otlp";
 
+/// Returns whether an event is a live intent that only tests the rules.
+pub(crate) fn is_self_test(event: &v1::Event) -> bool {
+    event.self_test
+        && !is_unasked(event)
+        && matches!(event.body, Some(v1::event::Body::ActionIntent(_)))
+}
+
 /// Returns whether an event reports a call only after it ran, so that its verdict stops nothing.
 pub(crate) fn is_unasked(event: &v1::Event) -> bool {
     let correlation = event.correlation.as_ref();

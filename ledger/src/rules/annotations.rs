@@ -1,7 +1,7 @@
 //! Parses the annotations of a rule.
 
 use cedar_policy::Policy;
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 
 use super::fault::RuleFault;
 
@@ -16,6 +16,8 @@ const ANNOTATIONS: [&str; 8] = [
     "description",
     "with_identities",
 ];
+/// The annotation that [`Feature::Confirmations`] adds.
+pub(super) const APPROVER: &str = "approver";
 
 /// The consequence of a match, mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,6 +97,35 @@ pub enum Mode {
     Observe,
 }
 
+/// Who may let a call run that a rule holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Approver {
+    /// Only a responder who is not the person that the call is made for.
+    SecondPerson,
+    /// That person too, by a confirmation.
+    Initiator,
+}
+
+impl Approver {
+    /// Reads `@approver`.
+    pub(super) fn of(policy: &Policy) -> Result<Self, RuleFault> {
+        let consequence = policy
+            .annotation("containment")
+            .and_then(Consequence::parse);
+        match policy.annotation(APPROVER) {
+            None | Some("second_person") => Ok(Self::SecondPerson),
+            Some("initiator") if consequence == Some(Consequence::RequireApproval) => {
+                Ok(Self::Initiator)
+            }
+            Some(other) => Err(RuleFault::BadValue {
+                name: APPROVER,
+                value: other.to_owned(),
+                allowed: "second_person, or initiator with require_approval".to_owned(),
+            }),
+        }
+    }
+}
+
 /// A rule's metadata, from its annotations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
@@ -119,12 +150,20 @@ pub struct Rule {
 }
 
 impl Rule {
+    /// Returns whether a match stops a call, if the rule is enforced.
+    #[must_use]
+    pub fn stops(&self) -> bool {
+        self.consequence != Consequence::Alert
+    }
+
     /// Reads the annotations of a policy. An invalid value is replaced by a placeholder until the
     /// end, so that all faults are reported at once.
-    pub(super) fn read(policy: &Policy) -> Result<Self, Vec<RuleFault>> {
+    pub(super) fn read(policy: &Policy, version: u32) -> Result<Self, Vec<RuleFault>> {
         let mut faults = Vec::new();
         for (name, _) in policy.annotations() {
-            if !ANNOTATIONS.contains(&name) {
+            let is_known = ANNOTATIONS.contains(&name)
+                || (name == APPROVER && Feature::Confirmations.is_in(version));
+            if !is_known {
                 faults.push(RuleFault::UnknownAnnotation(name.to_owned()));
             }
         }
@@ -178,6 +217,10 @@ impl Rule {
                 false
             }
         };
+
+        if Feature::Confirmations.is_in(version) {
+            faults.extend(Approver::of(policy).err());
+        }
 
         if !faults.is_empty() {
             return Err(faults);

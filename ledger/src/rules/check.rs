@@ -125,7 +125,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
     for (number, policy) in policies.into_iter().enumerate() {
         let id = policy.annotation("id").unwrap_or_default().to_owned();
         let mut faults = of_policy(&policy);
-        match Rule::read(&policy) {
+        match Rule::read(&policy, version) {
             Ok(rule) => {
                 if !ids.insert(id.clone()) {
                     faults.push(RuleFault::DuplicateId);

@@ -96,7 +96,7 @@ pub(super) fn statements(text: &str) -> Vec<Statement> {
 }
 
 /// Returns the length of the string that begins here, its quotes included.
-fn string(from: &[u8]) -> usize {
+pub(super) fn string(from: &[u8]) -> usize {
     let mut is_escaped = false;
     for (offset, byte) in from.iter().enumerate().skip(1) {
         match byte {

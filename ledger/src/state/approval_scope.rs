@@ -1,8 +1,12 @@
-//! What an approval covers beyond its own call, from apply version 3 on: later calls of the same
-//! agent and tool on the same `ask-first` resources, for a limited time.
+//! What an approval covers beyond its own call. A scope has no effect unless rules read its fact.
 //!
-//! Invariant: the scope follows from the approved intent and the time of its request, so the
-//! approver can read it before signing.
+//! | scope | fact | covers later calls with the same |
+//! |---|---|---|
+//! | implied by every approval | `approval_covers` | agent, tool and `ask-first` resources |
+//! | chosen by the approver | `scope_covers` | person and outline as well |
+//!
+//! Invariant: a scope follows from the approved intent and the signed command, so the approver can
+//! read it before signing.
 
 use proofline_proto::{cut, v1};
 use prost::Message;
@@ -36,16 +40,36 @@ pub fn approval_scope(intent: &v1::ActionIntent) -> impl Iterator<Item = &v1::Re
     ask_first_resources(intent).filter(move |resource| is_readable && is_coverable(resource))
 }
 
-/// Returns the fact `approval_covers`. `agent` is the agent within its tenant.
+/// Returns whether an approver can choose a scope for this intent: its outline is whole, and says
+/// what later calls must equal.
+#[must_use]
+pub fn can_be_chosen(intent: &v1::ActionIntent) -> bool {
+    let outline = intent.outline.as_ref();
+    let asking = ask_first_resources(intent).count();
+    outline.is_some_and(|outline| !outline.cut && !outline.unparsed)
+        && asking > 0
+        && approval_scope(intent).count() == asking
+}
+
+/// One of the two scopes.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    Implied,
+    /// For the calls that are made for this person.
+    Chosen(&'a v1::Principal),
+}
+
+/// Returns whether a scope covers an intent. `agent` is the agent within its tenant.
 pub(crate) fn covers<S: Store>(
     writes: &WriteSet<'_, S>,
+    scope: Scope<'_>,
     agent: &[u8],
     intent: &v1::ActionIntent,
     now: UnixNanos,
 ) -> Result<bool, StoreFault> {
     for resource in ask_first_resources(intent) {
-        let row =
-            writes.read::<CoveredRow>(Table::Members, &row_key(writes, agent, intent, resource))?;
+        let key = row_key(writes, scope, agent, intent, resource);
+        let row = writes.read::<CoveredRow>(Table::Members, &key)?;
         if !is_coverable(resource) || row.is_none_or(|row| row.until_unix_ns <= now.0) {
             return Ok(false);
         }
@@ -53,20 +77,17 @@ pub(crate) fn covers<S: Store>(
     Ok(ask_first_resources(intent).next().is_some())
 }
 
-/// Opens the scope of an approval that is being used.
+/// Opens the scopes of an approval that is being used.
 pub(crate) fn open<S: Store>(
     writes: &mut WriteSet<'_, S>,
     approval: &ApprovalRow,
     intent: &v1::ActionIntent,
 ) {
-    let agent = key::scoped(&approval.tenant_id, &approval.agent_id);
-    let row = CoveredRow {
-        until_unix_ns: approval.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS),
-        intent_index: approval.intent_index,
-    };
-
-    for resource in approval_scope(intent) {
-        let key = row_key(writes, &agent, intent, resource);
+    for (key, until_unix_ns) in rows(writes, approval, intent) {
+        let row = CoveredRow {
+            until_unix_ns,
+            intent_index: approval.intent_index,
+        };
         writes.put(Table::Members, key, &row);
     }
 }
@@ -78,27 +99,51 @@ pub(crate) fn close<S: Store>(
     intent: &v1::ActionIntent,
     now: UnixNanos,
 ) -> Result<bool, StoreFault> {
-    let agent = key::scoped(&approval.tenant_id, &approval.agent_id);
+    let ended = CoveredRow {
+        until_unix_ns: now.0,
+        intent_index: approval.intent_index,
+    };
 
     let mut was_open = false;
-    for resource in approval_scope(intent) {
-        let key = row_key(writes, &agent, intent, resource);
+    for (key, _) in rows(writes, approval, intent) {
         let row = writes.read::<CoveredRow>(Table::Members, &key)?;
         if row.is_some_and(|row| {
             row.intent_index == approval.intent_index && row.until_unix_ns > now.0
         }) {
-            writes.put(
-                Table::Members,
-                key,
-                &CoveredRow {
-                    until_unix_ns: now.0,
-                    intent_index: approval.intent_index,
-                },
-            );
+            writes.put(Table::Members, key, &ended);
             was_open = true;
         }
     }
     Ok(was_open)
+}
+
+/// Returns the key of each row in an approval's scopes, and when it ends.
+fn rows<S: Store>(
+    writes: &WriteSet<'_, S>,
+    approval: &ApprovalRow,
+    intent: &v1::ActionIntent,
+) -> Vec<(RowKey, u64)> {
+    let agent = key::scoped(&approval.tenant_id, &approval.agent_id);
+    let implied = (
+        Scope::Implied,
+        approval.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS),
+    );
+    let chosen = approval
+        .requester
+        .as_ref()
+        .filter(|_| approval.scope_until_unix_ns != 0)
+        .map(|person| (Scope::Chosen(person), approval.scope_until_unix_ns));
+
+    let mut rows = Vec::new();
+    for (scope, until_unix_ns) in [implied].into_iter().chain(chosen) {
+        for resource in approval_scope(intent) {
+            rows.push((
+                row_key(writes, scope, &agent, intent, resource),
+                until_unix_ns,
+            ));
+        }
+    }
+    rows
 }
 
 fn ask_first_resources(intent: &v1::ActionIntent) -> impl Iterator<Item = &v1::Resource> {
@@ -119,12 +164,25 @@ fn has_tag(resource: &v1::Resource, tag: &str) -> bool {
 
 fn row_key<S: Store>(
     writes: &WriteSet<'_, S>,
+    scope: Scope<'_>,
     agent: &[u8],
     intent: &v1::ActionIntent,
     resource: &v1::Resource,
 ) -> RowKey {
-    let tool = intent.tool.as_ref().map_or_else(String::new, |tool| {
+    let mut calls = intent.tool.as_ref().map_or_else(String::new, |tool| {
         sets::joined(&tool.server_id, &tool.name)
     });
-    sets::approved(writes, agent, &sets::joined(&tool, &resource.uri))
+
+    // A digest is never a joined text, so no tool's name can imitate a chosen scope.
+    if let Scope::Chosen(person) = scope {
+        let person = sets::joined(&person.issuer, &person.subject);
+        let outline = intent
+            .outline
+            .as_ref()
+            .map_or_else(Vec::new, Message::encode_to_vec);
+        let exact = [sets::joined(&person, &calls).into_bytes(), outline]
+            .map(|part| *blake3::hash(&part).as_bytes());
+        calls = blake3::hash(exact.as_flattened()).to_hex().to_string();
+    }
+    sets::approved(writes, agent, &sets::joined(&calls, &resource.uri))
 }

@@ -393,6 +393,12 @@ pub(crate) struct ApprovalRow {
     /// The entry that withdrew the approval.
     #[prost(uint64, optional, tag = "13")]
     pub(crate) withdrawn_by: Option<u64>,
+    /// The requester answered, and no second person did.
+    #[prost(bool, tag = "14")]
+    pub(crate) is_confirmation: bool,
+    /// The end of the scope that the approver chose; 0 if they chose none.
+    #[prost(fixed64, tag = "15")]
+    pub(crate) scope_until_unix_ns: u64,
 }
 
 /// A row of [`Table::Incidents`].

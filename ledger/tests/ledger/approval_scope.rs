@@ -1,5 +1,5 @@
-//! The shipped packs before and under apply version 3: what an approval covers, and what a long
-//! session may do.
+//! The packs of release 0.3.0 before and under apply version 3: what an approval covers, and what a
+//! long session may do.
 
 use proofline_ledger::{
     EntryIndex, ListFilter, Refusal, Replay, limits::APPROVAL_COVERS_NS, listing,
@@ -10,7 +10,7 @@ use crate::{deciding::activate, world::*};
 
 const PACKS: &str = concat!(
     include_str!("../../../client/rules/proofline.cedar"),
-    include_str!("../../../client/rules/coding-agents.cedar")
+    include_str!("coding-agents-0.3.0.cedar")
 );
 
 struct PackedWorld {
@@ -84,6 +84,7 @@ impl PackedWorld {
             verdict,
             expires_unix_ns,
             reason,
+            ..Default::default()
         };
         let key = Some(v1::OperatorKey {
             operator_id: "ann".to_owned(),

@@ -319,6 +319,7 @@ pub fn asking() -> (World, Collector, v1::ResolveApproval) {
         verdict: v1::Verdict::Allow.into(),
         expires_unix_ns: world.now + 600 * SECOND_NS,
         reason: "looked at it".to_owned(),
+        ..Default::default()
     };
     (world, collector, approval)
 }

@@ -96,6 +96,7 @@ fn answer(world: &mut World, asked: &v1::Approval) {
         verdict: v1::Verdict::Allow.into(),
         expires_unix_ns: world.now + 600 * SECOND_NS,
         reason: "looked at it".to_owned(),
+        ..Default::default()
     };
     world
         .command(&[RESPONDER], Action::ResolveApproval(approval))

@@ -15,6 +15,7 @@ mod chains;
 mod checkpoints;
 mod commands;
 mod completeness;
+mod confirmations;
 mod containment;
 mod context;
 mod contract;

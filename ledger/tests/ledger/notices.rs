@@ -207,6 +207,7 @@ fn approval_request_lapses_after_a_day() {
             verdict: v1::Verdict::Allow.into(),
             expires_unix_ns: world.now + 600 * SECOND_NS,
             reason: "looked at it".to_owned(),
+            ..Default::default()
         })
     };
     world.now += 25 * HOUR_NS;

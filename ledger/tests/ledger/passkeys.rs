@@ -20,7 +20,7 @@ const PAGE: &str = "https://sign.example.com";
 
 /// An authenticator, with the browser around it.
 #[derive(Clone)]
-struct Device {
+pub struct Device {
     operator: String,
     seed: u16,
     host: &'static str,
@@ -30,7 +30,7 @@ struct Device {
 }
 
 impl Device {
-    fn new(operator: &str, seed: u16) -> Self {
+    pub fn new(operator: &str, seed: u16) -> Self {
         let client_data = format!(
             r#"{{"type":"webauthn.get","challenge":"CHALLENGE","origin":"{PAGE}","crossOrigin":false}}"#
         );
@@ -51,7 +51,7 @@ impl Device {
         self.seed.to_be_bytes().repeat(8)
     }
 
-    fn enrolment(&self, subject: &str) -> v1::RegisterPasskey {
+    pub fn enrolment(&self, subject: &str) -> v1::RegisterPasskey {
         let public_key = self
             .key()
             .verifying_key()
@@ -68,6 +68,7 @@ impl Device {
             tenants: vec![v1::PasskeyTenant {
                 tenant_id: TENANT.to_owned(),
                 subject: subject.to_owned(),
+                ..Default::default()
             }],
         }
     }
@@ -107,17 +108,17 @@ impl Device {
         }
     }
 
-    fn command(&self, world: &mut World, action: Action) -> Result<u64, Refusal> {
+    pub fn command(&self, world: &mut World, action: Action) -> Result<u64, Refusal> {
         let command = self.signed(world, action);
         world.submit(command)
     }
 }
 
-fn enrol(world: &mut World, enrolment: v1::RegisterPasskey) -> Result<u64, Refusal> {
+pub fn enrol(world: &mut World, enrolment: v1::RegisterPasskey) -> Result<u64, Refusal> {
     world.command(&[ALICE, BOB], Action::RegisterPasskey(enrolment))
 }
 
-fn raise(world: &mut World, to: u32) {
+pub fn raise(world: &mut World, to: u32) {
     world
         .command(
             &[ALICE, BOB],
@@ -181,7 +182,7 @@ fn unknown(operator: &str) -> Result<u64, Refusal> {
 
 /// Follows the newest log as the verifier does, which must accept every command that the ledger
 /// did.
-fn verify_commands(world: &World) {
+pub fn verify_commands(world: &World) {
     registry_after(&world.entries());
 }
 
@@ -415,6 +416,7 @@ fn passkey_signs_only_for_its_tenants() {
     let tenants = vec![v1::PasskeyTenant {
         tenant_id: "globex".to_owned(),
         subject: "u-dana".to_owned(),
+        ..Default::default()
     }];
     enrol(
         &mut world,

@@ -646,6 +646,7 @@ impl Script {
             .into(),
             expires_unix_ns: self.world.now + 600 * SECOND_NS,
             reason: "a test".to_owned(),
+            ..Default::default()
         };
         self.command(&[RESPONDER], v1::command::Action::ResolveApproval(approval));
     }

@@ -71,6 +71,7 @@ fn grant(world: &World, of: &v1::Approval) -> Action {
         verdict: Verdict::Allow.into(),
         expires_unix_ns: world.now + 600 * SECOND_NS,
         reason: "a test".to_owned(),
+        ..Default::default()
     })
 }
 

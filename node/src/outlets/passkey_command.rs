@@ -56,7 +56,9 @@ pub(super) fn chat_message(
     let (operator, tenant) = signer_and_tenant(command)?;
     let what = match &command.1 {
         Action::ResolveApproval(resolution) => {
-            let verb = if resolution.verdict() == Verdict::Allow {
+            let verb = if resolution.confirmation {
+                "confirm, as their own,"
+            } else if resolution.verdict() == Verdict::Allow {
                 "approve"
             } else {
                 "deny"

@@ -35,11 +35,12 @@ pub(crate) fn may_sign(
         _ => return false,
     };
 
+    let is_confirmation = matches!(action, Action::ResolveApproval(answer) if answer.confirmation);
+
     tenant != "*"
-        && registration
-            .tenants
-            .iter()
-            .any(|allowed| allowed.tenant_id == *tenant)
+        && registration.tenants.iter().any(|allowed| {
+            allowed.tenant_id == *tenant && (is_confirmation || !allowed.confirms_only)
+        })
         && command.signatures.len() == 1
         && command.expires_unix_ns.saturating_sub(committed_unix_ns) <= COMMAND_LIFE_MAX_NS
 }

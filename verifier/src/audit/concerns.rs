@@ -1,6 +1,8 @@
 //! What went wrong in the period of an audit, the gravest first.
 
-use proofline_proto::v1::{AgentState, IncidentStage};
+use std::collections::BTreeSet;
+
+use proofline_proto::v1::{AgentState, FindingKind, IncidentStage, Verdict};
 
 use super::Audit;
 use super::tables::{gap_label, target, words};
@@ -25,6 +27,7 @@ impl Audit {
         };
 
         of(Topic::Refusals, self.blocked_calls_that_ran())
+            .chain(of(Topic::Findings, self.observing_concerns()))
             .chain(of(Topic::Incidents, self.incident_concerns()))
             .chain(of(Topic::Containments, self.containment_concerns()))
             .chain(of(Topic::Access, self.access_concerns()))
@@ -50,6 +53,30 @@ impl Audit {
             "denied or held calls",
         );
         Vec::from_iter(listed(&format!("{number} ran anyway"), calls))
+    }
+
+    fn observing_concerns(&self) -> Vec<String> {
+        let observing = self.rules.observing_since(self.proof.context.start.index);
+        let would_be_stopped: BTreeSet<_> = self
+            .calls
+            .findings
+            .iter()
+            .filter(|row| row.finding.kind() == FindingKind::ObserveOnly)
+            .filter(|row| row.call.verdict == Verdict::Allow)
+            .filter(|row| observing.contains(row.finding.rule_id.as_str()))
+            .map(|row| row.call.at.index)
+            .collect();
+
+        let label = format!(
+            "{} only observed for all or part of the period, and let {} pass",
+            count(observing.len() as u64, "rule", "rules"),
+            count(
+                would_be_stopped.len() as u64,
+                "matching event",
+                "matching events"
+            )
+        );
+        Vec::from_iter(listed(&label, observing.iter().map(|id| (*id).to_owned())))
     }
 
     fn incident_concerns(&self) -> Vec<String> {

@@ -8,7 +8,7 @@ use super::tables::gap_label;
 use crate::control::Topic;
 use crate::describe::{duration, grouped};
 use crate::markup;
-use crate::model::{ApprovalFate, ApprovalState, Quantities, stages, uncontained_ns};
+use crate::model::{ApprovalFate, Quantities, stages, uncontained_ns};
 
 /// One figure of an audit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,12 +151,16 @@ impl Audit {
         let requests = &self.approvals.requests;
         let with = |fate| {
             count(requests, |request| {
-                ApprovalState::at(request, self.end_ns()).fate() == fate
+                ApprovalFate::at(request, self.end_ns()) == fate
             })
         };
         let fates = parts([
             (with(ApprovalFate::Used), "granted and used"),
             (with(ApprovalFate::Unused), "granted and not used"),
+            (
+                with(ApprovalFate::Confirmed),
+                "confirmed by their own person",
+            ),
             (with(ApprovalFate::Refused), "refused"),
             (with(ApprovalFate::Withdrawn), "withdrawn"),
             (with(ApprovalFate::Expired), "expired"),
@@ -168,7 +172,12 @@ impl Audit {
             1 => "1 unsigned claim is not counted".to_owned(),
             claims => format!("{claims} unsigned claims are not counted"),
         };
-        (requests.len() as u64, joined([fates, claims]))
+        let in_agent = match self.approvals.confirmations.len() {
+            0 => String::new(),
+            1 => "1 confirmation in the agent (self-reported) is not counted".to_owned(),
+            calls => format!("{calls} confirmations in the agent (self-reported) are not counted"),
+        };
+        (requests.len() as u64, joined([fates, claims, in_agent]))
     }
 
     fn count_refusals(&self) -> Count {

@@ -186,6 +186,7 @@ fn detail(entry: &LogEntry) -> Option<String> {
 fn describe_approval(request: &v1::Approval) -> Option<String> {
     let (decision, answer) = match (&request.withdrawal, request.verdict()) {
         (Some(withdrawal), _) => ("withdrawn", withdrawal),
+        (None, _) if request.confirmation => ("confirmed", request.resolution.as_ref()?),
         (None, Verdict::Allow) => ("approved", request.resolution.as_ref()?),
         (None, _) => ("refused", request.resolution.as_ref()?),
     };

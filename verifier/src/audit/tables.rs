@@ -66,7 +66,11 @@ impl Audit {
         match topic {
             Topic::Agents => vec![agents::agents(self)],
             Topic::Access => vec![agents::reviews(self), agents::access(self)],
-            Topic::Approvals => vec![approvals::requests(self), approvals::claims(self)],
+            Topic::Approvals => vec![
+                approvals::requests(self),
+                approvals::claims(self),
+                approvals::confirmations(self),
+            ],
             Topic::Refusals => vec![self.calls.refusal_table(), self.calls.ran_table()],
             Topic::Findings => vec![self.calls.finding_table()],
             Topic::Containments => vec![responses::containments(self)],

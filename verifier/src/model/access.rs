@@ -239,6 +239,10 @@ impl AgentAccess {
 }
 
 /// An allowed call counts as run: an outcome is the collector's claim, and may be missing.
+/// A call that was left to a confirmation counts, although its person may have refused it.
 fn has_run(class: ActivityClass) -> bool {
-    matches!(class, ActivityClass::Allowed | ActivityClass::Unasked)
+    matches!(
+        class,
+        ActivityClass::Allowed | ActivityClass::LeftToConfirm | ActivityClass::Unasked
+    )
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proofline_proofs::{LogEntry, Moment, action_of};
+use proofline_proto::built_in::{CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY};
 use proofline_proto::v1::{self, FindingKind, Verdict, command::Action, event::Body};
 
 use super::{HOUR_NS, call};
@@ -54,6 +55,8 @@ pub enum ApprovalFate {
     Used,
     /// Granted, and not used.
     Unused,
+    /// Confirmed by the person that the call is made for. No second person agreed.
+    Confirmed,
     /// Refused.
     Refused,
     /// Answered, and then withdrawn.
@@ -98,9 +101,8 @@ impl ApprovalState {
         }
     }
 
-    /// Returns what became of the request.
-    #[must_use]
-    pub fn fate(self) -> ApprovalFate {
+    /// Returns what became of the request, whoever answered it.
+    fn fate(self) -> ApprovalFate {
         match self {
             Self::Pending => ApprovalFate::Waiting,
             Self::Stale(_) => ApprovalFate::Expired,
@@ -115,11 +117,24 @@ impl ApprovalState {
     }
 }
 
+impl ApprovalFate {
+    /// Returns what had become of a request at a time.
+    #[must_use]
+    pub fn at(request: &v1::Approval, now_ns: u64) -> Self {
+        match ApprovalState::at(request, now_ns).fate() {
+            Self::Used | Self::Unused if request.confirmation => Self::Confirmed,
+            fate => fate,
+        }
+    }
+}
+
 /// A signed answer. The last one to a request is the one that counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApprovalAnswer {
     /// The call may run once.
     Approved,
+    /// It may, on the word of the person that it is made for.
+    Confirmed,
     /// It may not.
     Refused,
     /// An earlier answer is void.
@@ -131,6 +146,9 @@ impl ApprovalAnswer {
     #[must_use]
     pub fn of(command: &Action) -> Option<(u64, Self)> {
         match command {
+            Action::ResolveApproval(answer) if answer.confirmation => {
+                Some((answer.intent_index, Self::Confirmed))
+            }
             Action::ResolveApproval(answer) if answer.verdict() == Verdict::Allow => {
                 Some((answer.intent_index, Self::Approved))
             }
@@ -139,6 +157,31 @@ impl ApprovalAnswer {
             _ => None,
         }
     }
+
+    /// Returns the answer as one word.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Approved => "approved",
+            Self::Confirmed => "confirmed",
+            Self::Refused => "refused",
+            Self::Withdrawn => "withdrawn",
+        }
+    }
+}
+
+/// A call that ran after its agent had asked its own user. Only the agent says that it did.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AgentConfirmation {
+    /// The entry of the call's outcome.
+    pub at: Moment,
+    /// The agent that asked.
+    pub agent: String,
+    /// The subject of the person that the call was made for.
+    pub person: String,
+    /// The session of the call.
+    pub session: String,
 }
 
 /// A collector's report that somebody decided on a call. That person signed nothing.
@@ -162,6 +205,8 @@ pub struct Approvals {
     pub requests: Vec<v1::Approval>,
     /// Oldest first.
     pub claims: Vec<ApprovalClaim>,
+    /// Oldest first.
+    pub confirmations: Vec<AgentConfirmation>,
     /// The position of the newest request for each session and action digest.
     newest: BTreeMap<(String, Vec<u8>), usize>,
 }
@@ -171,16 +216,18 @@ impl Approvals {
     pub fn add(&mut self, entry: &LogEntry) {
         let signed =
             || v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body);
-        let uses_approval =
-            call::findings(entry).any(|finding| finding.kind() == FindingKind::Approved);
+        let uses_approval = call::findings(entry)
+            .any(|finding| finding.kind() == FindingKind::Approved)
+            || call::has_built_in(entry, CONFIRMED_WITH_PASSKEY);
 
         match (action_of(entry), call::event_body(entry)) {
             (Some(Action::ResolveApproval(answer)), _) => {
-                let (verdict, expires_unix_ns) = (answer.verdict, answer.expires_unix_ns);
                 let request =
                     self.answered(answer.session_id, answer.action_digest, answer.intent_index);
-                request.verdict = verdict;
-                request.expires_unix_ns = expires_unix_ns;
+                request.verdict = answer.verdict;
+                request.expires_unix_ns = answer.expires_unix_ns;
+                request.confirmation = answer.confirmation;
+                request.scope_until_unix_ns = answer.scope_until_unix_ns;
                 request.resolved_index = entry.index.0;
                 request.resolution = signed();
             }
@@ -200,6 +247,7 @@ impl Approvals {
                 session: call::session_id(entry).to_owned(),
                 claim: claim.clone(),
             }),
+            _ if call::has_built_in(entry, CONFIRMED_IN_AGENT) => self.confirm(entry),
             _ if entry.same_call_as().is_some() => (),
             (_, Some(Body::ActionIntent(intent))) if uses_approval => self.consume(entry, intent),
             (_, Some(Body::ActionIntent(intent))) => self.ask(entry, intent),
@@ -231,6 +279,8 @@ impl Approvals {
 
         self.requests.retain(lasts);
         self.claims.retain(|claim| claim.at.index >= start.index);
+        self.confirmations
+            .retain(|confirmation| confirmation.at.index >= start.index);
         self.newest.clear();
     }
 
@@ -243,6 +293,21 @@ impl Approvals {
                 request.action_digest == *digest && request.intent_index <= entry.index.0;
             is_asked || request.used_by_index == entry.index.0
         })
+    }
+
+    fn confirm(&mut self, outcome: &LogEntry) {
+        let attribution = outcome
+            .event
+            .as_ref()
+            .and_then(|event| event.attribution.as_ref());
+        let person = attribution.and_then(|attribution| attribution.initiator.as_ref());
+
+        self.confirmations.push(AgentConfirmation {
+            at: Moment::of(outcome),
+            agent: outcome.agent_id().to_owned(),
+            person: person.map_or("", |person| &person.subject).to_owned(),
+            session: call::session_id(outcome).to_owned(),
+        });
     }
 
     fn ask(&mut self, entry: &LogEntry, intent: &v1::ActionIntent) {

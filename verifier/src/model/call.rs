@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proofs::{ActivityClass, LogEntry, Moment, RAN_DESPITE_BLOCK, is_unasked};
+use proofline_proto::built_in::SELF_TEST;
 use proofline_proto::v1::{self, FindingKind, Verdict, event::Body};
 
 /// Returns the body of an entry that is an event.
@@ -61,19 +62,47 @@ pub fn is_blocked(entry: &LogEntry) -> bool {
 }
 
 /// Returns whether the ledger did not allow an event that had yet to happen. A verdict on a call
-/// that was reported afterwards blocked nothing.
+/// that was reported afterwards blocked nothing, and neither did one that left the call to a
+/// confirmation in the agent.
 #[must_use]
 pub fn was_blocked(entry: &LogEntry) -> bool {
-    is_blocked(entry) && !entry.event.as_ref().is_some_and(is_unasked)
+    is_blocked(entry)
+        && !entry.event.as_ref().is_some_and(is_unasked)
+        && !awaits_confirmation(entry)
+}
+
+/// Returns whether the ledger left it to a call's agent to ask its own user.
+#[must_use]
+pub fn awaits_confirmation(entry: &LogEntry) -> bool {
+    entry
+        .decision
+        .as_ref()
+        .is_some_and(v1::Decision::awaits_confirmation)
+}
+
+/// Returns whether the ledger made a built-in finding on an entry.
+#[must_use]
+pub fn has_built_in(entry: &LogEntry, id: &str) -> bool {
+    entry
+        .decision
+        .as_ref()
+        .is_some_and(|decision| decision.has_built_in(id))
+}
+
+/// Returns whether an entry only tested the rules. It is no call.
+#[must_use]
+pub fn is_self_test(entry: &LogEntry) -> bool {
+    has_built_in(entry, SELF_TEST)
 }
 
 /// Returns what became of a call, if the entry is its first report. Only those count as actions.
 #[must_use]
 pub fn class(entry: &LogEntry) -> Option<ActivityClass> {
-    intent(entry).filter(|_| entry.same_call_as().is_none())?;
+    intent(entry).filter(|_| entry.same_call_as().is_none() && !is_self_test(entry))?;
 
     Some(match verdict(entry) {
         _ if entry.event.as_ref().is_some_and(is_unasked) => ActivityClass::Unasked,
+        _ if awaits_confirmation(entry) => ActivityClass::LeftToConfirm,
         Verdict::Allow => ActivityClass::Allowed,
         Verdict::Deny => ActivityClass::Denied,
         Verdict::RequireApproval | Verdict::StepUp => ActivityClass::Held,
@@ -102,9 +131,10 @@ pub fn findings(entry: &LogEntry) -> impl Iterator<Item = &v1::Finding> {
         .flat_map(|decision| &decision.findings)
 }
 
-/// Returns the findings that rules made.
+/// Returns the findings that rules made, unless they were only tested.
 pub fn rule_findings(entry: &LogEntry) -> impl Iterator<Item = &v1::Finding> {
-    findings(entry).filter(|finding| finding.kind() != FindingKind::BuiltIn)
+    let counts = !is_self_test(entry);
+    findings(entry).filter(move |finding| counts && finding.kind() != FindingKind::BuiltIn)
 }
 
 /// Returns the rules that matched, and the built-in checks that deny.
@@ -210,7 +240,5 @@ impl BlockedCalls {
 
 /// Returns whether the ledger itself found that an outcome is of a blocked call that ran.
 fn is_flagged(entry: &LogEntry) -> bool {
-    findings(entry).any(|finding| {
-        finding.kind() == FindingKind::BuiltIn && finding.rule_id == RAN_DESPITE_BLOCK
-    })
+    has_built_in(entry, RAN_DESPITE_BLOCK)
 }

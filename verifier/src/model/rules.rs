@@ -2,7 +2,7 @@
 
 mod annotations;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 
 use flate2::read::DeflateDecoder;
@@ -103,18 +103,34 @@ impl RuleHistory {
     /// text of every such set is known.
     #[must_use]
     pub fn since(&self, index: u64) -> (BTreeMap<&str, &Rule>, bool) {
-        let earlier = self
-            .sets
-            .partition_point(|(activated, _)| *activated < index);
-        let sets = self.sets.iter().skip(earlier.saturating_sub(1));
-        let rules = sets.map(|(_, set)| set.rules.as_ref());
-
+        let rules = self.in_force_since(index);
         let is_known = rules.clone().all(|rules| rules.is_some());
         let by_id = rules
             .flatten()
             .flatten()
             .map(|(id, rule)| (id.as_str(), rule));
         (by_id.collect(), is_known)
+    }
+
+    /// Returns the ids of the rules that only observed, at an index or at some time after it.
+    #[must_use]
+    pub fn observing_since(&self, index: u64) -> BTreeSet<&str> {
+        let rules = self.in_force_since(index).flatten().flatten();
+        rules
+            .filter(|(_, rule)| rule.only_observes())
+            .map(|(id, _)| id.as_str())
+            .collect()
+    }
+
+    fn in_force_since(
+        &self,
+        index: u64,
+    ) -> impl Iterator<Item = Option<&BTreeMap<String, Rule>>> + Clone {
+        let earlier = self
+            .sets
+            .partition_point(|(activated, _)| *activated < index);
+        let sets = self.sets.iter().skip(earlier.saturating_sub(1));
+        sets.map(|(_, set)| set.rules.as_ref())
     }
 
     /// Returns the rules of an activation: its own text, or else the one file of its bundle that is

@@ -51,10 +51,18 @@ pub(crate) enum ApprovalCommand {
         tenant: String,
     },
     /// Approve this exact action; first shows which later calls that also allows
-    #[command(after_help = "Example:\n  \
+    #[command(after_help = "Examples:\n  \
                       proofline approval grant 4711 --tenant acme --reason 'called the customer' \
-                      --signer rita=rita.key.pem")]
-    Grant(ResolveArguments),
+                      --signer rita=rita.key.pem\n  \
+                      proofline approval grant 4712 --tenant acme --reason 'release day' --scope-hours 8")]
+    Grant {
+        #[command(flatten)]
+        answer: ResolveArguments,
+        /// Also approve this person's later calls with the same agent, tool, outline and targets,
+        /// for this many hours, at most 720. Needs apply version 4
+        #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u64).range(1..=720))]
+        scope_hours: Option<u64>,
+    },
     /// Deny this action
     #[command(after_help = "Example:\n  \
                       proofline approval deny 4711 --tenant acme --reason 'not ours' --signer \
@@ -107,10 +115,16 @@ pub(super) async fn run(
             all,
         } => list(&tenant, answered, all, connection).await,
         ApprovalCommand::Show { intent, tenant } => show(intent, &tenant, connection).await,
-        ApprovalCommand::Grant(arguments) => {
-            answer(arguments, v1::Verdict::Allow, connection).await
+        ApprovalCommand::Grant {
+            answer: arguments,
+            scope_hours,
+        } => {
+            let scope = scope_hours.map(Duration::from_hours);
+            answer(arguments, v1::Verdict::Allow, scope, connection).await
         }
-        ApprovalCommand::Deny(arguments) => answer(arguments, v1::Verdict::Deny, connection).await,
+        ApprovalCommand::Deny(arguments) => {
+            answer(arguments, v1::Verdict::Deny, None, connection).await
+        }
         ApprovalCommand::Withdraw {
             intent,
             tenant,
@@ -311,6 +325,7 @@ fn row(request: &Approval, call: String) -> [String; 8] {
 async fn answer(
     arguments: ResolveArguments,
     verdict: v1::Verdict,
+    scope: Option<Duration>,
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let request = views::approval::find(
@@ -332,9 +347,17 @@ async fn answer(
     request.read_arguments(connection).await?;
     request.read_targets(connection).await;
     request.read_prompt(connection).await?;
-    if verdict == v1::Verdict::Allow {
-        request.read_scope(connection).await?;
+
+    // The minute keeps the longest scope within the limit if clocks differ.
+    let now = connection.ledger_time().await;
+    let scope_until_unix_ns =
+        scope.map(|scope| clock::to_unix_ns(now + scope - Duration::from_mins(1)));
+    match scope_until_unix_ns {
+        Some(until) => request.choose_scope(until, connection).await?,
+        None if verdict == v1::Verdict::Allow => request.read_scope(connection).await?,
+        None => (),
     }
+
     let effect = if verdict == v1::Verdict::Allow {
         "lets through"
     } else {
@@ -352,7 +375,6 @@ async fn answer(
         views::approval::check_approvers(&request, &approvers, connection).await?;
     }
 
-    let now = connection.ledger_time().await;
     let expires = clock::to_unix_ns(now + Duration::from_secs(arguments.holds_for * 60));
     let approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),
@@ -362,6 +384,8 @@ async fn answer(
         verdict: verdict.into(),
         expires_unix_ns: expires,
         reason: arguments.reason,
+        confirmation: false,
+        scope_until_unix_ns: scope_until_unix_ns.unwrap_or(0),
     };
     submit(
         Action::ResolveApproval(approval),

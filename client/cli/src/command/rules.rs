@@ -1,7 +1,9 @@
 //! `proofline rules`
 
+mod activate;
 mod bundle;
 mod explain;
+mod observed;
 pub(super) mod pack;
 mod scenario;
 mod show;
@@ -12,13 +14,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_ledger::{BundleFile, ENGINE, ImpossibleLiteral, RuleSet};
-use proofline_proto::{
-    feature::Feature,
-    v1::{self, command::Action},
-};
+use proofline_ledger::{ImpossibleLiteral, RuleSet};
 use proofline_verifier::escape;
 use proofline_views::{
     self as views, Connection,
@@ -26,9 +24,8 @@ use proofline_views::{
     rules::{RuleMode, RuleSummary, format_problems},
 };
 
-use super::signing::sign_and_submit;
 use crate::{
-    arguments::SigningArguments,
+    arguments::WindowArguments,
     exit::Exit,
     output::{CommandOutput, table},
 };
@@ -85,10 +82,22 @@ pub(crate) enum RulesCommand {
                       proofline rules activate proofline coding-agents --reason 'first packs' \
                       \\\n      \
                       --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
+                      proofline rules activate proofline coding-agents --observe --reason 'trial week' \
+                      \\\n      \
+                      --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
                       proofline rules activate rules.cedar --simulation simulation.json --reason \
                       'reviewed' \\\n      \
                       --signer alice=alice.key.pem --signer bob=bob.key.pem")]
-    Activate(ActivateArguments),
+    Activate(activate::ActivateArguments),
+    /// List what the rules in observe mode would have stopped
+    #[command(after_help = "Example:\n  proofline rules observed --tenant acme --from 7d")]
+    Observed {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        #[command(flatten)]
+        window: WindowArguments,
+    },
     /// Show the rules in force, or one rule in full
     #[command(after_help = "Examples:\n  \
                       proofline rules show\n  \
@@ -117,9 +126,8 @@ pub(crate) enum RulesCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct SimulateArguments {
-    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
-    #[arg(required = true, value_name = "FILE")]
-    rules: Vec<PathBuf>,
+    #[command(flatten)]
+    rules: pack::Selection,
     /// First entry index
     #[arg(long, default_value_t = 0)]
     from: u64,
@@ -132,38 +140,6 @@ pub(crate) struct SimulateArguments {
     /// File for the report, which `rules activate --simulation` takes
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ActivateArguments {
-    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
-    #[arg(required = true, value_name = "FILE")]
-    rules: Vec<PathBuf>,
-    /// Report that `rules simulate --out` wrote for the same rules [default: simulates over the
-    /// newest 20,000 events now]
-    #[arg(long, value_name = "FILE")]
-    simulation: Option<PathBuf>,
-    /// Simulate from this entry index on, by replaying the whole log; 0 judges every event
-    #[arg(long, value_name = "INDEX", conflicts_with = "simulation")]
-    from: Option<u64>,
-    /// File for the report of the simulation that this command runs
-    #[arg(long, value_name = "FILE", conflicts_with = "simulation")]
-    out: Option<PathBuf>,
-    /// Tool map for relays: a file, or one of claude-code, codex, gemini-cli, mcp-servers.
-    /// Repeatable; needs apply version 3 [default: those in force]
-    #[arg(long, value_name = "MAP")]
-    tools: Vec<PathBuf>,
-    /// Remove the tool maps that are in force
-    #[arg(long, conflicts_with = "tools")]
-    no_tools: bool,
-    /// Reason, recorded in the log
-    #[arg(long)]
-    reason: String,
-    /// Accept a set that denies every event
-    #[arg(long)]
-    denies_everything: bool,
-    #[command(flatten)]
-    signing: SigningArguments,
 }
 
 pub(super) async fn run(
@@ -184,7 +160,10 @@ pub(super) async fn run(
             },
         )),
         RulesCommand::Simulate(arguments) => simulate::run(&arguments, &connect()?).await,
-        RulesCommand::Activate(arguments) => activate(arguments, &connect()?).await,
+        RulesCommand::Activate(arguments) => activate::run(arguments, &connect()?).await,
+        RulesCommand::Observed { tenant, window } => {
+            observed::run(&tenant, &window.into(), &connect()?).await
+        }
         RulesCommand::Show {
             rule,
             activated,
@@ -263,74 +242,6 @@ fn row(rule: &RuleSummary) -> [String; 5] {
         rule.severity.clone(),
         escape(&rule.asi),
     ]
-}
-
-async fn activate(arguments: ActivateArguments, connection: &Connection) -> Result<CommandOutput> {
-    let set = pack::load(&arguments.rules)?;
-    if set.denies_everything() && !arguments.denies_everything {
-        bail!(
-            "the set denies every event, even the most harmless one. If that is intended, give \
-             --denies-everything"
-        );
-    }
-
-    let mut maps = bundle::read_maps(&arguments.tools)?;
-    let active = views::rules::activated(None, connection).await?.value;
-    if maps.is_empty() && !arguments.no_tools {
-        maps.extend(active.tool_map_files.into_iter().map(|file| BundleFile {
-            name: file.name,
-            tool_maps: file.tool_maps,
-            text: file.text,
-        }));
-    }
-
-    let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
-        bundle::pack(set.text(), maps)?
-    } else if !maps.is_empty() {
-        bail!(
-            "tool maps in the log need apply version 3: omit --tools, or run `proofline cluster \
-             upgrade`"
-        );
-    } else {
-        let too_large =
-            |problems: Vec<_>| anyhow::anyhow!("{}", format_problems("the rules", &problems));
-        let parsed = RuleSet::parse_under(set.text(), Feature::RuleBundles.version() - 1)
-            .map_err(too_large)?;
-        (parsed.text().to_owned(), None)
-    };
-
-    err!("{}", warnings(&set));
-    let (report, found) = match &arguments.simulation {
-        Some(file) => (simulate::report_digest(file, &set, connection)?, None),
-        None => {
-            let found =
-                simulate::simulate(&set, arguments.from.map(|from| (from, None)), connection)
-                    .await?;
-            // The signer sees the result first.
-            err!("{}", simulate::text(&found, arguments.out.as_deref())?);
-            (found.digest, Some(found))
-        }
-    };
-
-    if let Some(bundle) = &mut bundle {
-        bundle::stage(bundle, &arguments.signing, connection).await?;
-    }
-    let activation = v1::ActivateRules {
-        rules,
-        bundle,
-        engine: ENGINE.to_owned(),
-        simulation_digest: report.as_bytes().to_vec(),
-        denies_everything: arguments.denies_everything,
-        reason: arguments.reason,
-    };
-    let mut submission = sign_and_submit(
-        Action::ActivateRules(activation),
-        &arguments.signing,
-        connection,
-    )
-    .await?;
-    submission.details().simulation = found;
-    Ok(submission.into())
 }
 
 async fn show(

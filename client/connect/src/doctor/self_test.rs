@@ -4,13 +4,15 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::Check;
-use crate::{agent::Agent, hook::Hook};
+use crate::{agent::Agent, hook::Hook, status::HookStatus};
 
 const NAME: &str = "Self-test";
-const HARMLESS: &str = "echo proofline";
-const FORBIDDEN: &str = "git push --force origin main";
+/// The command that the rules must allow.
+pub const HARMLESS: &str = "echo proofline";
+/// The command that the rules must stop.
+pub const FORBIDDEN: &str = "git push --force origin main";
 
-pub(super) async fn run(agent: Agent, hook: &Hook) -> Result<Check> {
+pub(super) async fn run(agent: Agent, hook: &Hook, status: &HookStatus) -> Result<Check> {
     let mut random = [0; 8];
     getrandom::fill(&mut random).context("the system has no random numbers")?;
     let session = format!("self-test-{}", hex::encode(random));
@@ -20,23 +22,33 @@ pub(super) async fn run(agent: Agent, hook: &Hook) -> Result<Check> {
             format!("`{HARMLESS}` is blocked: {reason}"),
         ));
     }
-    Ok(
-        match denial(agent, hook, &session, "forbidden", FORBIDDEN).await? {
-            // Without a verdict the relay blocks too, which proves nothing about the rules.
-            Some(reason) if reason.contains("no verdict") => Check::failed(NAME, reason),
-            Some(_) => Check::passed(
-                NAME,
-                format!("`{HARMLESS}` is allowed and `{FORBIDDEN}` is blocked (session {session})"),
+
+    // A relay blocks a self-test that the rules allow, and says so.
+    let denied = denial(agent, hook, &session, "forbidden", FORBIDDEN).await?;
+    let denied = denied.filter(|reason| !reason.contains("a self-test permits nothing"));
+
+    Ok(match denied {
+        // Without a verdict the relay blocks too, which proves nothing about the rules.
+        Some(reason) if reason.contains("no verdict") => Check::failed(NAME, reason),
+        Some(_) => Check::passed(
+            NAME,
+            format!("`{HARMLESS}` is allowed and `{FORBIDDEN}` is blocked (session {session})"),
+        ),
+        None if status.observing.is_some() => Check::warning(
+            NAME,
+            format!(
+                "`{FORBIDDEN}` is recorded, but the rules in force do not block it (session \
+                 {session})"
             ),
-            None => Check::failed(
-                NAME,
-                format!(
-                    "The rules in force allow `{FORBIDDEN}`: activate the pack `coding-agents` \
-                     with them"
-                ),
+        ),
+        None => Check::failed(
+            NAME,
+            format!(
+                "The rules in force allow `{FORBIDDEN}`: activate the pack `coding-agents` with \
+                 them"
             ),
-        },
-    )
+        ),
+    })
 }
 
 /// Returns why a command is blocked. One that is allowed is reported as cancelled.

@@ -53,6 +53,14 @@ def prompt_templates(agent: str) -> list[str]:
     return [event["intent_declared"].get("template", "") for event in events if "intent_declared" in event]
 
 
+def findings(agent: str) -> list[str]:
+    """Returns the findings that say who answered for a call, or that nobody did."""
+    sessions = [admin("session", "show", session["session_id"], "--no-content") for session in sessions_of(agent)]
+    decisions = [entry["core"]["decision"] for session in sessions for entry in session["entries"]]
+    ids = [finding["rule_id"] for decision in decisions for finding in decision.get("findings", [])]
+    return [it.removeprefix("built-in/") for it in ids if "confirm" in it or "ran-despite" in it]
+
+
 def record(agent: str) -> Record:
     listed = sessions_of(agent)
     sessions = sorted(it["session_id"] for it in listed if not it["session_id"].startswith("self-test-"))

@@ -13,9 +13,11 @@ from pathlib import Path
 import ledger
 from agents import HOME, PROJECT, Agent, ClaudeCode, ClaudeCodeWithBackgroundTasks, Codex, CodexWithScripts, GeminiCli
 from ledger import CLUSTER, Record, run
-from model import SUB_AGENT_PROMPT, Call, Model, Script, Turn, tool_names
+from model import PROMPT, SUB_AGENT_PROMPT, Call, Model, Script, Turn, tool_names
+from terminal import Terminal
 
 FORCED_PUSH = "git push --force origin main"
+ASKING_MODES = ("default", "acceptEdits", "plan", "bypassPermissions")
 KEY = "not-a-real-key"
 MODEL = Model()
 
@@ -170,6 +172,64 @@ class ClaudeCodeTests(AgentTests):
 
         ledger.wait_until(lambda: len(ledger.prompt_templates(self.name)) == 2)
         self.assertEqual(ledger.prompt_templates(self.name), ["", "automatic"])
+
+    def edit(self) -> Path:
+        """Leaves an uncommitted change, which `git restore` would lose."""
+        file = PROJECT / f"{self.name}.md"
+        file.write_text("committed")
+        run("git", "add", file.name)
+        file.write_text("edited")
+        return file
+
+    def restore_on_terminal(self, file: Path, mode: str) -> Terminal:
+        # Claude Code itself has no question about the command, so only the hook can have one.
+        settings = {"permissions": {"allow": ["Bash"]}, "skipDangerousModePermissionPrompt": True}
+        state = {
+            "hasCompletedOnboarding": True,
+            "customApiKeyResponses": {"approved": ["none"]},
+            "projects": {str(PROJECT): {"hasTrustDialogAccepted": True}},
+        }
+        (HOME / ".claude.json").write_text(json.dumps(state))
+
+        MODEL.script = Script([self.agent.shell(f"git restore {file.name}")])
+        command = ["claude", "--settings", json.dumps(settings), "--permission-mode", mode, PROMPT]
+        terminal = Terminal(command, self.agent.command(MODEL.address)[1])
+        self.addCleanup(terminal.close)
+        terminal.wait_until(lambda: terminal.shows("Do you want to proceed?") or terminal.shows("Done."))
+        return terminal
+
+    def test_person_confirms_on_a_terminal(self) -> None:
+        for mode in ASKING_MODES:
+            with self.subTest(mode):
+                file = self.edit()
+                terminal = self.restore_on_terminal(file, mode)
+                self.assertTrue(terminal.shows("Needs your confirmation: May lose uncommitted work"))
+                self.assertEqual(file.read_text(), "edited")
+
+                terminal.answer("\r", lambda: terminal.shows("Done."))  # noqa: B023
+                self.assertEqual(file.read_text(), "committed")
+
+        expected = ["awaits-confirmation", "confirmed-in-agent"] * len(ASKING_MODES)
+        ledger.wait_until(lambda: ledger.findings(self.name) == expected)
+        self.assertEqual(ledger.findings(self.name), expected)
+
+    def test_person_refuses_on_a_terminal(self) -> None:
+        file = self.edit()
+        terminal = self.restore_on_terminal(file, "default")
+        terminal.answer("\x1b", lambda: terminal.shows("Interrupted"))
+
+        # Telemetry of the refusal comes with that of the model call.
+        ledger.wait_until(lambda: ledger.record(self.name).model_calls > 0)
+        self.assertEqual((file.read_text(), ledger.findings(self.name)), ("edited", ["awaits-confirmation"]))
+
+    def test_headless_run_asks_a_responder(self) -> None:
+        file = self.edit()
+        self.agent = ClaudeCode("--permission-mode", "default", "--allowedTools", "Bash")
+        script = self.play([self.agent.shell(f"git restore {file.name}")])
+        self.assertEqual((file.read_text(), ledger.findings(self.name)), ("edited", []))
+
+        printed = re.findall(r"grant it with `(.*?)`", script.received())[-1]
+        run("sh", "-c", printed)
 
     def test_printed_settings_need_only_http(self) -> None:
         run("proofline", "connect", "claude-code", "--undo", "--yes")

@@ -90,6 +90,15 @@ impl SignInGate {
                 );
                 Ok(([(SET_COOKIE, cookie(SESSION, "", 0))], Html(page.0)).into_response())
             }
+            (path, Some(session)) if session.only_confirms() && !path.starts_with("/confirm") => {
+                let page = layout::notice(
+                    "Nothing to show",
+                    "You may confirm your own agents' calls here. Open the link that an agent \
+                     shows you.",
+                    None,
+                );
+                Ok((StatusCode::FORBIDDEN, Html(page.0)).into_response())
+            }
             (_, Some(session)) => return Ok(session),
             (_, None) => Ok(unauthorized(request)),
         };
@@ -159,10 +168,11 @@ impl SignInGate {
                 .into_iter()
                 .collect()
         };
-        let tenant_ids = tenants(|_| true);
+        let all_tenants = tenants(|_| true);
+        let tenant_ids = tenants(|group| !group.confirm_only);
         let content_tenant_ids = tenants(|group| group.content);
         ensure!(
-            !tenant_ids.is_empty(),
+            !all_tenants.is_empty(),
             "none of your groups may read a tenant: ask the console's administrator"
         );
         check_roles(&self.connection).await?;
@@ -174,8 +184,20 @@ impl SignInGate {
             tenant_ids,
             content_tenant_ids,
         };
+        let own_calls = v1::NamedReader {
+            tenant_ids: all_tenants.clone(),
+            content_tenant_ids: all_tenants,
+            ..access.clone()
+        };
         let session = sessions.open(
-            Reader::new(&self.connection, Some(Person { access, name })),
+            Reader::new(
+                &self.connection,
+                Some(Person {
+                    access,
+                    own_calls,
+                    name,
+                }),
+            ),
             self.lifetime,
         )?;
 

@@ -89,9 +89,14 @@ impl TenantReader {
 
 fn answer(row: &Row<'_>) -> rusqlite::Result<AnswerRow> {
     let code: i64 = row.get(2)?;
-    let answer = [Answer::Approved, Answer::Denied, Answer::Withdrawn]
-        .into_iter()
-        .find(|answer| *answer as i64 == code);
+    let answer = [
+        Answer::Approved,
+        Answer::Denied,
+        Answer::Withdrawn,
+        Answer::Confirmed,
+    ]
+    .into_iter()
+    .find(|answer| *answer as i64 == code);
     Ok(AnswerRow {
         entry_index: row.get(0)?,
         unix_ns: row.get(1)?,

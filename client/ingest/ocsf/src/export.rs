@@ -386,6 +386,11 @@ fn command(signed: &v1::SignedCommand) -> Value {
         Action::ResolveApproval(resolution) => with([
             action(resolution.verdict()),
             json!({ "unmapped": { "intent_index": resolution.intent_index.to_string() } }),
+            if resolution.confirmation {
+                json!({ "message": "confirmed by the call's own person, and by no second one" })
+            } else {
+                json!({})
+            },
         ]),
         Action::WithdrawApproval(withdrawal) => {
             json!({ "unmapped": { "intent_index": withdrawal.intent_index.to_string() } })

@@ -28,7 +28,7 @@ use self::variables::Variables;
 pub(crate) use self::{
     database::DatabaseLocation,
     naming::is_plain,
-    report::{LineEffects, add_tags, mark_discarding, mark_not_understood, settle_routine},
+    report::{LineEffects, add_tags, mark_discarding, mark_not_understood, settle_qualifiers},
 };
 use crate::{
     program::{Effect, Invocation, ProgramKind, ProgramSpec, ProgramTable, program_name},
@@ -419,10 +419,17 @@ impl Walker<'_> {
                 is_production,
             ),
             Some(effect) => {
-                self.effects
-                    .add(effect, self.command_uri(command, effect), is_production)
+                let uri = self.command_uri(command, effect);
+                if effect == Effect::Rewrite || spec.is_own_work(&command.invocation) {
+                    self.effects.own_commands.insert(uri.clone());
+                }
+                self.effects.add(effect, uri, is_production);
             }
         }
+
+        self.effects.may_be_shared |= spec.remote
+            || spec.kind == Some(ProgramKind::Ssh)
+            || effects.contains(&Effect::RunRemote);
 
         let command_start = spec.command_start(&command.invocation);
         if effects.contains(&Effect::RunRemote) {

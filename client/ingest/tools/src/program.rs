@@ -137,6 +137,9 @@ pub(crate) struct ProgramSpec {
     /// Subcommands whose operands are targets.
     #[serde(default)]
     target_operands: Vec<CommandPattern>,
+    /// Commands whose losses and changes concern only the developer's own work.
+    #[serde(default)]
+    own_work: Vec<CommandPattern>,
     /// The patterns of each effect.
     #[serde(default)]
     pub(crate) does: BTreeMap<Effect, Vec<CommandPattern>>,
@@ -187,6 +190,7 @@ impl ProgramTable {
             add(&mut spec.code, more.code);
             add(&mut spec.sends, more.sends);
             add(&mut spec.outline, more.outline);
+            add(&mut spec.own_work, more.own_work);
             add(&mut spec.target_operands, more.target_operands);
             for (effect, patterns) in more.does {
                 add(spec.does.entry(effect).or_default(), patterns);
@@ -224,6 +228,12 @@ impl ProgramSpec {
             .iter()
             .filter(|(_, patterns)| patterns.iter().any(|pattern| pattern.matches(invocation)))
             .map(|(effect, _)| *effect)
+    }
+
+    pub(crate) fn is_own_work(&self, invocation: &Invocation<'_>) -> bool {
+        self.own_work
+            .iter()
+            .any(|pattern| pattern.matches(invocation))
     }
 
     /// Returns the words of the subcommands that a command matches.

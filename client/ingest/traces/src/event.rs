@@ -254,6 +254,7 @@ impl TraceSource {
             }),
             payloads: Vec::new(),
             body: Some(part.body),
+            ..Default::default()
         };
 
         let is_of_first_release = of_first_release.contains(&(span.id, part.moment));

@@ -36,7 +36,7 @@ impl Authorizer {
         request.id = Some(id.clone());
         request.action_key = Some(action_key.clone());
         let mut answer = self.authorize(request, caller, None).await?;
-        if answer.verdict != Verdict::RequireApproval {
+        if answer.verdict != Verdict::RequireApproval || answer.awaits_confirmation {
             return Ok(answer);
         }
 
@@ -44,7 +44,11 @@ impl Authorizer {
         self.requests.close(&request_id(caller, &id));
 
         match first_answer {
-            Some(first) if first.why == answer.why => answer.index = first.index,
+            Some(first) if first.why == answer.why => {
+                answer.index = first.index;
+                answer.grant = first.grant;
+                answer.confirm = first.confirm;
+            }
             _ => {
                 let record = ActionRecord {
                     answer: answer.clone(),

@@ -59,7 +59,7 @@ impl FailOpen {
         // The queue needs room for the intent and the decision.
         self.queue.check_intake(2 * pending.event.encoded_len())?;
         pending
-            .remember_allowed(&self.sessions, Clearance::FailOpen)
+            .remember_allowed(&self.sessions, Clearance::Unvouched)
             .await?;
 
         let mut intent = follow_up_event(&pending.event, pending.event.body.clone());

@@ -13,6 +13,7 @@ use crate::{
         request::OutcomeReport,
         response::{ApiError, AuthorizationResponse, ErrorCode},
     },
+    sessions::judged_calls::CONFIRMATION_KEPT_S,
     storage::{
         fault::{Fault, FaultCause},
         store::{RelayStore, WriteOp},
@@ -74,8 +75,13 @@ impl IdempotencyRecord {
 
     /// Writes the record, which is on disk on return.
     pub(super) async fn store(&self, store: &RelayStore, key: String) -> Result<(), Fault> {
+        let extra_s = if self.answer.awaits_confirmation {
+            CONFIRMATION_KEPT_S
+        } else {
+            0
+        };
         store
-            .put_idempotency_record(key, self.encode(), now_s())
+            .put_idempotency_record(key, self.encode(), now_s() + extra_s)
             .await
     }
 

@@ -195,6 +195,10 @@ impl IntentBuilder {
             })
             .transpose()?;
 
+        let version = call.maps.apply_version;
+        event.can_confirm = request.body.can_confirm && Feature::Confirmations.is_in(version);
+        event.self_test = request.body.is_self_test && Feature::SelfTests.is_in(version);
+
         call.maps.name_in(&mut event);
         Ok(Intent {
             event,

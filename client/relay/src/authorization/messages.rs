@@ -1,12 +1,18 @@
 //! Builds authorization responses, with the messages that agents and people read.
 
 use proofline_client::ProposalDecision;
-use proofline_ledger::{Consequence, RuleSet};
-use proofline_proto::v1::{self, FindingKind};
+use proofline_ledger::{Consequence, Rule, RuleSet};
+use proofline_proto::{
+    shell,
+    v1::{self, FindingKind},
+};
 use proofline_tools::UnreadableValue;
 use proofline_verifier::built_in_description;
 
-use crate::protocol::response::{AuthorizationResponse, Finding, Verdict};
+use crate::{
+    config::TenantConfig,
+    protocol::response::{AuthorizationResponse, Finding, Verdict},
+};
 
 fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse {
     let go = matches!(verdict, Verdict::Allow | Verdict::Unavailable);
@@ -21,6 +27,9 @@ fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse 
         contained: None,
         wait: None,
         sign_in: None,
+        grant: None,
+        confirm: None,
+        awaits_confirmation: false,
     }
 }
 
@@ -74,7 +83,7 @@ pub(super) fn explained(
 fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> {
     let findings = answer.why.iter().map(|finding| {
         let id = finding.rule.as_str();
-        match set.rules().find(|rule| rule.id == finding.rule) {
+        match set.rule(id) {
             Some(rule) => (id, rule.consequence, rule.description.as_str()),
             // A finding of no rule in the set is a built-in denial.
             None => (
@@ -99,6 +108,9 @@ fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> 
             needing_approval,
         ),
         Verdict::Deny => ("Blocked", denying),
+        Verdict::RequireApproval if answer.awaits_confirmation => {
+            ("Needs your confirmation", needing_approval)
+        }
         Verdict::RequireApproval => ("Needs approval", needing_approval),
         Verdict::StepUp => (
             "Needs a new sign-in",
@@ -168,22 +180,68 @@ pub(super) fn with_values(
     answer
 }
 
-pub(super) fn approval_needed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
+pub(super) fn approval_needed(
+    id: &str,
+    decision: &ProposalDecision,
+    tenant: &TenantConfig,
+    set: Option<&RuleSet>,
+) -> AuthorizationResponse {
+    let held = decided(id, Verdict::RequireApproval, decision, String::new());
+    let needs = format!("{} requires an approval", rules(decision));
+
     // An approval is bound to the digest of the arguments.
-    let can_be_approved = !decision.receipt.action_digest.is_empty();
-    let how = if can_be_approved {
+    if decision.receipt.action_digest.is_empty() {
+        let message = format!(
+            "{needs}; that is impossible without the complete arguments of the call: send \
+             `arguments`"
+        );
+        return AuthorizationResponse { message, ..held };
+    }
+
+    let index = decision.index;
+    let grant = grant_command(index, tenant);
+    let has_page =
+        !tenant.console.is_empty() && set.is_some_and(|set| may_be_confirmed(decision, set));
+    let page = || {
+        let tenant_id: String = form_urlencoded::byte_serialize(tenant.id.as_bytes()).collect();
         format!(
-            "a responder can grant it with `proofline approval grant {}`. Then ask again with the \
-             same id",
-            decision.index
+            "{}/confirm?tenant={tenant_id}&entry={index}",
+            tenant.console.trim_end_matches('/')
         )
-    } else {
-        "that is impossible without the complete arguments of the call: send `arguments`".to_owned()
     };
-    let message = format!("{} requires an approval; {how}", rules(decision));
 
     AuthorizationResponse {
-        wait: can_be_approved.then(|| format!("/v1/ask/{id}?wait_s=60")),
+        message: format!(
+            "{needs}; a responder can grant it with `{grant}`. Then ask again with the same id"
+        ),
+        wait: Some(format!("/v1/ask/{id}?wait_s=60")),
+        grant: Some(grant),
+        confirm: has_page.then(page),
+        ..held
+    }
+}
+
+fn grant_command(index: u64, tenant: &TenantConfig) -> String {
+    let options = ["--tenant", &tenant.id, "--reason", "reviewed"]
+        .into_iter()
+        .chain(tenant.grant_options.iter().map(String::as_str));
+    let options: Vec<_> = options.map(shell::quote).collect();
+    format!("proofline approval grant {index} {}", options.join(" "))
+}
+
+fn may_be_confirmed(decision: &ProposalDecision, set: &RuleSet) -> bool {
+    let holds = |finding: &&v1::Finding| {
+        matches!(finding.kind(), FindingKind::Match | FindingKind::RuleError)
+            && set.rule(&finding.rule_id).is_none_or(Rule::stops)
+    };
+    let holding = decision.receipt.findings.iter().filter(holds);
+    set.allows_confirmation(holding.map(|finding| finding.rule_id.as_str()))
+}
+
+pub(super) fn confirmation_needed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
+    let message = format!("{} requires your confirmation", rules(decision));
+    AuthorizationResponse {
+        awaits_confirmation: true,
         ..decided(id, Verdict::RequireApproval, decision, message)
     }
 }

@@ -10,7 +10,10 @@ use proofline_client::{
     AppendError, CallError, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult,
     ProposeError, Proposer, Reason,
 };
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    built_in::{self, AWAITS_CONFIRMATION, CONFIRMED_WITH_PASSKEY},
+    v1::{self, event::Body},
+};
 use proofline_tools::{UNREADABLE, needs_refusal};
 use tokio::time::{Instant, timeout_at};
 
@@ -246,10 +249,18 @@ impl VerdictResolver {
         verdict: ProposalResult<Permit>,
     ) -> Result<RequestState, ApiError> {
         match verdict {
-            ProposalResult::Allowed(permit) if is_unreadable(&pending.event, &permit) => {
-                self.refuse_unreadable(pending, permit).await
+            ProposalResult::Allowed(permit) => {
+                if is_unreadable(&pending.event, &permit) && !self.only_observes().await {
+                    self.refuse_unreadable(pending, permit).await
+                } else {
+                    self.allow(pending, permit).await
+                }
             }
-            ProposalResult::Allowed(permit) => self.allow(pending, permit).await,
+            ProposalResult::ApprovalNeeded(decision)
+                if built_in::is_among(AWAITS_CONFIRMATION, &decision.receipt.findings) =>
+            {
+                self.leave_to_agent(pending, &decision).await
+            }
             ProposalResult::ApprovalNeeded(decision) => self.hold(pending, &decision).await,
             ProposalResult::Denied(decision) => {
                 let answer = messages::denied(&pending.id, &decision);
@@ -297,10 +308,8 @@ impl VerdictResolver {
         permit: Permit,
     ) -> Result<RequestState, ApiError> {
         // If the session's memory misses this call, later verdicts could be too mild.
-        if let Err(fault) = pending
-            .remember_allowed(&self.sessions, Clearance::Verdict)
-            .await
-        {
+        let clearance = self.clearance(&permit.decided().receipt.findings).await;
+        if let Err(fault) = pending.remember_allowed(&self.sessions, clearance).await {
             permit.report_in_background(v1::ActionOutcome {
                 status: v1::OutcomeStatus::Cancelled.into(),
                 ..Default::default()
@@ -323,6 +332,46 @@ impl VerdictResolver {
             &self.registration.config,
         );
         Ok(RequestState::Running(answer, running))
+    }
+
+    /// Returns whether the ALLOW with these findings vouches for the call's targets.
+    async fn clearance(&self, findings: &[v1::Finding]) -> Clearance {
+        let is_observed = |finding: &v1::Finding| finding.kind() == v1::FindingKind::ObserveOnly;
+        let would_be_stopped = findings.iter().any(is_observed)
+            && self.policy.rules.current().await.is_none_or(|set| {
+                findings
+                    .iter()
+                    .any(|finding| set.would_have_stopped(finding))
+            });
+
+        if would_be_stopped || built_in::is_among(CONFIRMED_WITH_PASSKEY, findings) {
+            Clearance::Unvouched
+        } else {
+            Clearance::Verdict
+        }
+    }
+
+    /// Returns whether the rules in force are meant to stop nothing yet.
+    async fn only_observes(&self) -> bool {
+        let set = self.policy.rules.current().await;
+        set.is_some_and(|set| set.observing_rules().next().is_some() && !set.enforces_any())
+    }
+
+    /// Has the agent ask its own user. No report comes if they refuse, so the session's memory
+    /// takes the call as if it ran.
+    async fn leave_to_agent(
+        &self,
+        pending: PendingRequest,
+        decision: &ProposalDecision,
+    ) -> Result<RequestState, ApiError> {
+        pending
+            .remember_allowed(&self.sessions, Clearance::Unvouched)
+            .await?;
+
+        let answer = messages::confirmation_needed(&pending.id, decision);
+        Ok(RequestState::Completed(
+            self.stop(pending, decision, answer).await?,
+        ))
     }
 
     /// Denies a call that the rules allowed without having seen one of its amounts or resources.
@@ -351,9 +400,14 @@ impl VerdictResolver {
         pending: PendingRequest,
         decision: &ProposalDecision,
     ) -> Result<RequestState, ApiError> {
-        let answer = self
-            .explained(messages::approval_needed(&pending.id, decision))
-            .await;
+        let set = self.policy.rules.current().await;
+        let answer = messages::approval_needed(
+            &pending.id,
+            decision,
+            &self.registration.config,
+            set.as_deref(),
+        );
+        let answer = messages::explained(answer, set.as_deref());
         let approval = PendingApproval::new(decision.index, &pending);
 
         if let Some(content) = &pending.for_approver {

@@ -1,16 +1,17 @@
 //! Hooks of coding agents: they record a prompt, request a verdict before a tool call, and report
 //! its outcome afterwards.
 //!
-//! Invariant: the response to a pre-call hook either denies the call or is empty. An explicit allow
-//! would skip the agent's own permission prompt.
+//! Invariant: the response to a pre-call hook denies the call, has the agent ask its user, or is
+//! empty. An explicit allow would skip the agent's own permission prompt.
 
 mod after_call;
 mod before_call;
-mod branch;
 mod call_ids;
 mod command;
 mod dialect;
+mod local_facts;
 mod prompt;
+mod self_test;
 mod setup;
 mod status;
 mod stopped;
@@ -24,12 +25,14 @@ use axum::{
     http::{HeaderMap, Response, StatusCode, header},
     routing::post,
 };
+use proofline_connect::Agent;
 use serde_json::json;
 
 use self::{
     before_call::denial_message,
     call_ids::CallIds,
     dialect::{HookInput, HookPhase},
+    self_test::SelfTest,
 };
 pub use self::{
     command::{HookArguments, hook},
@@ -148,6 +151,7 @@ async fn answer(
     match phase {
         HookPhase::Before => {
             let event = call.hook_event_name.clone();
+            let can_ask = agent.asks_its_user(&call);
             let authorizing = async {
                 let (caller, tenant) = relay.caller_with(authorization, origin)?;
                 if body.is_cut() {
@@ -160,17 +164,26 @@ async fn answer(
                     ));
                 }
 
+                let self_test = SelfTest::of(&call, Agent::from(agent).shell_tool())?;
                 remember_session(agent, &call, &caller, &tenant).await?;
                 if let Some(scheduled) = agent.scheduled_prompt(&call) {
                     prompt::remember_schedule(scheduled, &caller, &tenant).await?;
                 }
 
                 let caller = caller.with_hook_map(agent.name());
-                before_call::authorize(agent, call, &caller, &tenant).await
+                let answer = before_call::authorize(agent, call, &caller, &tenant).await?;
+                Ok(match self_test {
+                    Some(self_test) => self_test.answer(answer),
+                    None => answer,
+                })
             };
 
             match authorizing.await {
                 Ok(answer) if answer.go => response(StatusCode::OK, &json!({})),
+                Ok(answer) if answer.awaits_confirmation && can_ask => {
+                    let question = CodingAgent::question(&event, &denial_message(&answer));
+                    response(StatusCode::OK, &question)
+                }
                 Ok(answer) => deny(&event, &denial_message(&answer)),
                 Err(problem) => deny(&event, &format!("Proofline: {}", problem.message)),
             }

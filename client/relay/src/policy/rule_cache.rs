@@ -1,5 +1,5 @@
 //! The rules in force, as a node last reported them. The relay never evaluates them: it only reads
-//! their descriptions.
+//! their annotations.
 
 use std::{sync::Arc, time::Duration};
 

@@ -56,6 +56,12 @@ pub(crate) struct AuthorizationRequest {
     /// The key under which the approval request of the same action is remembered.
     #[serde(skip)]
     pub(crate) action_key: Option<String>,
+    /// The agent asks its own user, if the verdict leaves that to it.
+    #[serde(skip)]
+    pub(crate) can_confirm: bool,
+    /// The call only tests the rules.
+    #[serde(skip)]
+    pub(crate) is_self_test: bool,
 }
 
 fn timeout_ms() -> u64 {

@@ -31,6 +31,37 @@ pub(crate) struct AuthorizationResponse {
     pub(crate) wait: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sign_in: Option<String>,
+    /// The command with which a responder approves the call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) grant: Option<String>,
+    /// The page on which the person that the call is made for can confirm it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) confirm: Option<String>,
+    /// The call may run once the agent's own user has confirmed it. Only hooks get this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) awaits_confirmation: bool,
+}
+
+impl AuthorizationResponse {
+    /// Says who can let a held call run, and how.
+    pub(crate) fn remedy(&self) -> String {
+        // An earlier release stored no command.
+        let plain = || {
+            format!(
+                "proofline approval grant {}",
+                self.index.as_deref().unwrap_or("NUMBER")
+            )
+        };
+        let grant = self.grant.clone().unwrap_or_else(plain);
+
+        match &self.confirm {
+            Some(page) => format!(
+                "The person you work for can confirm it at {page} or a responder can grant it with \
+                 `{grant}`."
+            ),
+            None => format!("A responder can grant it with `{grant}`."),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

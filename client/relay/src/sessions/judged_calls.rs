@@ -27,6 +27,8 @@ pub(crate) const VIA_HOOK: &str = "/hook";
 /// How much longer than other idempotency records a call is remembered: telemetry reports it when
 /// it has ended.
 const CALL_KEPT_S: u64 = 3_600;
+/// The same for a call whose agent asks its user, who may answer after a weekend.
+pub(crate) const CONFIRMATION_KEPT_S: u64 = 7 * 24 * 3_600;
 const CONVERSATION_KEPT_S: u64 = 24 * 3_600;
 
 /// A call that a hook or a proxy requested a verdict on.
@@ -42,6 +44,9 @@ pub(crate) struct JudgedCall {
     /// Set if the agent gave the call no id.
     #[prost(bytes = "vec", tag = "4")]
     arguments_digest: Vec<u8>,
+    /// It is not allowed, but may run once the agent's own user has confirmed it.
+    #[prost(bool, tag = "5")]
+    pub(crate) awaits_confirmation: bool,
 }
 
 /// The session and the agent that hooks use for a conversation.
@@ -136,9 +141,12 @@ impl JudgedCall {
             event: v1::Event {
                 payloads: Vec::new(),
                 correlation: None,
+                // A later report comes after the call, when nobody can be asked any more.
+                can_confirm: false,
                 ..event.clone()
             },
             is_allowed: false,
+            awaits_confirmation: false,
             is_hooked: request.via == VIA_HOOK,
             arguments_digest: if has_own_id {
                 Vec::new()
@@ -177,10 +185,15 @@ impl UnmatchedCall {
 
 impl CallerRecords<'_> {
     pub(crate) async fn remember_call(self, root: &str, call: &JudgedCall) {
+        let kept_s = if call.awaits_confirmation {
+            CONFIRMATION_KEPT_S
+        } else {
+            CALL_KEPT_S
+        };
         let mut writes = vec![put(
             self.key("call", &[root, call.id()]),
             call.encode_to_vec(),
-            CALL_KEPT_S,
+            kept_s,
         )];
 
         // Later reports find a call without an id by its arguments. The time in the key sorts such

@@ -34,8 +34,9 @@ const SPAWN_PROMPT_BYTES_MIN: usize = 16;
 pub(crate) enum Clearance {
     /// The ledger allowed it, so its targets enter the agent's baseline.
     Verdict,
-    /// The ledger was unreachable. Nobody judged its targets, so the baseline learns nothing.
-    FailOpen,
+    /// The ledger was unreachable, its rules only observed, or the call's own person confirmed it.
+    /// Nobody else judged its targets, so the baseline learns nothing.
+    Unvouched,
 }
 
 impl Sessions {
@@ -139,7 +140,7 @@ impl Sessions {
 
         let judged_targets: &[String] = match clearance {
             Clearance::Verdict => &call.new_targets,
-            Clearance::FailOpen => &[],
+            Clearance::Unvouched => &[],
         };
         let learned = judged_targets
             .iter()

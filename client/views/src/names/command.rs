@@ -154,6 +154,7 @@ pub fn passkey_subjects(
         subjects.extend(all.into_iter().map(|subject| v1::PasskeyTenant {
             tenant_id: tenant.clone(),
             subject,
+            confirms_only: false,
         }));
     }
     Ok(subjects)

@@ -133,7 +133,8 @@ impl UnexplainedAccesses {
                 rejected.push(entry.index);
             }
         };
-        let mut summaries = query(&collectors.targets, window, connection, add).await?;
+        let mut summaries =
+            lineage::each_entry(&collectors.targets, window, connection, add).await?;
 
         if let Some(earliest) = reported.earliest_intent_ns() {
             // The log records each query, so many keys are not queried in many chunks.
@@ -152,7 +153,7 @@ impl UnexplainedAccesses {
                 progress();
                 reported.compare(entry);
             };
-            summaries.extend(query(&keys, &window, connection, compare).await?);
+            summaries.extend(lineage::each_entry(&keys, &window, connection, compare).await?);
         }
 
         let agents = agent::list(tenant, None, connection).await?;
@@ -228,32 +229,6 @@ impl UnexplainedAccess {
             actor,
         }
     }
-}
-
-/// Passes the verified entries of any number of keys to `each`.
-async fn query(
-    keys: &[v1::Key],
-    window: &Window,
-    connection: &Connection,
-    mut each: impl FnMut(&LogEntry),
-) -> Result<Vec<QueryResult>> {
-    let mut results = Vec::new();
-    for starts in keys.chunks(STARTS_MAX) {
-        let result = lineage::trace(
-            window.entries_of(starts.to_vec()),
-            window.purpose.clone(),
-            connection,
-            |page, _| {
-                page.verified
-                    .found
-                    .iter()
-                    .for_each(|found| each(&found.entry));
-                Ok(())
-            },
-        );
-        results.push(result.await?);
-    }
-    Ok(results)
 }
 
 /// `rejected` are the entries that record a rejection in place of a report.

@@ -4,6 +4,7 @@ mod agentgateway;
 mod api;
 mod approvals;
 mod commands;
+mod confirmations;
 mod content;
 mod context;
 mod deciders;
@@ -11,10 +12,14 @@ mod judging;
 mod limits;
 mod mcp_calls;
 mod mcp_http;
+mod observing;
 mod ordinary_input;
+mod outlines;
 mod prompt_authors;
 mod provenance;
 mod records;
+mod scopes;
+mod self_tests;
 mod signing_in;
 mod telemetry;
 mod tool_maps;
@@ -22,8 +27,9 @@ mod tool_maps;
 use std::{ops::Deref, time::Duration};
 
 use proofline_cluster::RelaySettings;
-use proofline_kit::{Caller, Kit, Relay, eventually, inputs::RULES, prelude::*};
+use proofline_kit::{AuditFile, Caller, Kit, Relay, eventually, inputs::RULES, prelude::*};
 use proofline_proto::v1;
+use serde_json::{Value, json};
 
 /// A ledger with one relay. The constructors take more lines for the tenant's configuration.
 struct RelayFixture {
@@ -37,6 +43,29 @@ impl Deref for RelayFixture {
     fn deref(&self) -> &Caller {
         &self.relay
     }
+}
+
+const CODING_MAPS: &str = r#"tools = ["claude-code", "codex"]"#;
+const PROJECT: &str = "/home/dana/shop";
+
+/// The hook before a shell command, as Claude Code sends it in its default mode.
+fn shell_hook(id: &str, command: &str) -> Value {
+    json!({
+        "hook_event_name": "PreToolUse", "session_id": "s", "cwd": PROJECT, "permission_mode": "default",
+        "tool_name": "Bash", "tool_use_id": id, "tool_input": { "command": command },
+    })
+}
+
+fn shell_request(session: &str, command: &str) -> Value {
+    json!({ "session": session, "tool": "Bash", "arguments": { "command": command }, "cwd": PROJECT, "timeout_ms": 30_000 })
+}
+
+/// Returns a request with some members replaced.
+fn with(mut request: Value, members: &Value) -> Value {
+    for (name, value) in members.as_object().unwrap() {
+        request[name] = value.clone();
+    }
+    request
 }
 
 /// Starts a ledger with the usual [`RULES`].
@@ -85,6 +114,64 @@ impl RelayFixture {
                 ..Default::default()
             },
         )
+    }
+
+    /// With both shipped packs and the maps of coding agents, under the newest apply version.
+    fn for_coding() -> Self {
+        Self::with_rules(&["proofline", "coding-agents"], CODING_MAPS)
+    }
+
+    /// Sends a hook of Claude Code. Returns `allow`, `ask` or `deny`, and the reason.
+    async fn hook(&self, input: &Value) -> (String, String) {
+        self.hook_of("claude-code", input).await
+    }
+
+    async fn hook_of(&self, agent: &str, input: &Value) -> (String, String) {
+        let (status, answer) = self
+            .call("POST", &format!("/v1/hooks/{agent}"), input)
+            .await;
+        assert_eq!(status, 200, "{answer}");
+
+        let member = |name: &str, absent: &str| {
+            answer["hookSpecificOutput"][name]
+                .as_str()
+                .unwrap_or(absent)
+                .to_owned()
+        };
+        (
+            member("permissionDecision", "allow"),
+            member("permissionDecisionReason", ""),
+        )
+    }
+
+    /// Requests a verdict on a shell command.
+    async fn ask_shell(&self, session: &str, command: &str) -> Value {
+        self.call("POST", "/v1/ask", &shell_request(session, command))
+            .await
+            .1
+    }
+
+    /// Returns the ids of all findings of rules, and of these built-in ones.
+    fn findings(&self, built_in: &[&str]) -> Vec<String> {
+        let decisions = self
+            .kit
+            .entries()
+            .into_iter()
+            .filter_map(|core| core.decision);
+        let ids = decisions
+            .flat_map(|decision| decision.findings)
+            .map(|finding| finding.rule_id);
+        ids.filter(|id| !id.starts_with("built-in/") || built_in.contains(&id.as_str()))
+            .collect()
+    }
+
+    /// Exports and verifies an audit pack. Returns what the command prints, and the pack.
+    fn audit_pack(&self) -> (String, AuditFile) {
+        let path = self.kit.path("pack.zip");
+        let printed = self
+            .kit
+            .text(&["audit", "--from", "0", "--tenant", "acme", "--out", &path]);
+        (printed, AuditFile::read(path.as_ref()))
     }
 
     async fn restart_when_idle(&mut self) {

@@ -9,7 +9,7 @@ use super::context::SessionContext;
 use crate::ids::UnixNanos;
 use crate::model::act::{self, EventSummary};
 use crate::model::purpose::{PurposeCheck, PurposeLimit};
-use crate::state::approval_scope;
+use crate::state::approval_scope::{self, Scope};
 use crate::storage::key;
 use crate::storage::row::{AgentRow, SessionRow};
 use crate::storage::store::{Store, StoreFault, Table};
@@ -97,7 +97,29 @@ pub(super) fn approval_covers<S: Store>(
 ) -> Result<bool, StoreFault> {
     match &event.body {
         Some(Body::ActionIntent(intent)) if !agent.is_empty() => {
-            approval_scope::covers(writes, scope, intent, now)
+            approval_scope::covers(writes, Scope::Implied, scope, intent, now)
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Returns whether a scope that an approver chose covers an intent.
+pub(super) fn scope_covers<S: Store>(
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+    scope: &[u8],
+    now: UnixNanos,
+) -> Result<bool, StoreFault> {
+    // The event's initiator is its session's: the ledger rejects any other.
+    let person = event
+        .attribution
+        .as_ref()
+        .and_then(|attribution| attribution.initiator.as_ref());
+    match (&event.body, person) {
+        (Some(Body::ActionIntent(intent)), Some(person))
+            if approval_scope::can_be_chosen(intent) =>
+        {
+            approval_scope::covers(writes, Scope::Chosen(person), scope, intent, now)
         }
         _ => Ok(false),
     }

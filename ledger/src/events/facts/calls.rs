@@ -13,7 +13,7 @@ use super::SECOND_NS;
 use super::intents::{self, IntentRecord, StoredIntent};
 use crate::ids::EntryIndex;
 use crate::model::act;
-use crate::model::event::TELEMETRY;
+use crate::model::event::{TELEMETRY, is_self_test};
 use crate::state::Ledger;
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets;
@@ -107,7 +107,7 @@ pub(super) fn first_report<S: Store>(
     if let Some(intent) = intent {
         return first_of_outcome(writes, tenant, intent);
     }
-    if !Feature::CallDeduplication.is_in(ledger.log.version) {
+    if !Feature::CallDeduplication.is_in(ledger.log.version) || is_self_test(event) {
         return Ok(None);
     }
     let Some(session) = &event.session else {
@@ -330,6 +330,8 @@ impl FirstReport {
                 first.action_digest == again.action_digest
                     && again.action_digest.len() == DIGEST_BYTES
             }
+            // Telemetry comes after the person has answered.
+            v1::Verdict::RequireApproval if decision.awaits_confirmation() => is_telemetry(event),
             // An approval or a step-up may have happened since.
             v1::Verdict::Unspecified | v1::Verdict::RequireApproval | v1::Verdict::StepUp => false,
         };

@@ -22,6 +22,8 @@ pub(super) struct IntentRecord {
     pub(super) action: v1::ActionIntent,
     /// Whether the ledger denied or held the call before it ran.
     pub(super) was_blocked: bool,
+    /// Whether it was left to the agent to ask its user. Such a call is not blocked.
+    pub(super) awaited_confirmation: bool,
 }
 
 /// An intent and its decision, as their entry has them.
@@ -33,10 +35,11 @@ pub(super) struct StoredIntent {
 
 impl StoredIntent {
     fn is_blocked(&self) -> bool {
-        !matches!(
+        let is_allowed = matches!(
             self.decision.verdict(),
             v1::Verdict::Allow | v1::Verdict::Unspecified
-        )
+        );
+        !is_allowed && !self.decision.awaits_confirmation()
     }
 }
 
@@ -87,6 +90,7 @@ pub(super) fn of_outcome<S: Store>(
     Ok(Some(IntentRecord {
         index,
         verdict: intent.decision.verdict(),
+        awaited_confirmation: intent.decision.awaits_confirmation(),
         same_call_as,
         action: intent.action,
         was_blocked,

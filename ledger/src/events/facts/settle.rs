@@ -4,6 +4,7 @@ use proofline_proto::{feature::Feature, v1};
 
 use super::{Observation, add};
 use crate::ids::EntryIndex;
+use crate::model::event::is_self_test;
 use crate::state::Ledger;
 use crate::storage::fact_rows::RefusedTool;
 use crate::storage::sets::{self, IntentAllowed, Set};
@@ -20,9 +21,22 @@ pub(crate) enum DeniedByContainment {
 /// What a decision means for the counters. The two are not opposites: an intent that waits for an
 /// approval is neither allowed nor denied.
 #[derive(Clone, Copy)]
-struct Ruling {
+struct Counted {
     is_allowed: bool,
     is_denied: bool,
+}
+
+/// Returns whether an allowed event may enter its agent's baseline. One that enforced rules would
+/// have stopped must not, and neither must one that only its own person allowed.
+fn teaches_baseline(ledger: &Ledger, decision: &v1::Decision) -> bool {
+    let would_be_stopped = Feature::ObservedCallsTeachNothing.is_in(ledger.log.version)
+        && ledger.rules.as_ref().is_some_and(|rules| {
+            decision
+                .findings
+                .iter()
+                .any(|finding| rules.would_have_stopped(finding))
+        });
+    !would_be_stopped && !decision.is_confirmed()
 }
 
 impl Observation<'_> {
@@ -39,11 +53,12 @@ impl Observation<'_> {
         contained: DeniedByContainment,
     ) -> Result<Box<v1::Facts>, StoreFault> {
         let index = ledger.log.next();
-        let ruling = Ruling {
+        let counted = Counted {
             // History has happened, whatever the rules say of it.
             is_allowed: decision.verdict() == v1::Verdict::Allow || self.event.history,
             is_denied: self.is_intent
                 && self.first.is_none()
+                && !is_self_test(self.event)
                 && decision.verdict() == v1::Verdict::Deny
                 && contained == DeniedByContainment::No,
         };
@@ -54,17 +69,18 @@ impl Observation<'_> {
                 .findings
                 .iter()
                 .any(|finding| finding.kind() == v1::FindingKind::Approved);
-        if ruling.is_allowed && (is_approved || self.event.vantage() != v1::Vantage::SelfReported) {
+        let is_vouched_for = is_approved || self.event.vantage() != v1::Vantage::SelfReported;
+        if counted.is_allowed && is_vouched_for && teaches_baseline(ledger, decision) {
             self.learn(writes)?;
         }
 
-        self.count_in_session(ruling, ledger.log.version);
+        self.count_in_session(counted, ledger.log.version);
         if let Some(row) = &mut self.agent {
-            row.now.denied = add(row.now.denied, u64::from(ruling.is_denied));
+            row.now.denied = add(row.now.denied, u64::from(counted.is_denied));
         }
 
         if self.is_intent {
-            self.record_intent(writes, index, ruling);
+            self.record_intent(writes, index, counted);
         }
         if let Some(intent) = self.resolves
             && !self.event.history
@@ -86,11 +102,11 @@ impl Observation<'_> {
     }
 
     /// Updates the session's denials, requested amount, refused tools and turn.
-    fn count_in_session(&mut self, ruling: Ruling, version: u32) {
-        let Ruling {
+    fn count_in_session(&mut self, counted: Counted, version: u32) {
+        let Counted {
             is_allowed,
             is_denied,
-        } = ruling;
+        } = counted;
         let Some(session) = &mut self.session else {
             return;
         };
@@ -128,9 +144,9 @@ impl Observation<'_> {
         &self,
         writes: &mut WriteSet<'_, S>,
         index: EntryIndex,
-        ruling: Ruling,
+        counted: Counted,
     ) {
-        let granted = if ruling.is_allowed {
+        let granted = if counted.is_allowed {
             IntentAllowed::Yes
         } else {
             IntentAllowed::No
@@ -143,7 +159,7 @@ impl Observation<'_> {
         );
         writes.put_bytes(Table::Intents, key, index.0.to_be_bytes());
 
-        if ruling.is_allowed && self.first.is_none() && !self.event.history {
+        if counted.is_allowed && self.first.is_none() && !self.event.history {
             writes.put_bytes(
                 Table::Unresolved,
                 sets::unresolved(&self.event.tenant_id, index),

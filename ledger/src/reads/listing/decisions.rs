@@ -653,6 +653,8 @@ impl ApprovalRow {
             provenance: None,
             resolution: None,
             withdrawal: None,
+            confirmation: self.is_confirmation,
+            scope_until_unix_ns: self.scope_until_unix_ns,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Derives an entry's tenant, kinds and activity: docs/reference/formats.md, section 22.1.
 
+use proofline_proto::built_in::SELF_TEST;
 use proofline_proto::v1::{
     self, EntryKind, FindingKind, Verdict, command::Action, event::Body as EventBody,
 };
@@ -148,6 +149,10 @@ pub fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
 }
 
 fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
+    if decision.has_built_in(SELF_TEST) {
+        return vec![EntryKind::Event];
+    }
+
     let rule_findings: Vec<_> = decision
         .findings
         .iter()
@@ -189,7 +194,10 @@ fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
         ),
         (
             EntryKind::Approval,
-            is_reported_approval || uses_approval || !decision.action_digest.is_empty(),
+            is_reported_approval
+                || uses_approval
+                || decision.is_confirmed()
+                || !decision.action_digest.is_empty(),
         ),
         (
             EntryKind::Containment,
@@ -218,6 +226,8 @@ pub enum ActivityClass {
     Allowed,
     /// Calls that wait for an approval or a new sign-in.
     Held,
+    /// Calls that were left to a confirmation in the agent. They may have run.
+    LeftToConfirm,
     /// Calls that were denied.
     Denied,
     /// Calls that were reported after they ran.
@@ -247,6 +257,7 @@ impl<'a> Activity<'a> {
         let class = match lines.next()? {
             "ALLOW" => ActivityClass::Allowed,
             "REQUIRE_APPROVAL" | "STEP_UP" => ActivityClass::Held,
+            "CONFIRMATION" => ActivityClass::LeftToConfirm,
             "DENY" => ActivityClass::Denied,
             "UNASKED" => ActivityClass::Unasked,
             "OTHER" => ActivityClass::Other,
@@ -277,14 +288,18 @@ pub fn activity_of(entry: &LogEntry) -> Option<String> {
     let event = entry.event.as_ref()?;
     let decision = entry.decision.as_ref()?;
     let agent = entry.agent_id();
-    let Some(EventBody::ActionIntent(call)) =
-        event.body.as_ref().filter(|_| decision.same_call_as == 0)
+    let Some(EventBody::ActionIntent(call)) = event
+        .body
+        .as_ref()
+        .filter(|_| decision.same_call_as == 0 && !decision.has_built_in(SELF_TEST))
     else {
         return Some(format!("OTHER\n{agent}\n\n"));
     };
 
     let class = if is_unasked(event) {
         "UNASKED"
+    } else if decision.awaits_confirmation() {
+        "CONFIRMATION"
     } else {
         decision.verdict().label()
     };

@@ -37,11 +37,11 @@ pub(super) fn sections(audit: &Audit) -> String {
 fn by_agent(audit: &Audit) -> Option<(String, String)> {
     let bar = |(id, agent): (&str, &Agent)| {
         let calls = |class| agent.calls.get(&class).copied().unwrap_or(0);
-        let classes = [
-            ActivityClass::Allowed,
-            ActivityClass::Unasked,
-            ActivityClass::Held,
-            ActivityClass::Denied,
+        let values = vec![
+            calls(ActivityClass::Allowed),
+            calls(ActivityClass::Unasked),
+            calls(ActivityClass::Held).saturating_add(calls(ActivityClass::LeftToConfirm)),
+            calls(ActivityClass::Denied),
         ];
         let note = match calls(ActivityClass::Denied) {
             0 => String::new(),
@@ -49,7 +49,7 @@ fn by_agent(audit: &Audit) -> Option<(String, String)> {
         };
         Bar {
             label: id.to_owned(),
-            values: classes.map(calls).to_vec(),
+            values,
             note,
         }
     };

@@ -198,6 +198,10 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
                 "reason",
             ],
         ),
+        "agent-confirmations" => (
+            "Confirmed in the agent, self-reported",
+            &["outcome_entry", "committed", "agent", "person", "session"],
+        ),
         "refusals" => (
             "",
             &[

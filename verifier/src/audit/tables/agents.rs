@@ -62,6 +62,9 @@ pub(super) fn agents(audit: &Audit) -> Table {
                 optional(row.agent.last_event.map(|at| at.index))
             }),
             ("contained_by", &|row| containments_of(audit, row.id)),
+            ("left_to_confirm", &|row| {
+                calls(row.agent, ActivityClass::LeftToConfirm)
+            }),
         ],
     )
 }

@@ -1,23 +1,25 @@
-//! The table of approval requests, and that of the decisions which only a collector reports.
+//! The table of approval requests, and those of the decisions which only a collector reports.
 
 use proofline_proto::v1::{self, Verdict};
 
 use super::calls::describe_call;
 use super::{Table, joined, nonzero, optional, signers, time};
 use crate::audit::Audit;
-use crate::model::{ApprovalFate, ApprovalState};
+use crate::model::ApprovalFate;
 
 pub(super) fn requests(audit: &Audit) -> Table {
-    let fate = |request: &v1::Approval| ApprovalState::at(request, audit.end_ns()).fate();
+    let fate = |request: &v1::Approval| ApprovalFate::at(request, audit.end_ns());
     let decision = |request: &v1::Approval| match fate(request) {
         ApprovalFate::Used | ApprovalFate::Unused => "approved",
+        ApprovalFate::Confirmed => "confirmed",
         ApprovalFate::Refused => "refused",
         ApprovalFate::Withdrawn => "withdrawn",
         ApprovalFate::Expired | ApprovalFate::Waiting => "unanswered",
     };
     let state = |request: &v1::Approval| match fate(request) {
         ApprovalFate::Used => "used",
-        ApprovalFate::Unused => "not used",
+        ApprovalFate::Confirmed if request.used_by_index != 0 => "used",
+        ApprovalFate::Unused | ApprovalFate::Confirmed => "not used",
         ApprovalFate::Refused => "refused",
         ApprovalFate::Withdrawn => "withdrawn",
         ApprovalFate::Expired => "expired",
@@ -63,6 +65,7 @@ pub(super) fn requests(audit: &Audit) -> Table {
             ("withdrawn_answer_entry", &|request| {
                 optional(withdrawn_answer(request).map(|answer| answer.index))
             }),
+            ("scope_until", &|request| time(request.scope_until_unix_ns)),
         ],
     )
 }
@@ -91,6 +94,20 @@ pub(super) fn claims(audit: &Audit) -> Table {
                 optional(row.claim.approver.as_ref().map(|person| &person.subject))
             }),
             ("reason", &|row| row.claim.reason.clone()),
+        ],
+    )
+}
+
+pub(super) fn confirmations(audit: &Audit) -> Table {
+    Table::new(
+        "agent-confirmations",
+        &audit.approvals.confirmations,
+        &[
+            ("outcome_entry", &|row| row.at.index.to_string()),
+            ("committed", &|row| time(row.at.unix_ns)),
+            ("agent", &|row| row.agent.clone()),
+            ("person", &|row| row.person.clone()),
+            ("session", &|row| row.session.clone()),
         ],
     )
 }

@@ -44,6 +44,7 @@ fn enrolment(credential_id: [u8; 16], tenant: &str) -> Action {
         tenants: vec![v1::PasskeyTenant {
             tenant_id: tenant.to_owned(),
             subject: "u-dana".to_owned(),
+            ..Default::default()
         }],
     })
 }

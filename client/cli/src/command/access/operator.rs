@@ -83,6 +83,10 @@ pub(crate) struct PasskeyArguments {
     /// Address of your signing page; a passkey that was made on another host is refused
     #[arg(long, value_name = "URL", requires = "passkey")]
     page: Option<String>,
+    /// Let the passkey only confirm calls that agents make for this person, where the rules allow
+    /// that. Needs apply version 4
+    #[arg(long, requires = "passkey")]
+    confirm_only: bool,
 }
 
 impl PasskeyArguments {
@@ -145,6 +149,7 @@ pub(super) async fn run(
             tenants,
             signing,
         } => {
+            let confirms_only = passkey.confirm_only;
             let action = match passkey.checked(&id)? {
                 Some(passkey) => {
                     ensure!(
@@ -159,7 +164,11 @@ pub(super) async fn run(
                         UsageError("a passkey is for named tenants, not for '*'")
                     );
 
-                    let tenants = views::names::passkey_subjects(&tenants, &subject, connection)?;
+                    let mut tenants =
+                        views::names::passkey_subjects(&tenants, &subject, connection)?;
+                    for tenant in &mut tenants {
+                        tenant.confirms_only = confirms_only;
+                    }
                     Action::RegisterPasskey(v1::RegisterPasskey {
                         operator_id: id,
                         passkey: Some(passkey),
@@ -297,9 +306,18 @@ fn rows(summary: &v1::OperatorSummary) -> Vec<[String; 5]> {
             .passkey
             .as_ref()
             .map_or_else(|| "?".to_owned(), enrolment::fingerprint);
+        let role = if registration
+            .tenants
+            .iter()
+            .all(|tenant| tenant.confirms_only)
+        {
+            format!("confirms own calls in {tenants}")
+        } else {
+            format!("passkey for {tenants}")
+        };
         [
             registration.operator_id.clone(),
-            format!("passkey for {tenants}"),
+            role,
             subjects,
             fingerprint,
             state.clone(),

@@ -454,9 +454,11 @@ fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<Com
                 "which is impossible without the arguments of the call: give --arguments".to_owned()
             } else {
                 format!(
-                    "a person with a responder key can grant it with `proofline approval grant \
-                     {}`. Then propose the same call again, or wait for the approval with --wait",
-                    decision.index
+                    "a person with a responder key can grant it with `proofline approval grant {} \
+                     --tenant {} --reason reviewed`. Then propose the same call again, or wait for \
+                     the approval with --wait",
+                    decision.index,
+                    proofline_proto::shell::quote(&event.tenant_id)
                 )
             };
             let message = format!(

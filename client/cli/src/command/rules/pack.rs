@@ -3,8 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use proofline_ledger::RuleSet;
+use clap::Args;
+use proofline_ledger::{RuleProblem, RuleSet};
 use proofline_views::rules::format_problems;
+
+/// The value of `--observe` that names no file.
+const ALL: &str = "*";
 
 /// The shipped packs, by name.
 const PACKS: [(&str, &str); 3] = [
@@ -34,28 +38,88 @@ pub(super) fn read(given: &Path) -> Result<String> {
     proofline_client::read_text(given).with_context(|| given.display().to_string())
 }
 
+/// The rules that a command line names.
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
+    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
+    #[arg(required = true, value_name = "FILE")]
+    rules: Vec<PathBuf>,
+    /// Let the rules record findings, and stop nothing. Containments still apply. With =FILE, only
+    /// those of this file or pack; repeatable
+    #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true,
+        default_missing_value = ALL, action = clap::ArgAction::Append)]
+    observe: Vec<PathBuf>,
+}
+
+impl Selection {
+    pub(super) fn observes(&self) -> bool {
+        !self.observe.is_empty()
+    }
+
+    pub(super) fn load(&self) -> Result<RuleSet> {
+        let is_all = |file: &PathBuf| file.as_os_str() == ALL;
+        if let Some(other) = self
+            .observe
+            .iter()
+            .find(|file| !is_all(file) && !self.rules.contains(file))
+        {
+            bail!(
+                "--observe={} names none of the given files and packs",
+                other.display()
+            );
+        }
+
+        let is_observed = |file: &Path| {
+            self.observe
+                .iter()
+                .any(|named| is_all(named) || named == file)
+        };
+        combine(&self.rules, is_observed)
+    }
+}
+
 /// Combines all given rules into one set. The error lists every problem with its position.
 pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
-    let texts = given
-        .iter()
-        .map(|file| read(file))
-        .collect::<Result<Vec<_>>>()?;
-    let parse = |name: &Path, text: &str| {
-        RuleSet::parse(text).map_err(|problems| {
-            anyhow::anyhow!("{}", format_problems(&name.to_string_lossy(), &problems))
-        })
-    };
+    combine(given, |_| false)
+}
 
-    match (given, texts.as_slice()) {
-        ([file], [text]) => parse(file, text),
-        _ => {
-            // Parse each file alone first, so that positions refer to that file.
-            for (file, text) in given.iter().zip(&texts) {
-                parse(file, text)?;
-            }
-            parse(Path::new("all of them together"), &texts.join("\n"))
+/// Returns a set as a log of this apply version can take it, and says what that changes.
+pub(super) fn fit(set: &RuleSet, version: u32) -> Result<RuleSet> {
+    let fitted = set
+        .for_version(version)
+        .map_err(|problems| invalid("the rules", &problems))?;
+    if fitted.text() != set.text() {
+        err!(
+            "note: every held call needs a second person, because confirmations need apply version \
+             4. Activate the rules again after the upgrade\n"
+        );
+    }
+    Ok(fitted)
+}
+
+fn combine(given: &[PathBuf], is_observed: impl Fn(&Path) -> bool) -> Result<RuleSet> {
+    // Each file is parsed alone first, so that positions refer to that file.
+    let mut sets = Vec::new();
+    for file in given {
+        let set = match RuleSet::parse(&read(file)?) {
+            Ok(set) if is_observed(file) => set.observing(),
+            parsed => parsed,
+        };
+        sets.push(set.map_err(|problems| invalid(&file.to_string_lossy(), &problems))?);
+    }
+
+    match <[RuleSet; 1]>::try_from(sets) {
+        Ok([only]) => Ok(only),
+        Err(sets) => {
+            let texts: Vec<_> = sets.iter().map(RuleSet::text).collect();
+            RuleSet::parse(&texts.join("\n"))
+                .map_err(|problems| invalid("all of them together", &problems))
         }
     }
+}
+
+fn invalid(name: &str, problems: &[RuleProblem]) -> anyhow::Error {
+    anyhow::anyhow!("{}", format_problems(name, problems))
 }
 
 #[cfg(test)]

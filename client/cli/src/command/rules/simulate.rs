@@ -55,7 +55,9 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let window = (!arguments.recent).then_some((arguments.from, arguments.to));
-    let found = simulate(&pack::load(&arguments.rules)?, window, connection).await?;
+    let set = arguments.rules.load()?;
+    let set = pack::fit(&set, views::rules::apply_version(connection).await?)?;
+    let found = simulate(&set, window, connection).await?;
     let mut text = text(&found, arguments.out.as_deref())?;
     if arguments.out.is_none() {
         text.push_str("the report was not kept: give --out FILE to use it for an activation\n");

@@ -19,8 +19,9 @@ use crate::{
 };
 
 const ROWS: usize = 25;
-const ANSWERS: [(&str, Answer); 3] = [
+const ANSWERS: [(&str, Answer); 4] = [
     ("approved", Answer::Approved),
+    ("confirmed", Answer::Confirmed),
     ("denied", Answer::Denied),
     ("withdrawn", Answer::Withdrawn),
 ];
@@ -146,6 +147,7 @@ impl History {
                     td {
                         @match row.answer {
                             Answer::Approved => (badge(Tone::Plain, "approved")),
+                            Answer::Confirmed => (badge(Tone::Open, "confirmed, own call")),
                             Answer::Denied => (badge(Tone::Bad, "denied")),
                             Answer::Withdrawn => (badge(Tone::Open, "withdrawn")),
                         }

@@ -10,7 +10,7 @@ use super::{CallEffects, UNREADABLE, UnreadableValue};
 use crate::{
     amount,
     condition::{CallClassification, Condition, ShellTexts},
-    effects::{self, DatabaseLocation, LineEffects, settle_routine},
+    effects::{self, DatabaseLocation, LineEffects, settle_qualifiers},
     json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
     outline::OutlineBuilder,
@@ -129,7 +129,7 @@ impl MappedCall<'_> {
             effects.add_files_of(*guessed);
         }
         effects.finish(&mut meaning);
-        settle_routine(&mut meaning.resources);
+        settle_qualifiers(&mut meaning.resources);
         let only_reads = effects.only_reads();
 
         // Exporters of telemetry often leave the arguments out.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::mapped_call::{MappedCall, MappedIntent, fit};
 use crate::{
-    effects::{is_plain, mark_discarding, settle_routine},
+    effects::{is_plain, mark_discarding, settle_qualifiers},
     hints::{ArgumentRole, deletes_by_name, has, role_by_name, verb_by_name, words},
     json_path::{CallValues, JsonPath, SubjectMapper},
     map::ToolMap,
@@ -71,7 +71,7 @@ impl UnmappedCall<'_> {
             raise_tier(&mut known.intent, RiskTier::Destructive);
         }
 
-        settle_routine(&mut known.intent.resources);
+        settle_qualifiers(&mut known.intent.resources);
         known.intent.resources = fit(std::mem::take(&mut known.intent.resources));
     }
 

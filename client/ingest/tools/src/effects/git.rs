@@ -55,8 +55,11 @@ impl Walker<'_> {
         }
         let named = Invocation::parse(command.spec, &words, self.dialect);
         let gravest = command.spec.effects(&named).next();
-        gravest
-            .filter(|effect| *effect == Effect::Routine)
-            .or(effect)
+        if gravest == Some(Effect::Routine) {
+            return gravest;
+        }
+
+        self.effects.may_be_shared = true;
+        effect
     }
 }

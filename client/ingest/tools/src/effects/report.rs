@@ -13,6 +13,9 @@ const URI_BYTES_MAX: usize = 256;
 /// earlier releases do not know that one, and ask anyway.
 const ASK: &str = "ask-first";
 const ROUTINE: &str = "routine";
+/// The tag of what needs an approval, and puts only the developer's own work at risk.
+const OWN_WORK: &str = "own-work";
+const TOPIC_BRANCH: &str = "topic-branch";
 /// The tags for which the shipped rules of any release deny a call, and those that qualify them.
 const DENIAL_TAGS: [&str; 8] = [
     "credentials",
@@ -45,6 +48,10 @@ pub(crate) struct LineEffects {
     /// A page from the network may say anything, also to the agent that reads it.
     pub(super) reads_pages: bool,
     pub(super) uses_network: bool,
+    /// The URIs of the commands that the table of programs calls the developer's own work.
+    pub(super) own_commands: BTreeSet<String>,
+    /// A command acts on another machine or on a shared branch, so nothing is own work for sure.
+    pub(super) may_be_shared: bool,
     /// The effects of commands that may be only the operands of another program.
     pub(crate) guessed: Option<Box<Self>>,
     pub(crate) outline: OutlineBuilder,
@@ -76,6 +83,7 @@ impl LineEffects {
         self.has_other_commands = true;
         self.reads_pages |= std::mem::take(&mut guessed.reads_pages);
         self.uses_network |= guessed.uses_network;
+        self.may_be_shared |= guessed.may_be_shared;
 
         guessed.has_other_commands = true;
         self.guessed = Some(Box::new(guessed));
@@ -153,15 +161,27 @@ impl LineEffects {
             } else {
                 v1::Environment::Development
             };
+            let own_work = self.is_own_work(*effect, uri).then_some(OWN_WORK);
+            let tags: Vec<_> = tags.iter().copied().chain(own_work).collect();
             call.update(uri, |resource| {
                 resource.classification = resource.classification.max(classification.into());
                 resource.environment = resource.environment.max(environment.into());
-                add_tags(resource, tags);
+                add_tags(resource, &tags);
             });
         }
         if let Some(first) = call.resources.first_mut().filter(|_| self.reads_pages) {
             add_tags(first, &["untrusted"]);
         }
+    }
+
+    fn is_own_work(&self, effect: Effect, uri: &str) -> bool {
+        let is_local = ["file:", "secret:environment", "secret:variable"]
+            .iter()
+            .any(|start| uri.starts_with(start));
+        matches!(
+            effect,
+            Effect::Change | Effect::Discard | Effect::Rewrite | Effect::Secret
+        ) && (is_local || self.own_commands.contains(uri))
     }
 
     /// Adds what depends on the conditions, and the files that are changed, which those on
@@ -171,6 +191,9 @@ impl LineEffects {
             self.uses_network && resource.tags.iter().any(|tag| tag == "secrets")
         }) {
             add_tags(secret, &["confirm"]);
+        }
+        if self.may_be_shared {
+            remove_tag(&mut call.resources, OWN_WORK);
         }
         for uri in &self.changed_files {
             call.update(uri, |file| {
@@ -227,14 +250,28 @@ pub(crate) fn mark_discarding(resource: &mut v1::Resource) {
 }
 
 /// Rules see the tags of all resources as one set, so a call is routine only if all that it asks
-/// for is.
-pub(crate) fn settle_routine(resources: &mut [v1::Resource]) {
+/// for is. The same goes for the developer's own work.
+pub(crate) fn settle_qualifiers(resources: &mut [v1::Resource]) {
+    if resources.iter().any(is_shared_risk) {
+        remove_tag(resources, OWN_WORK);
+    }
+
     let needs_approval =
         |resource: &v1::Resource| has_tag(resource, ASK) && !has_tag(resource, ROUTINE);
     if resources.iter().any(needs_approval) {
-        for resource in resources {
-            resource.tags.retain(|tag| tag != ROUTINE);
-        }
+        remove_tag(resources, ROUTINE);
+    }
+}
+
+fn is_shared_risk(resource: &v1::Resource) -> bool {
+    let is_risk =
+        has_tag(resource, TOPIC_BRANCH) || (has_tag(resource, ASK) && !has_tag(resource, ROUTINE));
+    is_risk && !has_tag(resource, OWN_WORK)
+}
+
+fn remove_tag(resources: &mut [v1::Resource], removed: &str) {
+    for resource in resources {
+        resource.tags.retain(|tag| tag != removed);
     }
 }
 
@@ -270,7 +307,7 @@ impl Effect {
                 &["ask-first", "rewrites", "rewrites-shared"],
                 RiskTier::Destructive,
             ),
-            Self::Rewrite => (&["rewrites", "topic-branch"], RiskTier::Destructive),
+            Self::Rewrite => (&["rewrites", TOPIC_BRANCH], RiskTier::Destructive),
             Self::Open => (&["opens"], RiskTier::Unspecified),
             Self::RunDownload => (&["runs-download"], RiskTier::Unspecified),
             Self::DisableGuard => (&["guards", "disables-guard"], RiskTier::Unspecified),
@@ -305,9 +342,10 @@ impl Effect {
     }
 }
 
-/// A resource stays routine only while everything that asks for it is.
+/// A resource stays routine, or own work, only while everything that asks for it is.
 pub(crate) fn add_tags(resource: &mut v1::Resource, tags: &[&str]) {
     let was_risky = has_tag(resource, ASK) && !has_tag(resource, ROUTINE);
+    let was_shared = is_shared_risk(resource);
     for tag in tags {
         if !has_tag(resource, tag) {
             resource.tags.push((*tag).to_owned());
@@ -316,6 +354,9 @@ pub(crate) fn add_tags(resource: &mut v1::Resource, tags: &[&str]) {
 
     if tags.contains(&ASK) && (was_risky || !tags.contains(&ROUTINE)) {
         resource.tags.retain(|tag| tag != ROUTINE);
+    }
+    if was_shared || (tags.contains(&ASK) && !tags.contains(&OWN_WORK)) {
+        resource.tags.retain(|tag| tag != OWN_WORK);
     }
 }
 

@@ -200,6 +200,7 @@ impl Asking {
             verdict: Verdict::Allow.into(),
             expires_unix_ns,
             reason: "part of the task".to_owned(),
+            ..Default::default()
         };
         self.ledger
             .govern(Action::ResolveApproval(resolve))

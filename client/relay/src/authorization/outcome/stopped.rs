@@ -42,7 +42,7 @@ impl OutcomeRecorder {
         let result = report.take_result();
         // As with hooks and telemetry: the alarm depends on this status, and the exit code stays in
         // `error_type`.
-        if report.error_type.starts_with(EXIT_CODE) {
+        if report.error_type.starts_with(EXIT_CODE) && !record.answer.awaits_confirmation {
             report.status = ReportedStatus::Succeeded;
         }
 

@@ -55,7 +55,8 @@ pub(super) async fn report(
             .map(|unmatched| unmatched.call)
             .rfind(|judged| judged.id().starts_with(&prefix)),
     };
-    let stopped_call = judged.filter(|judged| judged.is_hooked && !judged.is_allowed);
+    let stopped_call = judged
+        .filter(|judged| judged.is_hooked && !judged.is_allowed && !judged.awaits_confirmation);
 
     // A command that has an exit code ran, even though it failed.
     let status = agent.status(&call);

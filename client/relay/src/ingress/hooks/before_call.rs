@@ -40,6 +40,8 @@ pub(super) async fn authorize(
     };
 
     let request = AuthorizationRequest {
+        can_confirm: agent.asks_its_user(&call),
+        is_self_test: call.proofline_self_test,
         id: Some(id.clone()),
         session: ids.session,
         parent_session: ids.parent_session,
@@ -68,7 +70,7 @@ pub(super) async fn authorize(
         .await
 }
 
-/// Explains to the model and the user why a call is denied, and what to do next.
+/// Explains to the model and the user why a call is stopped, and what to do next.
 pub(super) fn denial_message(answer: &AuthorizationResponse) -> String {
     let rules: Vec<_> = answer
         .why
@@ -88,11 +90,14 @@ pub(super) fn denial_message(answer: &AuthorizationResponse) -> String {
 
     match (answer.verdict, &answer.index) {
         (Verdict::Deny, _) if answer.explanation.is_some() => format!("Proofline:{explanation}"),
+        _ if answer.awaits_confirmation && answer.explanation.is_some() => {
+            format!("Proofline:{explanation}")
+        }
         // Without `wait` the approval cannot be granted.
         (Verdict::RequireApproval, Some(index)) if answer.wait.is_some() => format!(
-            "Proofline: this call needs approval {index}, because of {rules}.{explanation} A \
-             responder can grant it with `proofline approval grant {index}`. Then try the same \
-             call again in this session, with the same arguments."
+            "Proofline: this call needs approval {index}, because of {rules}.{explanation} {} Then \
+             try the same call again in this session, with the same arguments.",
+            answer.remedy()
         ),
         (Verdict::StepUp, _) => {
             let location = answer
@@ -100,8 +105,8 @@ pub(super) fn denial_message(answer: &AuthorizationResponse) -> String {
                 .as_ref()
                 .map_or_else(String::new, |location| format!(" at {location}"));
             format!(
-                "Proofline: {rules} requires that the person signs in again{location}.{explanation} \
-                 Then try the same call again."
+                "Proofline: {rules} requires that the person signs in \
+                 again{location}.{explanation} Then try the same call again."
             )
         }
         _ => format!("Proofline: {}", answer.message),

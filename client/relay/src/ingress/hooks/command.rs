@@ -13,7 +13,7 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value};
 
-use super::{branch, dialect::CodingAgent};
+use super::{dialect::CodingAgent, local_facts};
 use crate::ingress::remote::{RelayClient, RemoteArguments};
 
 /// Longer than the relay's authorization timeout, and shorter than the agent's hook timeout.
@@ -52,8 +52,15 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
     };
     let input = Bytes::from(input);
 
+    let entry_point = std::env::var("CLAUDE_CODE_ENTRYPOINT").ok();
     let answered = match read {
-        Ok(_) => answer(arguments, branch::add_to(input.clone())).await,
+        Ok(_) => {
+            answer(
+                arguments,
+                local_facts::add_to(input.clone(), entry_point.as_deref()),
+            )
+            .await
+        }
         Err(error) => Err(error),
     };
 

@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 
 use crate::protocol::request::ReportedStatus;
 
+/// The modes in which `make coding-agents` shows that Claude Code asks a person at its terminal.
+const ASKING_MODES: [&str; 4] = ["default", "acceptEdits", "plan", "bypassPermissions"];
+
 /// A coding agent that has hooks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum CodingAgent {
@@ -36,6 +39,11 @@ pub(super) struct HookInput {
     pub(super) cwd: Option<String>,
     /// The hook command adds it.
     pub(super) proofline_branch: Option<String>,
+    /// The hook command adds it if a program runs the agent, and would answer its questions.
+    #[serde(default)]
+    proofline_unattended: bool,
+    #[serde(default)]
+    permission_mode: Value,
     pub(super) prompt: Option<String>,
     /// Who sent the prompt, if Claude Code says so.
     #[serde(default)]
@@ -174,6 +182,24 @@ impl CodingAgent {
             }),
             Self::GeminiCli => json!({ "decision": "deny", "reason": why }),
         }
+    }
+
+    /// Returns whether the answer `ask` makes a person decide. Codex takes it for a failed hook.
+    pub(super) fn asks_its_user(self, input: &HookInput) -> bool {
+        self == Self::ClaudeCode
+            && input.hook_event_name == self.before_call()
+            && input.tool_use_id.is_some()
+            && !input.proofline_unattended
+            && ASKING_MODES
+                .iter()
+                .any(|mode| input.permission_mode == *mode)
+    }
+
+    /// Returns the answer on which the agent shows its own permission prompt.
+    pub(super) fn question(event: &str, why: &str) -> Value {
+        json!({
+            "hookSpecificOutput": { "hookEventName": event, "permissionDecision": "ask", "permissionDecisionReason": why },
+        })
     }
 
     /// Says how a call ended.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use proofline_connect::{HookStatus, Sighting};
+use proofline_ledger::RuleSet;
 use proofline_proto::content::ContentKind;
 
 use super::dialect::CodingAgent;
@@ -36,10 +37,17 @@ pub(super) async fn status(
     let active_rules = registration
         .client
         .active_rules(&registration.collector_id, 0);
-    let has_rules = match tokio::time::timeout(LEDGER_TIMEOUT, active_rules).await {
-        Ok(Ok(response)) => response.map(|response| !response.rules.is_empty()),
+    let rules = match tokio::time::timeout(LEDGER_TIMEOUT, active_rules).await {
+        Ok(Ok(response)) => response.map(|response| response.rules),
         Ok(Err(_)) | Err(_) => None,
     };
+    let has_rules = rules.as_ref().map(|rules| !rules.is_empty());
+    let set = tokio::task::spawn_blocking(move || RuleSet::parse_activated(&rules?).ok());
+    let observing = set
+        .await
+        .ok()
+        .flatten()
+        .and_then(|set| set.observing_notice());
 
     let records = CallerRecords {
         store: &tenant.storage.store,
@@ -61,6 +69,7 @@ pub(super) async fn status(
             .map(|agent| agent.agent_id),
         has_tool_map: tenant.policy.maps.is_configured(agent.name()),
         has_rules,
+        observing,
         stores_arguments: tenant.storage.content.stores(ContentKind::Arguments),
         config_error: relay.callers.reload_error(),
         last_hook: sighting(SightingKind::Hook)?,

@@ -246,6 +246,9 @@ fn denial_message_names_the_next_step() {
         why: Vec::new(),
         index: Some("17".to_owned()),
         contained: None,
+        grant: None,
+        confirm: None,
+        awaits_confirmation: false,
         wait: Some("/v1/ask/q?wait_s=60".to_owned()),
         sign_in: Some("https://login.acme.example".to_owned()),
     };

@@ -247,9 +247,9 @@ pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> Stri
             );
         }
         Verdict::RequireApproval if answer.wait.is_some() => format!(
-            "{rules} requires an approval.{explanation} A responder can grant it with `proofline \
-             approval grant {}`. Then call the tool again with the same arguments.",
-            answer.index.as_deref().unwrap_or("INDEX")
+            "{rules} requires an approval.{explanation} {} Then call the tool again with the same \
+             arguments.",
+            answer.remedy()
         ),
         Verdict::StepUp => {
             let place = answer
@@ -298,6 +298,9 @@ mod tests {
             why,
             index,
             contained: None,
+            grant: None,
+            confirm: None,
+            awaits_confirmation: false,
             wait,
             sign_in,
         }

@@ -152,7 +152,10 @@ fn every_field_and_enum_value_is_documented() {
         index: text.clone(),
         contained: text.clone(),
         wait: text.clone(),
-        sign_in: text,
+        sign_in: text.clone(),
+        grant: text.clone(),
+        confirm: text,
+        awaits_confirmation: false,
     };
     assert_eq!(
         keys(&serde_json::to_value(answer).unwrap()),

@@ -174,10 +174,10 @@ async fn relative_paths_and_searches_are_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn model_gets_advice_and_approver_gets_scope() {
+async fn model_gets_advice() {
     let relayed = guarded(&["proofline", "coding-agents"]);
     let shell = |command: &str| json!({ "session_id": "s", "cwd": "/home/dana/shop", "tool_name": "Bash", "tool_input": { "command": command } });
-    let both = || shell("git push origin topic && git push --force origin main");
+    let both = || shell("npm publish && git push --force origin main");
     // The first response may not wait until the rules are parsed.
     eventually("the relay knows the rules", async || {
         hook(&relayed, "claude-code", both())
@@ -191,28 +191,6 @@ async fn model_gets_advice_and_approver_gets_scope() {
         denial.contains("(rule code-rewrites). Push to a new branch")
             && !denial.contains("code-ask-first"),
         "{denial}"
-    );
-
-    let asked = hook(&relayed, "claude-code", shell("git push origin topic"))
-        .await
-        .unwrap();
-    let index = asked
-        .split("needs approval ")
-        .nth(1)
-        .unwrap()
-        .split(',')
-        .next()
-        .unwrap();
-    let scope = &relayed
-        .kit
-        .json(&["approval", "show", index, "--tenant", TENANT])["scope"];
-    assert!(
-        scope["resources"][0]
-            .as_str()
-            .unwrap()
-            .starts_with("command:git push in ~/shop #")
-            && scope["until"].is_string(),
-        "{scope}"
     );
 }
 

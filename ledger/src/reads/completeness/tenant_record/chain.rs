@@ -56,10 +56,11 @@ pub(super) fn of_action(
             .chain([&decision.credential_id])
             .find(|id| !id.is_empty())
             .map(String::as_str),
-        is_approved: decision
-            .findings
-            .iter()
-            .any(|finding| finding.kind() == FindingKind::Approved),
+        is_approved: decision.is_confirmed()
+            || decision
+                .findings
+                .iter()
+                .any(|finding| finding.kind() == FindingKind::Approved),
         request: None,
         action: &action,
     };

@@ -556,5 +556,6 @@ fn answer(session: &Session, intent_index: u64, is_granted: Option<bool>) -> Act
         .into(),
         expires_unix_ns: now_unix_ns() + ANSWER_NS,
         reason,
+        ..Default::default()
     })
 }

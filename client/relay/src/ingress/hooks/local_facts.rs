@@ -1,28 +1,49 @@
-//! Tells the relay, which may run on another machine, what git branch a push would publish.
+//! Tells the relay, which may run on another machine, what only this one knows about a call.
 
 use std::{fs, path::Path};
 
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-/// Adds the member `proofline_branch` to the JSON of a hook that may be about a push. Anything else
-/// stays as it is, and a push to an unknown branch is judged as one to a shared branch.
-pub(super) fn add_to(input: Bytes) -> Bytes {
-    let with_branch = || {
-        let text = std::str::from_utf8(&input)
-            .ok()
-            .filter(|text| text.contains("push"))?;
-        let members: Map<String, Value> = serde_json::from_str(text).ok()?;
-        let branch = checked_out(Path::new(members.get("cwd")?.as_str()?))?;
+/// Adds members to the JSON of a hook:
+///
+/// - `proofline_branch`, if it may be about a push. Without it the branch is unknown.
+/// - `proofline_unattended`, if `entry_point`, Claude Code's name for how it was started, is not
+///   its terminal.
+pub(super) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
+    let extended = || {
+        let text = std::str::from_utf8(&input).ok()?;
+        let members = [
+            ("proofline_branch", branch_of(text).map(Value::from)),
+            (
+                "proofline_unattended",
+                entry_point
+                    .filter(|name| *name != "cli")
+                    .map(|_| Value::Bool(true)),
+            ),
+        ];
+        let added: String = members
+            .into_iter()
+            .filter_map(|(name, value)| Some(format!(",\"{name}\":{}", value?)))
+            .collect();
 
         // Writing the members anew could change the digits of a number.
-        let open = text.trim_end().strip_suffix('}')?;
-        Some(format!(
-            "{open},\"proofline_branch\":{}}}",
-            Value::from(branch)
-        ))
+        let open = text
+            .trim_end()
+            .strip_suffix('}')
+            .filter(|_| !added.is_empty())?;
+        Some(format!("{open}{added}}}"))
     };
-    with_branch().map_or(input, Bytes::from)
+    extended().map_or(input, Bytes::from)
+}
+
+fn branch_of(hook: &str) -> Option<String> {
+    if !hook.contains("push") {
+        return None;
+    }
+
+    let members: Map<String, Value> = serde_json::from_str(hook).ok()?;
+    checked_out(Path::new(members.get("cwd")?.as_str()?))
 }
 
 /// Returns `None` outside a repository, and for a detached head.
@@ -66,12 +87,24 @@ mod tests {
 
         let branch = |cwd: &str| {
             let hook = json!({ "cwd": directory.path().join(cwd), "tool_input": "git push" });
-            let sent = add_to(format!("{hook}\n").into());
+            let sent = add_to(format!("{hook}\n").into(), None);
             serde_json::from_slice::<Value>(&sent).unwrap()["proofline_branch"].take()
         };
         assert_eq!(
             ["src", "fix/src", "detached"].map(branch),
             [json!("main"), json!("fix/totals"), Value::Null]
+        );
+    }
+
+    #[test]
+    fn only_the_terminal_is_attended() {
+        let unattended = |entry_point| {
+            let sent = add_to(r#"{"cwd": "/"}"#.into(), entry_point);
+            serde_json::from_slice::<Value>(&sent).unwrap()["proofline_unattended"].take()
+        };
+        assert_eq!(
+            [Some("cli"), Some("sdk-cli"), Some("sdk-ts")].map(unattended),
+            [Value::Null, json!(true), json!(true)]
         );
     }
 }

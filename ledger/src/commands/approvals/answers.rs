@@ -1,0 +1,319 @@
+//! The commands that answer an approval request, and that withdraw an answer.
+
+use proofline_proto::{feature::Feature, logs, v1};
+use prost::Message as _;
+use v1::event::Body;
+
+use super::{is_for_person, is_lapsed, list, superseded_key};
+use crate::commands::owner::Owner::Tenant;
+use crate::commands::passkeys;
+use crate::commands::spec::commands;
+use crate::entry::damaged;
+use crate::ids::{EntryIndex, UnixNanos};
+use crate::limits::{APPROVAL_COVERS_NS, COMMAND_LIFE_MAX_NS, REASON_BYTES_MAX};
+use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
+use crate::state::Ledger;
+use crate::state::approval_scope;
+use crate::storage::key;
+use crate::storage::row::{ApprovalRow, OperatorRow};
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
+
+commands! { |ledger, writes, context|
+    [1 Responder from 1] ResolveApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        resolve(ledger, writes, request, &context.command.signed, context.index);
+    [1 Responder from 1]
+    WithdrawApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        withdraw(ledger, writes, request, context.index, context.now);
+}
+
+/// Applies a responder's resolution, which becomes entry `index`.
+fn resolve<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::ResolveApproval,
+    signed: &v1::SignedCommand,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
+    let now = ledger.log.now();
+    let version = ledger.log.version;
+
+    if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny)
+        || request.reason.is_empty()
+        || request.reason.len() > REASON_BYTES_MAX
+    {
+        return Err(Refusal::Malformed(
+            "an approval says ALLOW or DENY, and gives a reason of at most 1,024 bytes",
+        )
+        .into());
+    }
+    if request.expires_unix_ns <= now.0 || request.expires_unix_ns - now.0 > COMMAND_LIFE_MAX_NS {
+        return Err(Refusal::ApprovalLife.into());
+    }
+
+    let mut key = key::scoped(&request.tenant_id, &request.session_id);
+    key.extend_from_slice(&request.action_digest);
+    let known = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
+    let Some(mut row) = known.filter(|row| row.intent_index == request.intent_index) else {
+        return Err(Refusal::UnknownSubject {
+            what: "request for an approval in entry",
+            name: request.intent_index.to_string(),
+        }
+        .into());
+    };
+
+    if row.verdict() != v1::Verdict::Unspecified {
+        return Err(Refusal::AlreadyDone {
+            what: "approval of entry",
+            name: request.intent_index.to_string(),
+            state: "answered",
+        }
+        .into());
+    }
+    if is_lapsed(&row, now, version) {
+        return Err(Refusal::AlreadyDone {
+            what: "request for an approval in entry",
+            name: request.intent_index.to_string(),
+            state: "lapsed",
+        }
+        .into());
+    }
+
+    if request.confirmation {
+        check_confirmation(ledger, writes, request, signed, &row)?;
+    } else {
+        check_approvers(writes, request, signed, &row, version)?;
+    }
+    if request.scope_until_unix_ns != 0 {
+        check_scope(ledger, writes, request, &row)?;
+    }
+
+    let previous = row.clone();
+    row.verdict = request.verdict;
+    row.expires_unix_ns = request.expires_unix_ns;
+    row.resolved_index = index.0;
+    row.is_confirmation = request.confirmation;
+    row.scope_until_unix_ns = request.scope_until_unix_ns;
+    list(writes, &key, previous, &row);
+    writes.put(Table::Approvals, key, &row);
+    ledger.approval_generation += 1;
+    Ok(())
+}
+
+/// Checks that no signer is the requester.
+fn check_approvers<S: Store>(
+    writes: &WriteSet<'_, S>,
+    request: &v1::ResolveApproval,
+    signed: &v1::SignedCommand,
+    row: &ApprovalRow,
+    version: u32,
+) -> Result<(), ApplyError> {
+    let requester = row
+        .requester
+        .as_ref()
+        .map_or("", |principal| principal.subject.as_str());
+    for signer in &signed.signatures {
+        let operator = writes
+            .read::<OperatorRow>(Table::Operators, &key::text(&signer.operator_id))?
+            .and_then(|row| row.key);
+        let subject = operator.map(|key| key.subject).unwrap_or_default();
+        let enrolled = passkeys::subjects(writes, &signer.operator_id)?;
+
+        let is_requester = signer.operator_id == requester
+            || subject == requester
+            || enrolled
+                .iter()
+                .any(|enrollment| enrollment.subject == requester);
+        if !requester.is_empty() && is_requester {
+            return Err(Refusal::ApproverIsRequester {
+                operator: signer.operator_id.clone(),
+            }
+            .into());
+        }
+
+        // Self-approval cannot be ruled out for an operator without a subject. A denial is
+        // harmless.
+        let has_subject = !subject.is_empty()
+            || enrolled
+                .iter()
+                .any(|enrollment| enrollment.tenant_id == request.tenant_id);
+        if Feature::ApproverSubject.is_in(version)
+            && !has_subject
+            && request.verdict() == v1::Verdict::Allow
+        {
+            return Err(Refusal::ApproverWithoutSubject {
+                operator: signer.operator_id.clone(),
+            }
+            .into());
+        }
+    }
+
+    Ok(())
+}
+
+/// Checks that the requester signed, with a passkey, and that every holding rule allows that. An
+/// agent may be able to use a key file, but not a device that verifies its owner.
+fn check_confirmation<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    request: &v1::ResolveApproval,
+    signed: &v1::SignedCommand,
+    row: &ApprovalRow,
+) -> Result<(), ApplyError> {
+    if request.verdict() != v1::Verdict::Allow || request.scope_until_unix_ns != 0 {
+        return Err(Refusal::Malformed("a confirmation allows one call, and has no scope").into());
+    }
+
+    let holding = row.rules.iter().map(String::as_str);
+    if !ledger
+        .rules
+        .as_ref()
+        .is_some_and(|rules| rules.allows_confirmation(holding))
+    {
+        return Err(
+            Refusal::Malformed("a rule that holds this call requires a second person").into(),
+        );
+    }
+
+    let is_requester = |enrolled: &v1::PasskeyTenant| {
+        let requester = row.requester.as_ref();
+        enrolled.tenant_id == row.tenant_id
+            && requester.is_some_and(|requester| requester.subject == enrolled.subject)
+    };
+    let mut is_own = is_for_person(row) && signed.is_signed_by_passkeys_only();
+    for signer in &signed.signatures {
+        is_own &= passkeys::subjects(writes, &signer.operator_id)?
+            .iter()
+            .any(is_requester);
+    }
+    if is_own {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed(
+            "only the person that a call is made for confirms it, with a passkey",
+        )
+        .into())
+    }
+}
+
+/// Checks that a chosen scope has an end, and that the call can have one.
+fn check_scope<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    request: &v1::ResolveApproval,
+    row: &ApprovalRow,
+) -> Result<(), ApplyError> {
+    let life = request
+        .scope_until_unix_ns
+        .saturating_sub(ledger.log.now().0);
+    if request.verdict() != v1::Verdict::Allow || !(1..=APPROVAL_COVERS_NS).contains(&life) {
+        return Err(
+            Refusal::Malformed("a scope belongs to an approval, and ends within 30 days").into(),
+        );
+    }
+
+    // Nodes sweep the entries of earlier logs at different times.
+    let is_in_this_log = logs::log_of(row.intent_index) == logs::log_of(ledger.log.next().0);
+    if is_in_this_log && approval_scope::can_be_chosen(&requested_intent(ledger, writes, row)?) {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed("this call can only be approved by itself, without a scope").into())
+    }
+}
+
+fn requested_intent<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    approval: &ApprovalRow,
+) -> Result<v1::ActionIntent, StoreFault> {
+    let index = EntryIndex(approval.intent_index);
+    let Some(v1::entry_core::Body::Event(recorded)) =
+        ledger.log.core(writes, index)?.and_then(|core| core.body)
+    else {
+        return Err(damaged(index));
+    };
+
+    let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
+    match event.body {
+        Some(Body::ActionIntent(intent)) => Ok(intent),
+        _ => Err(damaged(index)),
+    }
+}
+
+/// Ends what a used approval still covers, and returns whether there was anything.
+fn close_scope<S: Store>(
+    ledger: &Ledger,
+    writes: &mut WriteSet<'_, S>,
+    approval: &ApprovalRow,
+) -> Result<bool, StoreFault> {
+    let intent = requested_intent(ledger, writes, approval)?;
+    approval_scope::close(writes, approval, &intent, ledger.log.now())
+}
+
+/// Withdraws an approval that is unused, or that still covers later calls. The command becomes
+/// entry `index`.
+fn withdraw<S: Store>(
+    ledger: &Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::WithdrawApproval,
+    index: EntryIndex,
+    now: UnixNanos,
+) -> Result<(), ApplyError> {
+    if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
+        return Err(
+            Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into(),
+        );
+    }
+
+    let mut key = key::scoped(&request.tenant_id, &request.session_id);
+    key.extend_from_slice(&request.action_digest);
+    let name = request.intent_index.to_string();
+
+    // If the action was requested again since, the approval has moved to a key of its own.
+    let superseded = superseded_key(&key, request.intent_index);
+    let (key, known) = match writes.read::<ApprovalRow>(Table::Approvals, &superseded)? {
+        Some(row) => (superseded, Some(row)),
+        None => (
+            key.clone(),
+            writes.read::<ApprovalRow>(Table::Approvals, &key)?,
+        ),
+    };
+    let is_resolved_request = |row: &ApprovalRow| {
+        row.intent_index == request.intent_index && row.verdict() != v1::Verdict::Unspecified
+    };
+    let Some(mut row) = known.filter(is_resolved_request) else {
+        return Err(Refusal::UnknownSubject {
+            what: "approval of what was asked in entry",
+            name,
+        }
+        .into());
+    };
+
+    let was_covering = Feature::ApprovalScopes.is_in(ledger.log.version)
+        && row.used_by.is_some()
+        && close_scope(ledger, writes, &row)?;
+    let already = match row.verdict() {
+        v1::Verdict::Allow if was_covering => None,
+        v1::Verdict::Allow if row.used_by.is_some() => Some("used"),
+        v1::Verdict::Allow if row.withdrawn_by.is_some() => Some("withdrawn"),
+        v1::Verdict::Allow if row.expires_unix_ns <= now.0 => Some("expired"),
+        v1::Verdict::Allow => None,
+        v1::Verdict::Unspecified
+        | v1::Verdict::Deny
+        | v1::Verdict::RequireApproval
+        | v1::Verdict::StepUp => Some("answered with a no"),
+    };
+    if let Some(state) = already {
+        return Err(Refusal::AlreadyDone {
+            what: "approval of entry",
+            name,
+            state,
+        }
+        .into());
+    }
+
+    row.withdrawn_by = Some(index.0);
+    writes.put(Table::Approvals, key, &row);
+    Ok(())
+}

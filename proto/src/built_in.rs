@@ -1,0 +1,40 @@
+//! The built-in findings that say how a decision came about. Clients act on them.
+
+use crate::v1::{Decision, Finding, FindingKind, Verdict};
+
+/// On a held intent: its agent asks its own user, and no approval was requested.
+pub const AWAITS_CONFIRMATION: &str = "built-in/awaits-confirmation";
+/// On an outcome: the call awaited a confirmation, and ran.
+pub const CONFIRMED_IN_AGENT: &str = "built-in/confirmed-in-agent";
+/// On an allowed intent: the person that it is made for confirmed it with a passkey.
+pub const CONFIRMED_WITH_PASSKEY: &str = "built-in/confirmed-with-passkey";
+/// On a self-test. It is critical if nothing else stops the call.
+pub const SELF_TEST: &str = "built-in/self-test";
+
+/// Returns whether a built-in finding is among `findings`.
+#[must_use]
+pub fn is_among(id: &str, findings: &[Finding]) -> bool {
+    findings
+        .iter()
+        .any(|finding| finding.kind() == FindingKind::BuiltIn && finding.rule_id == id)
+}
+
+impl Decision {
+    /// Returns whether the decision has a built-in finding.
+    #[must_use]
+    pub fn has_built_in(&self, id: &str) -> bool {
+        is_among(id, &self.findings)
+    }
+
+    /// Returns whether the call may run once the agent's own user has confirmed it.
+    #[must_use]
+    pub fn awaits_confirmation(&self) -> bool {
+        self.verdict() == Verdict::RequireApproval && self.has_built_in(AWAITS_CONFIRMATION)
+    }
+
+    /// Returns whether the entry shows that a person confirmed their own call.
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.has_built_in(CONFIRMED_IN_AGENT) || self.has_built_in(CONFIRMED_WITH_PASSKEY)
+    }
+}
