@@ -243,6 +243,16 @@ class ClaudeCodeTests(AgentTests):
         self.assert_no_token_in(script)
         self.assert_record(script, ["allow succeeded", "deny"])
 
+        # Such a hook cannot tell that nobody is at a terminal.
+        for mode in ASKING_MODES:
+            file = self.edit()
+            self.agent = ClaudeCode("--permission-mode", mode, "--allowedTools", "Bash")
+            self.play([self.agent.shell(f"git restore {file.name}")])
+            self.assertEqual(file.read_text(), "edited", mode)
+        expected = ["awaits-confirmation"] * len(ASKING_MODES)
+        ledger.wait_until(lambda: ledger.findings(self.name) == expected)
+        self.assertEqual(ledger.findings(self.name), expected)
+
         self.agent.settings.write_text(json.dumps(settings).replace(":7460/v1/hooks", ":1/v1/hooks"))
         script = self.play([self.agent.shell(f"touch {self.name}")])
         self.assertFalse((PROJECT / self.name).exists())

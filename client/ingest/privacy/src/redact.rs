@@ -4,6 +4,7 @@
 //! whether what is there looks like a secret. [`guard`] keeps visible whatever an approver has to
 //! see.
 
+mod evidence;
 mod guard;
 mod json;
 mod names;

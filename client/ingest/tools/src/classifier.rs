@@ -24,9 +24,8 @@ use crate::{
     workspace::Workspace,
 };
 
-/// The tag of an intent with an amount or a resource that cannot be read. Such a call must not run
-/// unless a person has approved it.
-pub const UNREADABLE: &str = "unreadable";
+pub use crate::outline::UNREADABLE;
+
 /// How much of an unreadable value a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 60;
 

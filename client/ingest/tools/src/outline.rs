@@ -6,7 +6,9 @@ use std::{cmp::Reverse, collections::HashSet};
 
 use proofline_proto::v1::{self, ActionVerb, CallEffect, Egress, OutlineStep, RiskTier};
 
-use crate::classifier::UNREADABLE;
+/// The tag of an intent with an amount or a resource that cannot be read. Such a call must not run
+/// unless a person has approved it.
+pub const UNREADABLE: &str = "unreadable";
 
 const STEPS_MAX: usize = 16;
 /// The most words, and the most targets, of one step.

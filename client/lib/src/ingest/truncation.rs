@@ -4,7 +4,7 @@
 //! event is truncated instead, so that padding cannot make a report vanish. Every cut is marked
 //! inline, which needs no field that older logs lack. Ids are never cut.
 
-use std::{collections::BTreeSet, fmt, sync::LazyLock};
+use std::{cmp::Reverse, collections::BTreeSet, fmt, sync::LazyLock};
 
 use proofline_proto::{
     cut,
@@ -186,12 +186,34 @@ impl Budget {
 
         match &mut event.body {
             Some(Body::ActionIntent(intent)) => {
-                cut_list(&mut intent.resources, self.resources, merge_resources)
+                cut_list(&mut intent.resources, self.resources, merge_resources);
+                if let Some(outline) = &mut intent.outline {
+                    self.cut_outline(outline);
+                }
             }
             Some(Body::ActionOutcome(outcome)) => {
                 cut_list(&mut outcome.accesses, self.resources, merge_accesses)
             }
             _ => {}
+        }
+    }
+
+    /// Keeps the gravest steps. The effect of the whole call stays as it is.
+    fn cut_outline(&self, outline: &mut v1::Outline) {
+        let is_too_long = |step: &v1::OutlineStep| {
+            let mut texts = step
+                .words
+                .iter()
+                .chain(&step.targets)
+                .chain([&step.program]);
+            step.words.len().max(step.targets.len()) > self.values
+                || texts.any(|text| text.len() > self.text_bytes)
+        };
+        outline.cut |= outline.steps.len() > self.values || outline.steps.iter().any(is_too_long);
+
+        if outline.steps.len() > self.values {
+            outline.steps.sort_by_key(|step| Reverse(step.effect));
+            outline.steps.truncate(self.values);
         }
     }
 

@@ -7,11 +7,7 @@ use std::{cell::OnceCell, collections::HashSet, ops::Range, sync::LazyLock};
 
 use regex::bytes::Regex;
 
-use super::{
-    names,
-    rules::{Evidence, Secret},
-    words,
-};
+use super::{evidence::Evidence, names, rules::Secret, words};
 use crate::text::{after, before, is_listed, leading, trailing, window};
 
 /// How far to look back for the start of a command.

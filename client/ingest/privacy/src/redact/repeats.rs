@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 
-use super::{
-    rules::{Evidence, Secret},
-    words,
-};
+use super::{evidence::Evidence, rules::Secret, words};
 
 /// A shorter secret occurs by chance. The upper limit keeps the search linear.
 const SECRET_BYTES: std::ops::RangeInclusive<usize> = 8..=256;

@@ -7,6 +7,7 @@ use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use regex::bytes::Regex;
 
 use super::{
+    evidence::Evidence,
     names::{KEYWORDS, NAMES},
     value,
     words::compile,
@@ -168,19 +169,6 @@ pub(super) struct Secret<'r> {
     pub(super) range: Range<usize>,
     pub(super) kind: &'r str,
     pub(super) evidence: Evidence,
-}
-
-/// Why something is taken for a secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Evidence {
-    /// It has a built-in format, which no command has.
-    Format,
-    /// It follows a name or a flag.
-    Position,
-    /// It follows a flag such as `--secret`, but is spelled like the name of the call's target.
-    Ambiguous,
-    /// It matches an operator's pattern, which may match anything.
-    Pattern,
 }
 
 /// How the secret is found from a match.

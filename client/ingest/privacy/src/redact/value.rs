@@ -4,8 +4,8 @@
 use std::ops::Range;
 
 use super::{
+    evidence::Evidence,
     names::{self, SecretName, Strength},
-    rules::Evidence,
     words::{self, may_be_secret},
 };
 use crate::text::{after, before, is_listed, leading, trailing, window};

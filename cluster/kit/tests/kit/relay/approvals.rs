@@ -49,7 +49,8 @@ async fn approval_binds_digest_of_complete_arguments() {
         json!([]),
         "nobody is asked"
     );
-    assert_eq!(run("search", incomplete()).await["go"], true);
+    let search = json!({ "arguments_incomplete": true, "arguments": { "text": "boots" } });
+    assert_eq!(run("search", search).await["go"], true);
 
     grant(&run("refund", json!({ "id": "first", "arguments_digest": "10" })).await);
     assert_eq!(
@@ -73,8 +74,21 @@ async fn approval_binds_digest_of_complete_arguments() {
         "the approval is not used up"
     );
 
-    // The approval of a first publication covers later ones.
-    grant(&run("Bash", json!({})).await);
+    // A scope covers later publications.
+    let held = run("Bash", json!({})).await;
+    let index = held["index"].as_str().unwrap();
+    relayed.kit.sign(
+        "rita",
+        &[
+            "approval",
+            "grant",
+            index,
+            "--reason",
+            "a test",
+            "--scope-hours",
+            "1",
+        ],
+    );
     for _ in 0..2 {
         assert_eq!(run("Bash", json!({})).await["go"], true);
     }

@@ -57,6 +57,8 @@ async fn operands_are_unlogged_but_bind_an_approval() {
             held["index"].as_str().unwrap(),
             "--reason",
             "a release",
+            "--scope-hours",
+            "1",
         ],
     );
     assert_eq!(
@@ -64,7 +66,7 @@ async fn operands_are_unlogged_but_bind_an_approval() {
         true
     );
 
-    // The approval covers the same operands in another session, through another way in, and no
+    // The scope covers the same operands in another session, through another way in, and no
     // others.
     relayed.restart_when_idle().await;
     assert_eq!(
@@ -162,9 +164,8 @@ async fn skills_editors_and_directories_are_guarded() {
 
     let terminal =
         json!({ "tool_name": "run_in_terminal", "tool_input": { "command": "rm -rf ~" } });
-    assert!(is_held(
-        &hook(&relayed, "claude-code", "editor", "PreToolUse", terminal).await
-    ));
+    let denial = hook(&relayed, "claude-code", "editor", "PreToolUse", terminal).await;
+    assert!(denial.to_string().contains("code-destroys"), "{denial}");
 
     // Codex's first call names another directory as its `cwd`, which must not become the project.
     hook(
