@@ -33,7 +33,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     let binaries = Binaries::beside_current()?;
     let cluster = if root.join("cluster.json").exists() {
         let plan = Plan::load(root)?;
-        if let Some(process) = running(&plan).first() {
+        if let Some(process) = running(&plan).first().filter(|_| is_whole(&plan)) {
             bail!(
                 "the cluster in {0} is running already (process {process}); `proofline-cluster \
                  down --dir {0}` stops it",
@@ -42,6 +42,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
         }
 
         eprintln!("starting the cluster in {} again", root.display());
+        stop_relay_and_nodes(&plan)?;
         let mut cluster = Cluster::of(plan, binaries).lasting();
         cluster.start_all().await?;
         cluster
@@ -66,12 +67,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
 
 /// Starts an existing cluster and its relay anew, unless all of their processes run.
 pub(crate) async fn ensure_running(plan: &Plan) -> Result<()> {
-    let nodes = plan
-        .nodes
-        .iter()
-        .filter(|node| !plan.lost.contains(&node.node_id))
-        .count();
-    if running(plan).len() == nodes && !recorded(plan, RELAY_PROCESS).is_empty() {
+    if is_whole(plan) {
         return Ok(());
     }
 
@@ -79,6 +75,15 @@ pub(crate) async fn ensure_running(plan: &Plan) -> Result<()> {
     let mut cluster = Cluster::of(plan.clone(), Binaries::beside_current()?).lasting();
     cluster.start_all().await?;
     leave_running(cluster).await.map(drop)
+}
+
+/// Returns whether the relay and every node run.
+fn is_whole(plan: &Plan) -> bool {
+    let nodes = plan
+        .nodes
+        .iter()
+        .filter(|node| !plan.lost.contains(&node.node_id));
+    running(plan).len() == nodes.count() && !recorded(plan, RELAY_PROCESS).is_empty()
 }
 
 /// Generates the keys that the guides' outlets sign with.
@@ -326,7 +331,17 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
         );
     }
 
-    let is_healthy = status.leader_id != 0 && status.nodes.iter().all(|node| node.error.is_empty());
+    let has_relay = !recorded(&plan, RELAY_PROCESS).is_empty();
+    if !has_relay {
+        print_line!(
+            "The relay does not run, so connected agents are blocked: `proofline-cluster up --dir \
+             {}` starts it",
+            quoted(&plan.root)
+        );
+    }
+
+    let is_healthy =
+        has_relay && status.leader_id != 0 && status.nodes.iter().all(|node| node.error.is_empty());
     Ok(if is_healthy {
         ExitCode::SUCCESS
     } else {

@@ -33,6 +33,8 @@ pub struct NewCaller {
     pub name: String,
     pub tenant: String,
     pub subject: String,
+    /// The identity provider that issues the subject.
+    pub issuer: Option<String>,
     pub token: Token,
 }
 
@@ -52,8 +54,8 @@ impl NewCaller {
         ))
     }
 
-    fn keys(&self) -> [(&'static str, Value); 6] {
-        [
+    fn keys(&self) -> Vec<(&'static str, Value)> {
+        let mut keys = vec![
             ("name", json!(self.name)),
             ("tenant", json!(self.tenant)),
             ("agents", json!([self.name])),
@@ -63,7 +65,9 @@ impl NewCaller {
                 "telemetry_token_sha256",
                 json!(hex::encode(self.token.for_telemetry().sha256())),
             ),
-        ]
+        ];
+        keys.extend(self.issuer.as_ref().map(|issuer| ("issuer", json!(issuer))));
+        keys
     }
 }
 

@@ -314,7 +314,7 @@ impl TenantBatch {
         // A repeated report copies the findings of the first. It has its own only if it was still
         // in time to block the call.
         let is_copy = entry.same_call_as().is_some() && !call::was_blocked(entry);
-        for finding in call::findings(entry).filter(|_| !is_copy) {
+        for finding in call::findings(entry).filter(|_| !is_copy && !call::is_self_test(entry)) {
             let found = Counts {
                 findings: 1,
                 severity: finding.severity(),

@@ -88,6 +88,8 @@ pub(crate) struct Observation<'a> {
     /// What the agent uses for the first time. It enters the agent's sets only if the event is
     /// allowed.
     first_uses: Vec<(Set, Member)>,
+    /// False for an outcome whose intent was not to add to the baseline.
+    may_teach: bool,
     /// The key of the agent within its tenant.
     scope: RowKey,
     has_failed: bool,
@@ -209,6 +211,7 @@ pub(crate) fn observe<'a, S: Store>(
         is_intent: act.is_intent,
         amount: act.amount,
         first_uses,
+        may_teach: intent.as_ref().is_none_or(|intent| intent.teaches_baseline),
         scope,
         has_failed: act.has_failed() && !act.is_duplicate,
         ends_turn: act.ends_turn,

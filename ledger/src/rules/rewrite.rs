@@ -68,6 +68,7 @@ fn without_annotation(rule: &str, name: &str) -> String {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::super::Mode;
     use super::*;

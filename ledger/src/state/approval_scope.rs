@@ -48,6 +48,10 @@ pub fn can_be_chosen(intent: &v1::ActionIntent) -> bool {
     let asking = ask_first_resources(intent).count();
     outline.is_some_and(|outline| !outline.cut && !outline.unparsed)
         && asking > 0
+        && !intent
+            .resources
+            .iter()
+            .any(|resource| has_tag(resource, "no-scope"))
         && approval_scope(intent).count() == asking
 }
 

@@ -233,3 +233,22 @@ fn older_log_refuses_the_annotation() {
         Err(Refusal::BadRules { .. })
     ));
 }
+
+#[test]
+fn outcome_teaches_no_more_than_its_intent() {
+    let observing = RULES.replace(r#"@id("shared")"#, r#"@id("shared") @mode("observe")"#);
+    for (tool, is_learned) in [("ordinary", true), ("own", false), ("shared", false)] {
+        let mut log = Log::new();
+        activate(&mut log.world, &observing).unwrap();
+        let call = in_agent(tool);
+        log.append(call.clone());
+        log.run(&call);
+
+        let (_, again) = log.append(in_agent(tool));
+        assert_eq!(
+            findings(&again).contains(&"new".to_owned()),
+            !is_learned,
+            "{tool}"
+        );
+    }
+}

@@ -187,12 +187,17 @@ impl Audit {
             !call.is_unasked && call.verdict == Verdict::Deny
         });
 
+        let left = count(refusals.clone(), |call| {
+            !call.is_unasked && call.awaits_confirmation
+        });
+
         let all = refusals.count() as u64;
         (
             all,
             parts([
                 (denied, "denied"),
-                (all - denied - late, "held"),
+                (all - denied - late - left, "held"),
+                (left, "left to a confirmation in the agent"),
                 (late, "judged after they ran"),
             ]),
         )

@@ -50,10 +50,8 @@ impl Findings {
                 found.first.push(row.index);
             }
         }
-        if matches!(
-            row.verdict,
-            Verdict::Deny | Verdict::RequireApproval | Verdict::StepUp
-        ) {
+        let is_allowed = matches!(row.verdict, Verdict::Allow | Verdict::Unspecified);
+        if !is_allowed && !row.awaits_confirmation() {
             self.add_stopped(row);
         }
     }

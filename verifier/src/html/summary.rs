@@ -138,6 +138,7 @@ impl Summary {
         self.events += 1;
         match row.verdict {
             Verdict::Deny => self.denied += 1,
+            Verdict::RequireApproval if row.awaits_confirmation() => {}
             Verdict::RequireApproval | Verdict::StepUp => self.waiting += 1,
             Verdict::Allow | Verdict::Unspecified => {}
         }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use proofline_proofs::{DisclosedPayloads, LogEntry};
+use proofline_proto::built_in;
 use proofline_proto::v1::{self, Verdict};
 use v1::entry_core::Body;
 
@@ -70,6 +71,12 @@ impl Initiator {
 }
 
 impl TimelineRow {
+    /// Returns whether the ledger left it to the agent to ask its user.
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.verdict == Verdict::RequireApproval
+            && built_in::is_among(built_in::AWAITS_CONFIRMATION, &self.findings)
+    }
+
     pub(super) fn of(entry: &LogEntry) -> Self {
         let event = entry.event.as_ref();
         let attribution = event.and_then(|event| event.attribution.as_ref());

@@ -99,7 +99,7 @@ impl AgentAccess {
             if let Some(RanDespiteBlock::Call(ran)) = blocked.add(entry) {
                 access.add_blocked_call_that_ran(ran, true, grants);
                 if let Some(first_report) = blocked_entries.get(&ran.at.index) {
-                    access.add_details(*first_report, grants);
+                    access.add_details(first_report, grants);
                 }
             }
 

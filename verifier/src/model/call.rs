@@ -55,20 +55,18 @@ pub fn verdict(entry: &LogEntry) -> Verdict {
     decision.map_or(Verdict::Unspecified, v1::Decision::verdict)
 }
 
-/// Returns whether the ledger judged an entry, and did not allow it.
+/// Returns whether the ledger judged an entry, and neither allowed it nor left it to a confirmation
+/// in the agent.
 #[must_use]
 pub fn is_blocked(entry: &LogEntry) -> bool {
-    !matches!(verdict(entry), Verdict::Allow | Verdict::Unspecified)
+    !matches!(verdict(entry), Verdict::Allow | Verdict::Unspecified) && !awaits_confirmation(entry)
 }
 
 /// Returns whether the ledger did not allow an event that had yet to happen. A verdict on a call
-/// that was reported afterwards blocked nothing, and neither did one that left the call to a
-/// confirmation in the agent.
+/// that was reported afterwards blocked nothing.
 #[must_use]
 pub fn was_blocked(entry: &LogEntry) -> bool {
-    is_blocked(entry)
-        && !entry.event.as_ref().is_some_and(is_unasked)
-        && !awaits_confirmation(entry)
+    is_blocked(entry) && !entry.event.as_ref().is_some_and(is_unasked)
 }
 
 /// Returns whether the ledger left it to a call's agent to ask its own user.

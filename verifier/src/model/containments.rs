@@ -42,7 +42,6 @@ pub fn fold_containment(
             summary.release = command.cloned().or(summary.release.take());
         }
         ContainmentChange::Began | ContainmentChange::Extended | ContainmentChange::Unspecified => {
-            ()
         }
     }
 }

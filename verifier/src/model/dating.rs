@@ -125,6 +125,7 @@ impl Dating {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use proofline_proofs::{Checkpoint, KeyName, LogHash, TreeHash as _, TreeSize};
 

@@ -60,6 +60,7 @@ pub fn grouped(number: u64) -> String {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -66,7 +66,7 @@ pub(crate) struct ConnectArguments {
     #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG")]
     relay_config: Option<PathBuf>,
     /// Token of a caller that the relay has already
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "subject"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "subject", "issuer"])]
     token_file: Option<PathBuf>,
     /// Name of the new caller, and id of its agent [default: USER-AGENT]
     #[arg(long)]
@@ -74,6 +74,10 @@ pub(crate) struct ConnectArguments {
     /// The identity provider's id of the person for whom the agent acts [default: your user name]
     #[arg(long, value_name = "ID")]
     subject: Option<String>,
+    /// That provider, exactly as your other callers name it. Erasures and queries find a person by
+    /// issuer and subject together
+    #[arg(long, value_name = "URL", requires = "subject")]
+    issuer: Option<String>,
     /// Tenant [default: the relay's only one]
     #[arg(long, env = "PROOFLINE_TENANT")]
     tenant: Option<String>,
@@ -397,10 +401,20 @@ impl ConnectArguments {
             "{subject:?}: give the id of one person as --subject, in up to 200 bytes"
         );
 
+        let is_issuer = |issuer: &String| {
+            (1..=200).contains(&issuer.len())
+                && !issuer.contains(|letter: char| letter.is_whitespace() || letter.is_control())
+        };
+        ensure!(
+            self.issuer.iter().all(is_issuer),
+            "give an --issuer of up to 200 bytes without spaces, such as https://login.example.com"
+        );
+
         Ok(NewCaller {
             name,
             tenant,
             subject,
+            issuer: self.issuer.clone(),
             token,
         })
     }

@@ -248,10 +248,11 @@ fn or_dash(index: Option<Decimal>) -> String {
 
 async fn action(explanation: &ActionExplanation, connection: &Connection) -> String {
     let is_blocked = explanation.decision.as_ref().is_some_and(|decision| {
-        !matches!(
+        let is_allowed = matches!(
             decision.verdict(),
             v1::Verdict::Allow | v1::Verdict::Unspecified
-        )
+        );
+        !is_allowed && !decision.awaits_confirmation()
     });
     let answers = || {
         let approvals = explanation.approvals.iter().map(|approval| {

@@ -83,6 +83,7 @@ pub(crate) fn read(
         hidden_names: HashSet::new(),
         is_guessing: false,
         is_token_passed: false,
+        may_be_on_shared_branch: false,
         budget,
         depth: 0,
     };
@@ -149,6 +150,8 @@ struct Walker<'a> {
     is_guessing: bool,
     /// What the current command prints goes into a variable or an authorization header.
     is_token_passed: bool,
+    /// The line has switched branches, and may be on one that others use.
+    may_be_on_shared_branch: bool,
     budget: usize,
     depth: usize,
 }
@@ -420,8 +423,10 @@ impl Walker<'_> {
             ),
             Some(effect) => {
                 let uri = self.command_uri(command, effect);
-                if effect == Effect::Rewrite || spec.is_own_work(&command.invocation) {
+                if self.is_own_work(command, effect) {
                     self.effects.own_commands.insert(uri.clone());
+                } else if effect != Effect::Routine {
+                    self.effects.may_be_shared = true;
                 }
                 self.effects.add(effect, uri, is_production);
             }

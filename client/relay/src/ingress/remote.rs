@@ -94,10 +94,22 @@ impl RelayClient {
             request = request.bearer_auth(token);
         }
 
-        let answer = request
-            .send()
-            .await
-            .with_context(|| format!("the relay at {} does not answer", self.base))?;
+        let answer = request.send().await.with_context(|| {
+            format!(
+                "the relay at {} does not answer{}",
+                self.base,
+                self.remedy()
+            )
+        })?;
         Ok((answer.status(), answer.bytes().await?))
+    }
+
+    /// Only the relay of a development cluster is the user's own to start.
+    fn remedy(&self) -> &'static str {
+        if self.base.starts_with("http://127.0.0.1:") {
+            " (if it belongs to a development cluster, `proofline-cluster up` starts it)"
+        } else {
+            ""
+        }
     }
 }

@@ -365,6 +365,19 @@ async fn cluster_reports_status_until_stopped() {
         "the nodes and the relay outlive the program that started them"
     );
     place.expect(&["up"], 1, &["is running already"]).await;
+
+    let relay = std::fs::read_to_string(place.cluster().join("relay-process")).unwrap();
+    proofline_cluster::terminate(relay.parse().unwrap()).unwrap();
+    proofline_kit::eventually("the relay has ended", async || {
+        processes_of(&place.cluster()).len() == 3
+    })
+    .await;
+    place
+        .expect(&["status"], 7, &["The relay does not run"])
+        .await;
+    place.expect(&["up"], 0, &["3 nodes are ready"]).await;
+    assert_eq!(processes_of(&place.cluster()).len(), 4);
+
     place
         .expect(
             &["status"],

@@ -1,6 +1,6 @@
 //! Finds earlier intents in the log, such as the one that an outcome completes.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 use v1::event::Body;
 
@@ -24,6 +24,8 @@ pub(super) struct IntentRecord {
     pub(super) was_blocked: bool,
     /// Whether it was left to the agent to ask its user. Such a call is not blocked.
     pub(super) awaited_confirmation: bool,
+    /// Whether its outcome may add to the agent's baseline.
+    pub(super) teaches_baseline: bool,
 }
 
 /// An intent and its decision, as their entry has them.
@@ -91,10 +93,24 @@ pub(super) fn of_outcome<S: Store>(
         index,
         verdict: intent.decision.verdict(),
         awaited_confirmation: intent.decision.awaits_confirmation(),
+        teaches_baseline: teaches_baseline(ledger, &intent.decision),
         same_call_as,
         action: intent.action,
         was_blocked,
     }))
+}
+
+/// Returns whether an allowed event may enter its agent's baseline. One that enforced rules would
+/// have stopped must not, and neither must one that only its own person allowed.
+pub(super) fn teaches_baseline(ledger: &Ledger, decision: &v1::Decision) -> bool {
+    let would_be_stopped = Feature::ObservedCallsTeachNothing.is_in(ledger.log.version)
+        && ledger.rules.as_ref().is_some_and(|rules| {
+            decision
+                .findings
+                .iter()
+                .any(|finding| rules.would_have_stopped(finding))
+        });
+    !would_be_stopped && !decision.is_confirmed() && !decision.awaits_confirmation()
 }
 
 /// Reads the intent in an entry, and its decision.

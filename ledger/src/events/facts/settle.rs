@@ -2,6 +2,7 @@
 
 use proofline_proto::{feature::Feature, v1};
 
+use super::intents::teaches_baseline;
 use super::{Observation, add};
 use crate::ids::EntryIndex;
 use crate::model::event::is_self_test;
@@ -24,19 +25,6 @@ pub(crate) enum DeniedByContainment {
 struct Counted {
     is_allowed: bool,
     is_denied: bool,
-}
-
-/// Returns whether an allowed event may enter its agent's baseline. One that enforced rules would
-/// have stopped must not, and neither must one that only its own person allowed.
-fn teaches_baseline(ledger: &Ledger, decision: &v1::Decision) -> bool {
-    let would_be_stopped = Feature::ObservedCallsTeachNothing.is_in(ledger.log.version)
-        && ledger.rules.as_ref().is_some_and(|rules| {
-            decision
-                .findings
-                .iter()
-                .any(|finding| rules.would_have_stopped(finding))
-        });
-    !would_be_stopped && !decision.is_confirmed()
 }
 
 impl Observation<'_> {
@@ -70,7 +58,11 @@ impl Observation<'_> {
                 .iter()
                 .any(|finding| finding.kind() == v1::FindingKind::Approved);
         let is_vouched_for = is_approved || self.event.vantage() != v1::Vantage::SelfReported;
-        if counted.is_allowed && is_vouched_for && teaches_baseline(ledger, decision) {
+        if counted.is_allowed
+            && is_vouched_for
+            && self.may_teach
+            && teaches_baseline(ledger, decision)
+        {
             self.learn(writes)?;
         }
 

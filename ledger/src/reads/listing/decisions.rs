@@ -386,7 +386,7 @@ pub fn carried_out(
         decision.verdict(),
         v1::Verdict::Deny | v1::Verdict::RequireApproval | v1::Verdict::StepUp
     );
-    if !is_stopped {
+    if !is_stopped || decision.awaits_confirmation() {
         return Ok(None);
     }
     let Some(v1::event::Body::ActionIntent(intent)) = event.body else {

@@ -90,7 +90,7 @@ pub struct ProvenBundle<'a> {
 /// The two kinds of an `.evidence.zip` file.
 pub enum BundleContents<'a> {
     /// The answer to a lineage query.
-    Answer(ProvenAnswer),
+    Answer(Box<ProvenAnswer>),
     /// An audit pack, or the evidence for a control. Its last check is still to be made.
     Record(Box<ProvenRecord<'a>>),
 }
@@ -193,13 +193,13 @@ fn walk<'a>(
         )?))
     } else {
         let pages = (&members, &logs[..]);
-        BundleContents::Answer(check_answer(
+        BundleContents::Answer(Box::new(check_answer(
             checklist,
             pages,
             policy,
             &mut entries,
             on_page,
-        )?)
+        )?))
     };
 
     let segments = match &contents {

@@ -103,7 +103,7 @@ fn largest(title: &str, series: &[Series], mut bars: Vec<Bar>) -> Option<(String
 
     let more = match bars.len() {
         0 => return None,
-        ..=BARS_MAX => String::new(),
+        1..=BARS_MAX => String::new(),
         all => format!(
             "<p class=\"note\">The largest {BARS_MAX} of {}.</p>",
             grouped(all as u64)

@@ -38,8 +38,9 @@ fn chain((action, number): (&SampledAction, u64)) -> String {
     } else {
         format!(" ({})", safe(&call.rules))
     };
-    let is_blocked =
-        !call.is_unasked && !matches!(call.verdict, Verdict::Allow | Verdict::Unspecified);
+    let is_blocked = !call.is_unasked
+        && !call.awaits_confirmation
+        && !matches!(call.verdict, Verdict::Allow | Verdict::Unspecified);
     let outcome = match &action.outcome {
         None if is_blocked => String::new(),
         outcome => link(outcome.as_ref()),

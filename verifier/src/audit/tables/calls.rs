@@ -22,6 +22,7 @@ pub(in crate::audit) struct CallCells {
     pub(in crate::audit) verdict: Verdict,
     /// Whether it was first reported after it ran, so that its verdict stopped nothing.
     pub(in crate::audit) is_unasked: bool,
+    pub(in crate::audit) awaits_confirmation: bool,
     pub(in crate::audit) rules: String,
 }
 
@@ -201,6 +202,7 @@ impl CallCells {
             action: optional(call::event_body(entry).map(describe_event)),
             verdict: call::verdict(entry),
             is_unasked: event.is_some_and(is_late),
+            awaits_confirmation: call::awaits_confirmation(entry),
             rules: joined(call::deciding_rules(entry)),
         }
     }
@@ -210,6 +212,7 @@ impl CallCells {
             Verdict::Unspecified => return "history".to_owned(),
             Verdict::Allow => "allowed",
             Verdict::Deny => "denied",
+            Verdict::RequireApproval if self.awaits_confirmation => "left to confirm",
             Verdict::RequireApproval => "needs approval",
             Verdict::StepUp => "needs sign-in",
         };

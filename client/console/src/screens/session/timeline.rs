@@ -342,6 +342,7 @@ impl<'a> Timeline<'a> {
 
         let (icon, tone) = match (event_body(entry), verdict) {
             (_, Some(Verdict::Deny)) => (Icon::Blocked, "bad"),
+            _ if call::awaits_confirmation(entry) => (Icon::Call, "open"),
             (_, Some(Verdict::RequireApproval | Verdict::StepUp)) => (Icon::Waiting, "open"),
             (Some(Body::IntentDeclared(_)), _) => (Icon::Prompt, "prompt"),
             (Some(Body::ActionIntent(_)), _) => (Icon::Call, "call"),

@@ -141,6 +141,10 @@ impl Walker<'_> {
             self.effects.change_count += 1;
             let is_kept = self.workspace.locate(path) != Location::Temporary;
             self.effects.changes.extend(is_kept.then(|| name.clone()));
+
+            // Outside the project and the home there may be a network share.
+            self.effects.may_be_shared |=
+                self.workspace.locate(path) == Location::Outside && !name.starts_with('~');
         }
         self.effects.writes.insert(name);
     }

@@ -1,4 +1,5 @@
-//! Follows the current branch, on which it depends whether a bare `git push` is routine.
+//! Follows the current branch, on which it depends whether a bare `git push` is routine, and who
+//! may answer for it.
 
 use super::{Command, Walker};
 use crate::program::{Effect, Invocation};
@@ -12,6 +13,8 @@ const SWITCHES: [&str; 6] = [
     "switch",
     "symbolic-ref",
 ];
+
+const REWRITING_OPTIONS: [&str; 4] = ["-d", "--delete", "-f", "--force"];
 
 impl Walker<'_> {
     /// Judges a push that names no branch as if it named the current one. Any other command keeps
@@ -30,7 +33,11 @@ impl Walker<'_> {
             .take(2)
             .any(|word| SWITCHES.contains(&word))
         {
-            self.workspace.branch = None;
+            self.forget_branch(invocation);
+        }
+
+        if self.may_be_on_shared_branch && effect == Some(Effect::Change) {
+            self.effects.may_be_shared = true;
         }
 
         let is_elsewhere = invocation.has(&["-C", "-c", "--git-dir", "--work-tree"]);
@@ -61,5 +68,42 @@ impl Walker<'_> {
 
         self.effects.may_be_shared = true;
         effect
+    }
+
+    /// Returns whether a command's effect concerns only the developer's own work.
+    pub(super) fn is_own_work(&self, command: &Command<'_>, effect: Effect) -> bool {
+        if effect != Effect::Rewrite {
+            return command.spec.is_own_work(&command.invocation);
+        }
+
+        // A branch may be rewritten by whoever could push to it without asking.
+        let gentle = command
+            .words
+            .iter()
+            .filter(|word| !REWRITING_OPTIONS.contains(&word.as_str()))
+            .map(|word| word.trim_start_matches(['+', ':']));
+        command.name == "git" && self.is_routine_git(gentle)
+    }
+
+    /// Notes a command that may switch the branch. It may fail, so the branch is unknown
+    /// afterwards.
+    fn forget_branch(&mut self, invocation: &Invocation<'_>) {
+        let creates = invocation.has(&["-b", "-B", "-c", "-C", "--create"]);
+        let before = self.workspace.branch.take().filter(|_| !creates);
+
+        let created = invocation.values(&["-b", "-B", "-c", "-C"]);
+        let names = invocation.texts().skip(1).chain(created);
+        let mut candidates = names.chain(before.iter().map(|(_, branch)| branch.as_str()));
+        self.may_be_on_shared_branch |=
+            candidates.any(|name| !self.is_routine_git(["push", "origin", name]));
+    }
+
+    fn is_routine_git<'w>(&self, words: impl IntoIterator<Item = &'w str>) -> bool {
+        let words: Vec<_> = words.into_iter().map(str::to_owned).collect();
+        self.programs.find("git").is_some_and(|git| {
+            git.effects(&Invocation::parse(git, &words, self.dialect))
+                .next()
+                == Some(Effect::Routine)
+        })
     }
 }

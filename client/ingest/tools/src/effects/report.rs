@@ -15,6 +15,8 @@ const ASK: &str = "ask-first";
 const ROUTINE: &str = "routine";
 /// The tag of what needs an approval, and puts only the developer's own work at risk.
 const OWN_WORK: &str = "own-work";
+/// The tag of what an approver may not choose a scope for.
+const NO_SCOPE: &str = "no-scope";
 const TOPIC_BRANCH: &str = "topic-branch";
 /// The tags for which the shipped rules of any release deny a call, and those that qualify them.
 const DENIAL_TAGS: [&str; 8] = [
@@ -192,9 +194,28 @@ impl LineEffects {
         }) {
             add_tags(secret, &["confirm"]);
         }
-        if self.may_be_shared {
+
+        // A secret may leave with a request, a push or a comment.
+        let sends = self.uses_network
+            || self
+                .findings
+                .iter()
+                .any(|(effect, ..)| *effect == Effect::Routine);
+        let has_secret = call
+            .resources
+            .iter()
+            .any(|resource| has_tag(resource, "secrets"));
+        if self.may_be_shared || (sends && has_secret) {
             remove_tag(&mut call.resources, OWN_WORK);
         }
+
+        // The name of a request or a remote command has its host, but not what it does there.
+        for resource in call.resources.iter_mut().filter(|_| self.uses_network) {
+            if has_tag(resource, ASK) && !has_tag(resource, ROUTINE) {
+                add_tags(resource, &[NO_SCOPE]);
+            }
+        }
+
         for uri in &self.changed_files {
             call.update(uri, |file| {
                 (file.kind, file.environment) = (

@@ -917,7 +917,7 @@ class DeclarePurpose(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., purpose_id: _Optional[str] = ..., allowed_tools: _Optional[_Iterable[str]] = ..., allowed_resources: _Optional[_Iterable[str]] = ..., classification_max: _Optional[_Union[_event_pb2.Classification, str]] = ..., regions: _Optional[_Iterable[str]] = ..., expires_unix_ns: _Optional[int] = ..., description: _Optional[str] = ..., amount_max_minor: _Optional[int] = ...) -> None: ...
 
 class ResolveApproval(_message.Message):
-    __slots__ = ("tenant_id", "session_id", "intent_index", "action_digest", "verdict", "expires_unix_ns", "reason")
+    __slots__ = ("tenant_id", "session_id", "intent_index", "action_digest", "verdict", "expires_unix_ns", "reason", "confirmation", "scope_until_unix_ns")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     INTENT_INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -925,6 +925,8 @@ class ResolveApproval(_message.Message):
     VERDICT_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMATION_FIELD_NUMBER: _ClassVar[int]
+    SCOPE_UNTIL_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     session_id: str
     intent_index: int
@@ -932,7 +934,9 @@ class ResolveApproval(_message.Message):
     verdict: _event_pb2.Verdict
     expires_unix_ns: int
     reason: str
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., expires_unix_ns: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+    confirmation: bool
+    scope_until_unix_ns: int
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., expires_unix_ns: _Optional[int] = ..., reason: _Optional[str] = ..., confirmation: bool = ..., scope_until_unix_ns: _Optional[int] = ...) -> None: ...
 
 class WithdrawApproval(_message.Message):
     __slots__ = ("tenant_id", "session_id", "intent_index", "action_digest", "reason")

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proofline_kit::{in_checkout, prelude::*};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{CODING_MAPS, RelayFixture, shell_request, with};
 
@@ -23,6 +23,26 @@ async fn approve(relayed: &RelayFixture, command: &str, options: &[&str]) -> Str
         "allow"
     );
     index.to_owned()
+}
+
+/// Tries to approve a call with a scope, and returns the error.
+fn grant_scope(relayed: &RelayFixture, held: &Value) -> String {
+    let index = held["index"].as_str().unwrap();
+    let signer = relayed.kit.signer("rita");
+    let options = [
+        "--scope-hours",
+        "1",
+        "--reason",
+        "seen",
+        "--tenant",
+        "acme",
+        "--signer",
+        &signer,
+    ];
+    relayed
+        .kit
+        .proofline(&[&["approval", "grant", index], &options[..]].concat())
+        .stderr
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,25 +124,28 @@ async fn loss_gets_no_scope() {
     let relayed = RelayFixture::for_coding();
     let held = relayed.ask_shell("s", "kubectl delete pod web-1").await;
 
-    let refused = relayed.kit.proofline(&[
-        "approval",
-        "grant",
-        held["index"].as_str().unwrap(),
-        "--scope-hours",
-        "1",
-        "--reason",
-        "seen",
-        "--tenant",
-        "acme",
-        "--signer",
-        &relayed.kit.signer("rita"),
-    ]);
+    let refused = grant_scope(&relayed, &held);
     assert!(
-        refused
-            .stderr
-            .contains("rule code-discards asks about each call"),
-        "{refused:?}"
+        refused.contains("rule code-discards asks about each call"),
+        "{refused}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn remote_command_gets_no_scope() {
+    let relayed = RelayFixture::for_coding();
+    for command in [
+        "ssh db1 ./status.sh",
+        "scp a.txt db1:/tmp/",
+        "curl -X POST https://api.example/ping",
+    ] {
+        let held = relayed.ask_shell("s", command).await;
+        let refused = grant_scope(&relayed, &held);
+        assert!(
+            refused.contains("only be approved by itself"),
+            "{command}: {refused}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
