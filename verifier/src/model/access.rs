@@ -93,7 +93,7 @@ impl AgentAccess {
     ) -> Self {
         let mut access = Self::default();
         let mut blocked = BlockedCalls::default();
-        let mut blocked_entries = BTreeMap::new();
+        let mut blocked_entries = BTreeMap::<_, &LogEntry>::new();
 
         for entry in entries {
             if let Some(RanDespiteBlock::Call(ran)) = blocked.add(entry) {

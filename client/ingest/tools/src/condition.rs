@@ -9,9 +9,9 @@ use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
 use crate::{
-    effects::add_tags,
     enums,
     json_path::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
+    tags::add_tags,
 };
 
 /// Matches of one pattern in one text that count: more than anybody names files in one patch.

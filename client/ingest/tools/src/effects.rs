@@ -28,7 +28,7 @@ use self::variables::Variables;
 pub(crate) use self::{
     database::DatabaseLocation,
     naming::is_plain,
-    report::{LineEffects, add_tags, mark_discarding, mark_not_understood, settle_qualifiers},
+    report::{LineEffects, mark_discarding, mark_not_understood},
 };
 use crate::{
     program::{Effect, Invocation, ProgramKind, ProgramSpec, ProgramTable, program_name},

@@ -58,6 +58,7 @@ mod selection;
 mod shell;
 mod spec;
 mod sql;
+mod tags;
 mod target;
 mod text_search;
 mod workspace;

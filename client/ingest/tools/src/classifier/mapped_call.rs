@@ -10,12 +10,13 @@ use super::{CallEffects, UNREADABLE, UnreadableValue};
 use crate::{
     amount,
     condition::{CallClassification, Condition, ShellTexts},
-    effects::{self, DatabaseLocation, LineEffects, settle_qualifiers},
+    effects::{self, DatabaseLocation, LineEffects},
     json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
     outline::OutlineBuilder,
     shell::{self, Dialect},
     spec::{AmountSource, Comparison, CountLimit, ToolResource, ToolSpec},
+    tags::settle_qualifiers,
 };
 
 /// A call of a tool that is in the map.

@@ -9,13 +9,14 @@ use serde_json::{Map, Value};
 
 use super::mapped_call::{MappedCall, MappedIntent, fit};
 use crate::{
-    effects::{is_plain, mark_discarding, settle_qualifiers},
+    effects::{is_plain, mark_discarding},
     hints::{ArgumentRole, deletes_by_name, has, role_by_name, verb_by_name, words},
     json_path::{CallValues, JsonPath, SubjectMapper},
     map::ToolMap,
     outline::OutlineBuilder,
     spec::ToolSpec,
     sql,
+    tags::settle_qualifiers,
     text_search::leaves,
 };
 

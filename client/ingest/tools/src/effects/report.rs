@@ -5,19 +5,15 @@ use std::collections::BTreeSet;
 use proofline_privacy::{DIGEST_BYTES, with_digest};
 use proofline_proto::v1::{self, CallEffect, Classification, Egress, RiskTier};
 
-use crate::{condition::CallClassification, outline::OutlineBuilder, program::Effect};
+use crate::{
+    condition::CallClassification,
+    outline::OutlineBuilder,
+    program::Effect,
+    tags::{ASK, NO_SCOPE, OWN_WORK, ROUTINE, TOPIC_BRANCH, add_tags, has_tag, remove_tag},
+};
 
 /// How much of a URI the log shows. A longer one is cut, and ends with a digest of the whole.
 const URI_BYTES_MAX: usize = 256;
-/// The tag of what needs an approval, unless the call also has the tag [`ROUTINE`]. The rules of
-/// earlier releases do not know that one, and ask anyway.
-const ASK: &str = "ask-first";
-const ROUTINE: &str = "routine";
-/// The tag of what needs an approval, and puts only the developer's own work at risk.
-const OWN_WORK: &str = "own-work";
-/// The tag of what an approver may not choose a scope for.
-const NO_SCOPE: &str = "no-scope";
-const TOPIC_BRANCH: &str = "topic-branch";
 /// The tags for which the shipped rules of any release deny a call, and those that qualify them.
 const DENIAL_TAGS: [&str; 8] = [
     "credentials",
@@ -270,32 +266,6 @@ pub(crate) fn mark_discarding(resource: &mut v1::Resource) {
     add_tags(resource, tags);
 }
 
-/// Rules see the tags of all resources as one set, so a call is routine only if all that it asks
-/// for is. The same goes for the developer's own work.
-pub(crate) fn settle_qualifiers(resources: &mut [v1::Resource]) {
-    if resources.iter().any(is_shared_risk) {
-        remove_tag(resources, OWN_WORK);
-    }
-
-    let needs_approval =
-        |resource: &v1::Resource| has_tag(resource, ASK) && !has_tag(resource, ROUTINE);
-    if resources.iter().any(needs_approval) {
-        remove_tag(resources, ROUTINE);
-    }
-}
-
-fn is_shared_risk(resource: &v1::Resource) -> bool {
-    let is_risk =
-        has_tag(resource, TOPIC_BRANCH) || (has_tag(resource, ASK) && !has_tag(resource, ROUTINE));
-    is_risk && !has_tag(resource, OWN_WORK)
-}
-
-fn remove_tag(resources: &mut [v1::Resource], removed: &str) {
-    for resource in resources {
-        resource.tags.retain(|tag| tag != removed);
-    }
-}
-
 impl Effect {
     const fn in_outline(self) -> CallEffect {
         match self {
@@ -361,26 +331,4 @@ impl Effect {
             classification,
         )
     }
-}
-
-/// A resource stays routine, or own work, only while everything that asks for it is.
-pub(crate) fn add_tags(resource: &mut v1::Resource, tags: &[&str]) {
-    let was_risky = has_tag(resource, ASK) && !has_tag(resource, ROUTINE);
-    let was_shared = is_shared_risk(resource);
-    for tag in tags {
-        if !has_tag(resource, tag) {
-            resource.tags.push((*tag).to_owned());
-        }
-    }
-
-    if tags.contains(&ASK) && (was_risky || !tags.contains(&ROUTINE)) {
-        resource.tags.retain(|tag| tag != ROUTINE);
-    }
-    if was_shared || (tags.contains(&ASK) && !tags.contains(&OWN_WORK)) {
-        resource.tags.retain(|tag| tag != OWN_WORK);
-    }
-}
-
-fn has_tag(resource: &v1::Resource, tag: &str) -> bool {
-    resource.tags.iter().any(|known| known == tag)
 }
