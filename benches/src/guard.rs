@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use proofline_ledger::{Rehearsal, UnixNanos};
+use proofline_ledger::{Rehearsal, Rule, RuleSet, UnixNanos};
 use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
 use proofline_tools::{
     Call, CallClassifier, CallReading, CallTargets, Pseudonyms, ToolMap, Workspace,
@@ -150,6 +150,11 @@ fn replay(map: &ToolMap, sessions: &[RecordedSession]) -> Result<()> {
     let mut ledger = GuardedLedger::new()?;
     let (mut times, mut shell_approvals, mut stopped) =
         (Vec::new(), 0_u32, BTreeMap::<_, u32>::new());
+    let rules = RuleSet::parse(RULES)
+        .ok()
+        .context("the packs are not valid")?;
+    let (mut held, mut confirmable) = (0_u32, 0_u32);
+
     for session in sessions {
         ledger.rehearsal.wait(BETWEEN_SESSIONS);
         let project = session.calls.first().map_or("", |call| &call.cwd);
@@ -160,7 +165,15 @@ fn replay(map: &ToolMap, sessions: &[RecordedSession]) -> Result<()> {
             let is_shell = call.tool == "Bash";
             times.extend(is_shell.then(|| began.elapsed()));
             if receipt.verdict() == Verdict::RequireApproval {
+                let ids = receipt
+                    .findings
+                    .iter()
+                    .map(|finding| finding.rule_id.as_str());
+                let holding = ids.filter(|id| rules.rule(id).is_some_and(Rule::stops));
+                held += 1;
+                confirmable += u32::from(rules.allows_confirmation(holding));
                 shell_approvals += u32::from(is_shell);
+
                 ledger.approve(&session.session, index, &receipt)?;
                 let (_, retried) = ledger.propose(&session.person, &session.session, &intent)?;
                 ensure!(
@@ -210,6 +223,7 @@ fn replay(map: &ToolMap, sessions: &[RecordedSession]) -> Result<()> {
         "  {shell_approvals} of {} shell calls need approval ({percent:.2} %)",
         times.len()
     );
+    println!("  {held} calls are held, and the developer may confirm {confirmable} of them");
     for ((verdict, rules), count) in stopped {
         println!("  {count:>5} {verdict} {rules}");
     }

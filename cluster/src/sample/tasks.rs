@@ -162,11 +162,11 @@ pub(super) fn held(random: &mut Random) -> Vec<Task> {
         (payment(random, 9_000), Answer::Pending),
         (
             command(
-                "Push my branch",
-                "git push origin fix-cart",
-                "fix-cart -> fix-cart",
+                "Merge my pull request",
+                "gh pr merge 214 --squash",
+                "Squashed and merged pull request #214",
             ),
-            Answer::Grant("A topic branch"),
+            Answer::Grant("Reviewed, and the checks pass"),
         ),
         (
             command("Tidy up the working tree", "git clean -fdx", ""),

@@ -50,6 +50,19 @@ fn verify(version: Version, program: &Path, file: &str, policy: &str) -> Said {
     say(&mut command)
 }
 
+/// Removes the one warning that a pack of 0.3.0 must get in addition to its own.
+fn without_warning_of_release(output: &str) -> String {
+    let mut output: serde_json::Value = serde_json::from_str(output).unwrap();
+    let added = output["files"][0]["warnings"]
+        .as_array_mut()
+        .unwrap()
+        .pop()
+        .unwrap();
+
+    assert!(added.as_str().unwrap().contains("release 0.3.0"), "{added}");
+    output.to_string()
+}
+
 for_each_release!(released_evidence_gets_the_same_verdict);
 fn released_evidence_gets_the_same_verdict(version: Version) {
     for (file, policy, is_verified) in files(version) {
@@ -66,8 +79,12 @@ fn released_evidence_gets_the_same_verdict(version: Version) {
             "cosigners of the policy signed",
         );
 
+        let mut new = verify(version, &today("proofline-verify"), file, policy);
+        if file.ends_with(".audit.zip") {
+            new.out = without_warning_of_release(&new.out);
+        }
+
         // Scripts go by the name of what is not proven. Its sentence is for people.
-        let new = verify(version, &today("proofline-verify"), file, policy);
         assert_says_as_much_except(&old, &new, &["sentence"], file);
     }
 }

@@ -111,7 +111,7 @@ fn command_output_matches_its_schema() {
         .collect();
     assert!(
         unseen.is_empty(),
-        "add the commands that print {unseen:?} to scenario.sh"
+        "add the commands that print {unseen:?} to json_output.sh"
     );
 }
 

@@ -153,6 +153,7 @@ run payload status --entry "$pending"
 run search amount --results
 run rules show
 run rules show refunds
+run rules observed
 run rules show built-in/contained
 run rules simulate rules.cedar --to "$end"
 run log show "$refund"

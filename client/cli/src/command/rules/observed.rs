@@ -51,12 +51,11 @@ pub(super) async fn run(
 
 /// Returns a row for each example. Only the first names the rule.
 fn rows(rule: &ObservedRule) -> impl Iterator<Item = [String; 5]> {
-    let would = if rule.initiator_may_confirm {
-        "ask the person"
-    } else {
-        rule.containment
-    };
-    let mut heading = [rule.id.clone(), would.to_owned(), rule.events.to_string()];
+    let mut heading = [
+        rule.id.clone(),
+        rule.containment.to_owned(),
+        rule.events.to_string(),
+    ];
 
     rule.examples.iter().map(move |example| {
         let [id, would, times] = std::mem::take(&mut heading);
