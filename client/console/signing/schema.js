@@ -67,7 +67,10 @@ export const COMMAND = {
     6: field("Valid until", "time"),
     7: field("Reason"),
     8: field("Your own call, with no second person", "flag"),
-    9: field("Also later calls with the same person, agent, tool, outline and resources, until", "time"),
+    9: field(
+      "Also later calls with the same person, agent, tool, outline and resources, until",
+      "time",
+    ),
   }),
   [WITHDRAW_APPROVAL]: message("Withdraw an approval", {
     ...REQUEST,

@@ -190,7 +190,10 @@ test("a developer confirms her own call, and reads nothing else", async () => {
     return `/confirm?tenant=acme&entry=${index}`;
   };
 
-  await laptop.signIn("00u-dana", await hold("own", "00u-dana", "discard_draft"));
+  await laptop.signIn(
+    "00u-dana",
+    await hold("own", "00u-dana", "discard_draft"),
+  );
   await shows(laptop, "wants to run: discard_draft");
   await laptop.getByRole("link", { name: "Review and sign" }).click();
   await shows(laptop, "Confirm this call");
