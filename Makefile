@@ -18,7 +18,7 @@ export PROOFLINE_COMMIT := $(shell git describe --always --abbrev=12 --exclude='
 export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COMMIT)))
 
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
-PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
+PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-guard --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
 .PHONY: docs docs-check rustdoc install-test help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks coding-agents lint-outside bench-console bench-index alone python typescript released kills package package-test bench bench-compare bench-core jepsen jepsen-long succession fuzz
 

@@ -24,7 +24,7 @@ pub(crate) async fn measure(bench: &BenchOptions, calls: u64) -> Result<[Row; 2]
     let relay = PlannedRelay::add(&running.cluster.plan, RelaySettings::default()).await?;
     running.ask_leader_first("relay").await?;
     let mut process = relay.start(&Binaries::beside_current()?).await?;
-    let program = Binaries::beside_current()?.path("proofline-relay");
+    let program = Binaries::beside_current()?.path("proofline-guard");
     let address = format!("http://{}", relay.address);
     let arguments: [&OsStr; 6] = [
         "hook".as_ref(),

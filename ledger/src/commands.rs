@@ -87,7 +87,7 @@ pub(crate) fn apply<S: Store>(
         passkeys::check_expiry(now, signed.expires_unix_ns)?;
     }
 
-    let signers = check_authority(writes, command, spec.authority)?;
+    let signers = check_authority(writes, command, spec.authority, ledger.log.version)?;
     let context = CommandContext {
         command,
         signers,
@@ -142,8 +142,9 @@ pub(crate) fn apply<S: Store>(
 pub(crate) fn check_signers<S: Store>(
     writes: &WriteSet<'_, S>,
     command: &PreparedCommand,
+    version: u32,
 ) -> Result<usize, ApplyError> {
-    check_authority(writes, command, spec_of(&command.action).authority)
+    check_authority(writes, command, spec_of(&command.action).authority, version)
 }
 
 /// Reapplies an operator change whose entry was lost. It is attributed to the next entry.
@@ -164,7 +165,7 @@ pub(crate) fn reapply_lost<S: Store>(
 
     let context = CommandContext {
         command,
-        signers: check_signers(writes, command)?,
+        signers: check_signers(writes, command, ledger.log.version)?,
         index: ledger.log.next(),
         now: ledger.log.now(),
     };
@@ -186,12 +187,13 @@ fn check_authority<S: Store>(
     writes: &WriteSet<'_, S>,
     command: &PreparedCommand,
     needed: SignerRequirement,
+    version: u32,
 ) -> Result<usize, ApplyError> {
     let mut signers = std::collections::BTreeSet::new();
     for signature in &command.signed.signatures {
         signers.insert(&signature.operator_id);
         if let Some(assertion) = signature.assertion() {
-            passkeys::check_signer(writes, command, signature, assertion)?;
+            passkeys::check_signer(writes, command, signature, assertion, version)?;
             continue;
         }
 

@@ -7,6 +7,7 @@
 //! behaviour, even in which of two failing checks comes first, needs a new apply version.
 
 pub(crate) mod batch;
+pub(crate) mod collector_memory;
 pub(crate) mod decision;
 pub(crate) mod duplicates;
 pub(crate) mod facts;

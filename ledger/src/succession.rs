@@ -205,7 +205,7 @@ impl Ledger {
             )?;
         }
 
-        commands::check_signers(writes, order)?;
+        commands::check_signers(writes, order, self.log.version)?;
         self.log.version = self.log.version.max(Feature::LogSuccession.version());
         self.log.unconfirmed |= loss.from_backup;
         self.log.unconfirmed |= !loss.lost().is_empty();

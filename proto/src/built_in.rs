@@ -8,6 +8,8 @@ pub const AWAITS_CONFIRMATION: &str = "built-in/awaits-confirmation";
 pub const CONFIRMED_IN_AGENT: &str = "built-in/confirmed-in-agent";
 /// On an allowed intent: the person that it is made for confirmed it with a passkey.
 pub const CONFIRMED_WITH_PASSKEY: &str = "built-in/confirmed-with-passkey";
+/// On an intent: another collector of the tenant has used other keys.
+pub const OTHER_TENANT_KEYS: &str = "built-in/other-tenant-keys";
 /// On a self-test. It is critical if nothing else stops the call.
 pub const SELF_TEST: &str = "built-in/self-test";
 

@@ -109,6 +109,9 @@ features! {
         Attestations,
         /// An approver can choose a scope of later calls that an approval also covers.
         ChosenScopes,
+        /// An event can name its collector's memory of the session, and the ledger notices a second
+        /// one.
+        CollectorMemory,
         /// A rule can let the person that a call is made for confirm it.
         Confirmations,
         /// An amount can name its currency.
@@ -121,6 +124,10 @@ features! {
         ObservedCallsTeachNothing,
         /// An intent can have an outline, and rules can read it.
         Outlines,
+        /// A passkey's client data is read as JSON, in any form.
+        ParsedClientData,
+        /// A containment or a hold can name a person.
+        PersonTargets,
         /// An outcome which shows that a denied or held call ran gets a finding, whichever rules
         /// are active.
         RanDespiteBlock,

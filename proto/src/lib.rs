@@ -16,6 +16,7 @@ pub mod console;
 pub mod content;
 pub mod cut;
 #[doc(hidden)]
+pub mod device;
 pub mod feature;
 pub mod fields;
 #[doc(hidden)]
@@ -27,6 +28,9 @@ mod passkey;
 mod reason;
 #[doc(hidden)]
 pub mod shell;
+#[doc(hidden)]
+pub mod terminal;
+pub mod text_file;
 
 /// Generated code, exempt from lints.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]
@@ -69,11 +73,27 @@ impl v1::ValueOrigin {
 }
 
 impl v1::Rejection {
-    /// Returns whether the log lacks the rejected event. It does not lack a duplicate: the first
-    /// event with that id is there.
+    /// Returns whether the log lacks the rejected event. It has the first event with a duplicate's
+    /// id, and a call that was described from a stale memory is proposed again.
     #[must_use]
     pub fn is_gap(&self) -> bool {
-        self.reason() != v1::RejectionReason::Duplicate
+        !matches!(
+            self.reason(),
+            v1::RejectionReason::Duplicate | v1::RejectionReason::StaleMemory
+        )
+    }
+}
+
+impl v1::Principal {
+    /// Returns the name by which queries and containments know a person: the issuer, a space and
+    /// the subject, or the subject alone.
+    #[must_use]
+    pub fn key(&self) -> String {
+        if self.issuer.is_empty() {
+            self.subject.clone()
+        } else {
+            format!("{} {}", self.issuer, self.subject)
+        }
     }
 }
 

@@ -51,6 +51,7 @@ COMMAND_KINDS = {
     "seal_session": Kind.SEAL,
 }
 DUPLICATE = 13
+STALE_MEMORY = 14
 BODY_KINDS = {
     "containment": Kind.CONTAINMENT,
     "erasure_deferred": Kind.CHANGE,
@@ -88,7 +89,7 @@ def kinds_of(entry: Entry) -> set[Kind]:
         return {Kind.READ}
     if is_attestation(entry):
         return {Kind.ATTESTATION}
-    if entry.kind == "rejection" and entry.body["reason"] == DUPLICATE:
+    if entry.kind == "rejection" and entry.body["reason"] in (DUPLICATE, STALE_MEMORY):
         return set()
     return {BODY_KINDS[entry.kind]} if entry.kind in BODY_KINDS else set()
 

@@ -1,6 +1,7 @@
 """The signatures of passkeys: section 6.5 of the format specification."""
 import base64
 import hashlib
+import json
 from typing import Any
 
 from cryptography.exceptions import InvalidSignature
@@ -45,11 +46,28 @@ def is_signed(passkey: Message, message: bytes, signature: Message) -> bool:
     return (
         not signature["public_key"]
         and len(client_data) <= 1024
-        and (client_data == start + b"}" or client_data.startswith(start + b',"crossOrigin":false'))
+        and (
+            client_data == start + b"}"
+            or client_data.startswith(start + b',"crossOrigin":false')
+            or has_members(client_data, challenge, passkey["page_origin"])
+        )
         and 37 <= len(data) <= 512
         and data[:32] == hashlib.sha256(host.encode()).digest()
         and data[32] & PRESENT_AND_VERIFIED == PRESENT_AND_VERIFIED
         and is_es256(passkey["public_key"], data + hashlib.sha256(client_data).digest(), signature["signature"])
+    )
+
+
+def has_members(client_data: bytes, challenge: str, page_origin: str) -> bool:
+    try:
+        members = json.loads(client_data.decode())
+    except (ValueError, RecursionError):
+        return False
+    return (
+        isinstance(members, dict)
+        and (members.get("type"), members.get("challenge"), members.get("origin")) == ("webauthn.get", challenge, page_origin)
+        and (members.get("crossOrigin") is None or members["crossOrigin"] is False)
+        and members.get("topOrigin") is None
     )
 
 

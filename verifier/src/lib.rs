@@ -28,7 +28,6 @@ mod renamed;
 mod report;
 mod reports;
 mod rfc3339;
-mod terminal;
 mod verify;
 
 pub use audit::{AUDIT_LAYOUT, Audit, Figure};
@@ -70,11 +69,11 @@ pub use proofline_proofs::{
     verify_inherited_row, verify_open_lane, verify_outlet_delivery, verify_payload,
     verify_statement,
 };
+pub use proofline_proto::terminal::{escape, escape_json};
 pub use renamed::*;
 pub use report::{Fact, Report};
 pub use reports::{FileReport, FileReports};
 pub use rfc3339::of_nanoseconds as rfc3339_of_nanoseconds;
-pub use terminal::{escape, escape_json};
 pub use verify::{
     verify, verify_audit, verify_cose_receipt, verify_evidence, verify_session_evidence,
     verify_session_proof, verify_tlog_proof,

@@ -6,7 +6,7 @@ use proofline_proofs::{
     Check, CheckName, Checked, Checklist, Completeness, EvidenceKind, Integrity, NotProven, Outcome,
 };
 
-use crate::terminal;
+use proofline_proto::terminal;
 
 /// Name of the facts that say why an audit is not proven complete.
 pub(crate) const UNPROVEN: &str = "not proven";

@@ -10,7 +10,6 @@ mod completions;
 mod connect;
 mod console;
 mod contain;
-mod doctor;
 mod event;
 mod evidence;
 mod findings;
@@ -101,7 +100,7 @@ pub(crate) enum Command {
     /// Connect Claude Code, Codex or Gemini CLI on this machine, and test the connection
     Connect(connect::ConnectArguments),
     /// Check the hooks, the relay and the rules that guard your coding agents
-    Doctor(doctor::DoctorArguments),
+    Doctor(connect::DoctorArguments),
     /// Append and import events; propose an action, and report its outcome
     #[command(subcommand)]
     Event(event::EventCommand),
@@ -169,7 +168,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
         Command::Rules(arguments) => rules::run(arguments, connect).await,
         Command::Agent(arguments) => agent::run(arguments, connect).await,
         Command::Connect(arguments) => self::connect::run(arguments, &global).await,
-        Command::Doctor(arguments) => doctor::run(arguments).await,
+        Command::Doctor(arguments) => self::connect::doctor(arguments).await,
         Command::Event(arguments) => event::run(arguments, connect).await,
         Command::Payload(arguments) => payload::run(arguments, connect).await,
         Command::Audit(arguments) => audit::run(*arguments, connect).await,

@@ -47,6 +47,12 @@ impl Agent {
         }
     }
 
+    /// The agent with this [`Self::name`].
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|agent| agent.name() == name)
+    }
+
     /// What still gets through with the settings that this crate writes.
     #[must_use]
     pub const fn limits(self) -> &'static [&'static str] {
@@ -101,6 +107,39 @@ impl Agent {
         }
     }
 
+    /// Returns the event before a call, if input that cannot be parsed may be of one: one of its
+    /// event names is that event, or it has none. Editors spell both in camel case.
+    #[must_use]
+    pub fn blocking_event_in(self, input: &[u8]) -> Option<&'static str> {
+        let input = String::from_utf8_lossy(input);
+        let values = ["\"hook_event_name\"", "\"hookEventName\""]
+            .into_iter()
+            .flat_map(|key| input.split(key).skip(1))
+            .map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
+        let named: Vec<_> = values.flatten().collect();
+
+        let is_named = |event: &str| named.iter().any(|name| name.eq_ignore_ascii_case(event));
+        let mut events = self.blocking_events().iter().copied();
+        events.find(|event| named.is_empty() || is_named(event))
+    }
+
+    /// The directory with the administrator's settings on this system.
+    fn managed_directory(self) -> PathBuf {
+        let of_windows = |name, default: &str| variable(name).unwrap_or_else(|| default.into());
+        let data = || of_windows("ProgramData", r"C:\ProgramData");
+
+        match (env::consts::OS, self) {
+            ("macos", Self::ClaudeCode) => "/Library/Application Support/ClaudeCode".into(),
+            ("macos", Self::GeminiCli) => "/Library/Application Support/GeminiCli".into(),
+            ("windows", Self::ClaudeCode) => {
+                of_windows("ProgramFiles", r"C:\Program Files").join("ClaudeCode")
+            }
+            ("windows", Self::Codex) => data().join(r"OpenAI\Codex"),
+            ("windows", Self::GeminiCli) => data().join("gemini-cli"),
+            _ => PathBuf::from("/etc").join(self.name()),
+        }
+    }
+
     pub(crate) const fn after_call(self) -> &'static str {
         match self {
             Self::ClaudeCode | Self::Codex => "PostToolUse",
@@ -137,19 +176,44 @@ impl Agent {
     }
 }
 
+/// An empty variable counts as unset.
+fn variable(name: &str) -> Option<PathBuf> {
+    env::var_os(name)
+        .filter(|value| !value.is_empty())
+        .map(PathBuf::from)
+}
+
+/// Returns the name of the program that has `connect` and `doctor`, for messages.
+pub(crate) fn own_name() -> &'static str {
+    let is_guard = |own: PathBuf| {
+        own.file_stem()
+            .is_some_and(|name| name == "proofline-guard")
+    };
+    if env::current_exe().is_ok_and(is_guard) {
+        "proofline-guard"
+    } else {
+        "proofline"
+    }
+}
+
+pub(crate) fn home() -> Result<PathBuf> {
+    let name = if cfg!(windows) { "USERPROFILE" } else { "HOME" };
+    variable(name)
+        .with_context(|| format!("{name} is not set, so the agent's settings cannot be found"))
+}
+
+/// Returns [`Locations::state`].
+pub(crate) fn state_directory() -> Result<PathBuf> {
+    Ok(path::absolute(home()?.join(".config/proofline/agents"))?)
+}
+
 impl Locations {
     /// Finds the directories as the agent does.
     ///
     /// # Errors
     /// `HOME` is not set, or the working directory is gone.
     pub fn from_environment(agent: Agent) -> Result<Self> {
-        let variable = |name: &str| {
-            env::var_os(name)
-                .filter(|value| !value.is_empty())
-                .map(PathBuf::from)
-        };
-        let home =
-            variable("HOME").context("HOME is not set, so the agent's settings cannot be found")?;
+        let home = home()?;
 
         let settings = match agent {
             Agent::ClaudeCode => variable("CLAUDE_CONFIG_DIR")
@@ -170,8 +234,8 @@ impl Locations {
         Ok(Self {
             agent,
             settings: path::absolute(settings)?,
-            state: path::absolute(home.join(".config/proofline/agents"))?,
-            managed: PathBuf::from("/etc").join(agent.name()),
+            state: state_directory()?,
+            managed: agent.managed_directory(),
             project: env::current_dir().context("cannot read the working directory")?,
         })
     }

@@ -10,7 +10,7 @@ use std::env;
 
 use self::{sources::Environment, switches::Layers};
 use crate::{
-    agent::{Agent, Locations},
+    agent::{Agent, Locations, own_name},
     hook::{Hook, StatusError},
     status::HookStatus,
 };
@@ -83,8 +83,22 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
 
     let (status, relay_checks) = check_relay(locations.agent, &hook).await;
     checks.extend(relay_checks);
-    checks.extend(status.and_then(|status| activity::check(locations, &status)));
+    let Some(status) = status else { return checks };
+
+    checks.extend(activity::check(locations, &status));
+    if let Err(error) = hook.report_device().await {
+        let detail = format!("The coding agents of this machine are not reported: {error:#}");
+        checks.push(Check::warning("Device", detail));
+    }
     checks
+}
+
+/// Returns whether an agent's settings have a hook that nothing known switches off.
+pub(crate) fn is_guarded(locations: &Locations) -> bool {
+    Layers::read(locations, Environment(env::vars_os().collect())).is_ok_and(|layers| {
+        let (_, checks) = layers.check();
+        checks.iter().all(|check| check.state != CheckState::Failed)
+    })
 }
 
 /// Checks the relay behind a hook, and runs the self-test.
@@ -93,8 +107,8 @@ pub async fn check_relay(agent: Agent, hook: &Hook) -> (Option<HookStatus>, Vec<
         Ok(status) => status,
         Err(StatusError::UnknownCaller) => {
             let detail = format!(
-                "The relay does not know the token, so every call is blocked. Run `proofline \
-                 connect {}`",
+                "The relay does not know the token, so every call is blocked. Run `{} connect {}`",
+                own_name(),
                 agent.name()
             );
             return (None, vec![Check::failed("Relay", detail)]);

@@ -3,7 +3,6 @@
 use std::{
     fs,
     io::{self, Write as _},
-    os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
 };
 
@@ -89,13 +88,26 @@ impl FileChange {
         fs::create_dir_all(directory)?;
         let mut file = tempfile::NamedTempFile::new_in(directory)?;
         if self.before.is_some() {
-            let old = fs::metadata(&path)?;
-            fchown(file.as_file(), Some(old.uid()), Some(old.gid()))?;
-            file.as_file().set_permissions(old.permissions())?;
+            copy_access(&fs::metadata(&path)?, file.as_file())?;
         }
         file.write_all(text.as_bytes())?;
         file.as_file().sync_all()?;
         file.persist(&path)?;
-        fs::File::open(directory)?.sync_all()
+
+        // Windows does not open a directory as a file.
+        if cfg!(unix) {
+            fs::File::open(directory)?.sync_all()?;
+        }
+        Ok(())
     }
+}
+
+/// On Windows the new file has the access list of its directory.
+fn copy_access(old: &fs::Metadata, new: &fs::File) -> io::Result<()> {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::{MetadataExt as _, fchown};
+        fchown(new, Some(old.uid()), Some(old.gid()))?;
+    }
+    new.set_permissions(old.permissions())
 }

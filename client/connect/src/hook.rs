@@ -45,7 +45,7 @@ pub enum StatusError {
 }
 
 impl Hook {
-    /// `program` is `proofline-relay`. The command works in every directory.
+    /// `program` is `proofline-guard` or `proofline-relay`. The command works in every directory.
     ///
     /// # Errors
     /// A path is empty, or the working directory is gone.
@@ -64,23 +64,44 @@ impl Hook {
             Some(socket) => format!("unix:{}", absolute(Path::new(socket))?),
             None => relay.to_owned(),
         };
-        let mut words = vec![
-            absolute(program)?,
-            "hook".to_owned(),
-            agent.name().to_owned(),
-            "--relay".to_owned(),
-            relay,
-        ];
-        if let Some(file) = token_file {
-            words.extend(["--token-file".to_owned(), absolute(file)?]);
-        }
-        Ok(Self::Command(
-            words
-                .iter()
-                .map(|word| quote(word))
-                .collect::<Vec<_>>()
-                .join(" "),
+        let token_file = token_file.map(absolute).transpose()?;
+        Ok(Self::of_words(
+            agent,
+            &absolute(program)?,
+            &relay,
+            token_file.as_deref(),
         ))
+    }
+
+    /// Takes the paths as they are, which may be those of another system.
+    pub(crate) fn of_words(
+        agent: Agent,
+        program: &str,
+        relay: &str,
+        token_file: Option<&str>,
+    ) -> Self {
+        let mut words = vec![program, "hook", agent.name(), "--relay", relay];
+        words.extend(
+            token_file
+                .into_iter()
+                .flat_map(|file| ["--token-file", file]),
+        );
+
+        // Both cmd.exe and Git Bash keep a path between double quotes as it is.
+        let quoted = |word: &str| match word.as_bytes() {
+            [drive, b':', b'\\' | b'/', ..] if drive.is_ascii_alphabetic() => format!("\"{word}\""),
+            _ => quote(word),
+        };
+        Self::Command(words.into_iter().map(quoted).collect::<Vec<_>>().join(" "))
+    }
+
+    /// Makes a command honour the proxy variables.
+    #[must_use]
+    pub(crate) fn through_proxy(self, is_wanted: bool) -> Self {
+        match self {
+            Self::Command(command) if is_wanted => Self::Command(format!("{command} --use-proxy")),
+            hook => hook,
+        }
     }
 
     #[must_use]
@@ -95,7 +116,8 @@ impl Hook {
     pub(crate) fn of_handler(agent: Agent, handler: &Value) -> Option<Self> {
         let text = |pointer: &str| handler.pointer(pointer).and_then(Value::as_str);
         if let Some(command) = text("/command") {
-            let is_ours = command.contains("proofline-relay")
+            let is_ours = (command.contains("proofline-guard")
+                || command.contains("proofline-relay"))
                 && command.contains(&format!(" hook {}", agent.name()));
             return is_ours.then(|| Self::Command(command.trim_end_matches(OR_BLOCK).to_owned()));
         }
@@ -160,17 +182,15 @@ impl Hook {
             }
             Self::Http { url, authorization } => request(url, authorization.as_deref(), None).await,
         };
-        let answer = answer.map_err(StatusError::Other)?;
-        match answer.get("error").and_then(Value::as_str) {
-            Some("unknown_caller") => Err(StatusError::UnknownCaller),
-            Some("not_found") => Err(StatusError::Other(anyhow!(
-                "the relay is older than release 0.3.0: upgrade it"
-            ))),
-            Some(_) => Err(StatusError::Other(refusal(&answer))),
-            None => serde_json::from_value(answer)
-                .context("the server is not a relay")
-                .map_err(StatusError::Other),
+        HookStatus::of(answer.map_err(StatusError::Other)?)
+    }
+
+    /// Has the hook report the coding agents of this machine. An HTTP hook cannot.
+    pub(crate) async fn report_device(&self) -> Result<()> {
+        if let Self::Command(command) = self {
+            run_command(&format!("{command} --report-device"), &Value::Null).await?;
         }
+        Ok(())
     }
 
     /// Runs the hook, and returns its answer.
@@ -185,6 +205,22 @@ impl Hook {
             Err(refusal(&answer))
         } else {
             Ok(answer)
+        }
+    }
+}
+
+impl HookStatus {
+    /// Reads the relay's answer.
+    pub(crate) fn of(answer: Value) -> Result<Self, StatusError> {
+        match answer.get("error").and_then(Value::as_str) {
+            Some("unknown_caller") => Err(StatusError::UnknownCaller),
+            Some("not_found") => Err(StatusError::Other(anyhow!(
+                "the relay is older than release 0.3.0: upgrade it"
+            ))),
+            Some(_) => Err(StatusError::Other(refusal(&answer))),
+            None => serde_json::from_value(answer)
+                .context("the server is not a relay")
+                .map_err(StatusError::Other),
         }
     }
 }
@@ -214,15 +250,28 @@ fn refusal(answer: &Value) -> anyhow::Error {
     )
 }
 
-async fn run_command(command: &str, input: &Value) -> Result<Value> {
+#[cfg(not(windows))]
+fn shell(command: &str) -> Command {
     let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", command]);
     shell
-        .args(["-c", command])
+}
+
+#[cfg(windows)]
+fn shell(command: &str) -> Command {
+    let mut shell = Command::new("cmd.exe");
+    shell.raw_arg(format!("/D /S /C \"{command}\""));
+    shell
+}
+
+async fn run_command(command: &str, input: &Value) -> Result<Value> {
+    let mut shell = shell(command);
+    shell
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true);
-    let mut child = shell.spawn().context("cannot start /bin/sh")?;
+    let mut child = shell.spawn().context("cannot start the shell")?;
     if let Some(mut stdin) = child.stdin.take() {
         // A command that reads nothing is judged by its exit code and its output.
         drop(stdin.write_all(input.to_string().as_bytes()).await);

@@ -1,7 +1,8 @@
 //! Connects coding agents to a relay: their hook and telemetry settings, their caller, and the
 //! checks that all of it works.
 //!
-//! `proofline connect`, `proofline doctor` and `proofline-relay setup` share it. Nothing is written
+//! It is the program `proofline-guard`, and `proofline` and `proofline-relay` share its commands.
+//! It builds for Linux, macOS and Windows. Nothing is written
 //! before the caller applies a [`FileChange`], and what the user has in a file stays, with its
 //! comments and its order.
 
@@ -12,23 +13,31 @@
 
 mod agent;
 mod codex_trust;
+pub mod command;
+mod device;
 mod doctor;
 mod document;
 mod file_change;
 mod hook;
 mod install;
+mod local_facts;
+mod login;
 mod relay_config;
+mod remote;
+pub mod report;
 mod settings;
 mod status;
 mod token;
 
 pub use agent::{Agent, Locations};
+pub use device::DeviceRequest;
 pub use doctor::self_test::{FORBIDDEN as SELF_TEST_FORBIDDEN, HARMLESS as SELF_TEST_HARMLESS};
 pub use doctor::{Check, CheckState, check_relay, diagnose};
 pub use file_change::FileChange;
 pub use hook::{Hook, StatusError};
 pub use install::{Installation, RegisteredCaller};
 pub use relay_config::{NewCaller, RelayConfig};
+pub use remote::{RelayClient, RemoteArguments};
 pub use settings::{Settings, Telemetry};
 pub use status::{HookStatus, Sighting};
 pub use token::Token;

@@ -72,6 +72,13 @@ impl NewCaller {
 }
 
 impl RelayConfig {
+    /// Returns the directory of the development cluster that the relay belongs to.
+    #[must_use]
+    pub fn cluster_directory(&self) -> Option<&Path> {
+        let root = self.path.ancestors().nth(2)?;
+        root.join("cluster.json").is_file().then_some(root)
+    }
+
     /// # Errors
     /// The file cannot be read, or is not TOML.
     pub fn read(path: &Path) -> Result<Self> {

@@ -22,7 +22,7 @@ export function showEnrolment() {
     element(
       "p",
       { class: "muted" },
-      "Ask a registrar for your operator id. Use the same one on all your devices.",
+      "Ask a registrar for your operator id. Use the same one on all your devices. The device asks twice: to create the passkey, and for a trial signature.",
     ),
     form({
       inputs: [element("label", {}, "Operator id", input)],

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use proofline_oidc::check_secure;
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -56,7 +57,11 @@ pub(crate) struct SignIn {
     /// Requested besides `openid`. Default: `profile`.
     #[serde(default = "default_scopes")]
     pub(crate) scopes: Vec<String>,
-    /// The claim of the ID token that lists a person's groups. Default: `groups`.
+    /// The claim that identifies a person, as events name them. Default: `sub`.
+    #[serde(default = "default_subject_claim")]
+    pub(crate) subject_claim: String,
+    /// The claim that lists a person's groups, in the ID token or else at the UserInfo endpoint.
+    /// Default: `groups`.
     #[serde(default = "default_claim")]
     pub(crate) groups_claim: String,
     /// How long a sign-in lasts, at most a day. Default: 3,600.
@@ -84,6 +89,10 @@ fn default_scopes() -> Vec<String> {
     vec!["profile".to_owned()]
 }
 
+fn default_subject_claim() -> String {
+    "sub".to_owned()
+}
+
 fn default_claim() -> String {
     "groups".to_owned()
 }
@@ -100,18 +109,6 @@ fn url<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Url, D::Error> {
 
 fn optional_url<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Url>, D::Error> {
     url(from).map(Some)
-}
-
-/// Secrets and signatures go over TLS, or stay on the machine.
-pub(crate) fn check_secure(address: &Url) -> Result<()> {
-    let is_local = address.host_str().is_some_and(|host| {
-        matches!(host, "localhost" | "127.0.0.1" | "[::1]") || host.ends_with(".localhost")
-    });
-    ensure!(
-        address.scheme() == "https" || (address.scheme() == "http" && is_local),
-        "{address} must use https"
-    );
-    Ok(())
 }
 
 impl SharedConfig {

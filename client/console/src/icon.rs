@@ -8,6 +8,7 @@ pub(crate) enum Icon {
     Sessions,
     Lineage,
     Agent,
+    Device,
     Approval,
     Incident,
     Rule,
@@ -31,6 +32,7 @@ impl Render for Icon {
                 "M1.5 6.5h3v3h-3zM11.5 2h3v3h-3zM11.5 11h3v3h-3zM4.5 8H8M11.5 3.5H8v9h3.5"
             }
             Self::Agent => "M3 5.5h10V13H3zM8 5.5v-3M6 8.5v1.2M10 8.5v1.2M1 8.5V10M15 8.5V10",
+            Self::Device => "M3 3.5h10V11H3zM1 13h14",
             Self::Approval => "M8 2a6 6 0 100 12A6 6 0 008 2zM5.5 8.2l1.8 1.8 3.2-3.7",
             Self::Incident => "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.5h.01",
             Self::Rule => "M8 1.5l5.5 2v4c0 3.3-2.3 5.7-5.5 7-3.2-1.3-5.5-3.7-5.5-7v-4z",

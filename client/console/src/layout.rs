@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Each entry has its path, its name, its icon, and the paths of the pages that belong to it.
-const MENU: [(&str, &str, Icon, &[&str]); 10] = [
+const MENU: [(&str, &str, Icon, &[&str]); 11] = [
     ("/", "Overview", Icon::Overview, &[]),
     ("/approvals", "Approvals", Icon::Approval, &[]),
     (
@@ -26,6 +26,7 @@ const MENU: [(&str, &str, Icon, &[&str]); 10] = [
     ),
     ("/sessions", "Sessions", Icon::Sessions, &["/session"]),
     ("/agent", "Agents", Icon::Agent, &[]),
+    ("/devices", "Devices", Icon::Device, &[]),
     ("/lineage", "Lineage", Icon::Lineage, &[]),
     ("/rules", "Rules", Icon::Rule, &[]),
     ("/audit", "Audit", Icon::Audit, &[]),

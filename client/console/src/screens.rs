@@ -5,6 +5,7 @@ mod approvals;
 mod audit;
 mod cluster;
 mod decide;
+mod devices;
 mod entry;
 mod graph;
 mod incident;
@@ -31,6 +32,7 @@ pub(crate) fn at(path: &str) -> Option<fn(RequestContext) -> ViewHandle> {
         "/agent" => ViewHandle::of::<agent::AgentScreen>,
         "/approvals" => ViewHandle::of::<approvals::ApprovalsScreen>,
         "/rules" => ViewHandle::of::<rules::RulesScreen>,
+        "/devices" => ViewHandle::of::<devices::DevicesScreen>,
         "/audit" => ViewHandle::of::<audit::AuditScreen>,
         "/cluster" => ViewHandle::of::<cluster::ClusterScreen>,
         "/search" => ViewHandle::of::<search::SearchScreen>,

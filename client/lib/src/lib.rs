@@ -51,13 +51,13 @@ pub mod privacy;
 mod renamed;
 
 #[doc(inline)]
-pub use proofline_proto::Reason;
+pub use proofline_proto::{
+    Reason,
+    text_file::{read_text, read_text_from},
+};
 
 pub use error_kind::{ErrorKind, OperationError};
-pub use files::{
-    atomic_write::{IfExists, write_file},
-    text::{read_text, read_text_from},
-};
+pub use files::atomic_write::{IfExists, write_file};
 pub use renamed::*;
 
 // Every item is also available at the root.

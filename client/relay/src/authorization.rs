@@ -1,7 +1,7 @@
 //! The authorization pipeline: from a caller's request to the ledger's verdict, and on to the
 //! outcome of the call.
 //!
-//! [`Authorizer::authorize`] lists the steps. The relay evaluates no rules: it describes the call
+//! [`Authorizer::attempt`] lists the steps. The relay evaluates no rules: it describes the call
 //! as an intent, and the ledger decides.
 //!
 //! Requests are idempotent for `ids_kept_s`: a retry under the same id gets the same response, also
@@ -11,7 +11,6 @@
 
 mod action_retry;
 mod approvals;
-mod circuit_breaker;
 mod dependencies;
 mod fail_open;
 mod idempotency;
@@ -32,7 +31,6 @@ use tokio::time::Instant;
 
 use self::{
     approvals::ApprovalTracker,
-    circuit_breaker::UNREACHABLE_TIMEOUT,
     intent::{ClassifiedCall, Intent, IntentBuilder, ValidRequest},
     open_requests::{OpenRequests, RequestLookup},
     pending::PendingRequest,
@@ -42,6 +40,7 @@ pub(crate) use self::{
     dependencies::Dependencies, idempotency::stored_outcome, outcome::OutcomeRecorder,
 };
 use crate::{
+    delivery::circuit_breaker::UNREACHABLE_TIMEOUT,
     identity::caller::Caller,
     protocol::{
         request::AuthorizationRequest,
@@ -97,7 +96,38 @@ impl Authorizer {
         caller: &Caller,
         credential: Option<v1::Credential>,
     ) -> Result<AuthorizationResponse, ApiError> {
-        let mut request = ValidRequest::new(request, caller)?;
+        let deadline = Instant::now() + request.timeout()?;
+        self.intents.recall(&request, caller, deadline).await?;
+        self.authorize_recalled(request, caller, credential, deadline)
+            .await
+    }
+
+    /// If another relay has served the session meanwhile, describes the call again, by what the
+    /// relay then knows to be a part of the session.
+    async fn authorize_recalled(
+        &self,
+        request: AuthorizationRequest,
+        caller: &Caller,
+        credential: Option<v1::Credential>,
+        deadline: Instant,
+    ) -> Result<AuthorizationResponse, ApiError> {
+        let first = ValidRequest::new(request.clone(), caller, deadline)?;
+        match self.attempt(first, credential.clone()).await {
+            Err(problem) if problem.is_stale_memory() => {
+                self.intents.recall(&request, caller, deadline).await?;
+                let second = ValidRequest::new(request, caller, deadline)?;
+                self.attempt(second, credential).await
+            }
+            answer => answer,
+        }
+    }
+
+    async fn attempt(
+        &self,
+        mut request: ValidRequest<'_>,
+        credential: Option<v1::Credential>,
+    ) -> Result<AuthorizationResponse, ApiError> {
+        let caller = request.caller;
 
         // Classify before redacting: the tool map needs the real arguments.
         let mut call = self.intents.classify(&mut request, credential).await?;
@@ -156,9 +186,14 @@ impl Authorizer {
         }
 
         let deadline = until.max(Instant::now()) + UNREACHABLE_TIMEOUT;
-        self.verdicts
-            .resolve(open, Attempt::Poll { resolved }, deadline)
-            .await
+        let poll = || {
+            self.verdicts
+                .resolve(Arc::clone(&open), Attempt::Poll { resolved }, deadline)
+        };
+        match poll().await {
+            Err(problem) if problem.is_stale_memory() => poll().await,
+            answer => answer,
+        }
     }
 
     /// Returns the lanes on which intents are proposed.

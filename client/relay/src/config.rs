@@ -1,6 +1,7 @@
 //! The configuration file: tenants, callers and listeners. Unknown keys are errors.
 
 mod caller_tables;
+mod claims;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +17,10 @@ use proofline_tools::{LOG_PREFIX, ToolMap};
 use serde::{Deserialize, Deserializer, de};
 use thiserror::Error;
 
-pub(crate) use self::caller_tables::CallerTables;
+pub(crate) use self::{
+    caller_tables::CallerTables,
+    claims::{CallerKind, ClaimPatterns},
+};
 
 /// The default listen address.
 const HTTP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
@@ -205,14 +209,14 @@ pub struct IdentityTeamConfig {
 }
 
 /// A caller, with the agents and subjects that it may name.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CallerConfig {
     /// Its name in messages and in the log.
     pub name: String,
     /// The tenant of its agents.
     pub tenant: String,
-    /// A file of mode 600 with its token. Give this, `token_sha256` or `user`.
+    /// A file of mode 600 with its token. Give this, `token_sha256`, `user` or `claims`.
     pub token_file: Option<PathBuf>,
     /// The SHA-256 of its token, in hexadecimal. `proofline connect` writes it.
     pub token_sha256: Option<String>,
@@ -223,9 +227,10 @@ pub struct CallerConfig {
     /// The agents that it may name, or `["*"]` for all. The first is the default.
     pub agents: Vec<String>,
     /// The people that it may name, by the identity provider's ids, or `["*"]` for all. The first
-    /// is the default.
+    /// is the default. With `claims`, the token names the only one.
+    #[serde(default)]
     pub subjects: Vec<String>,
-    /// The identity provider that issues those ids.
+    /// The identity provider that issues those ids. With `claims`, the `iss` of its tokens.
     #[serde(default)]
     pub issuer: String,
     /// The purposes that it may name. If given, a session without one of them gets no verdicts.
@@ -234,6 +239,48 @@ pub struct CallerConfig {
     /// The purpose of its sessions that name none, as those of hooks. Without `purposes`, it may
     /// name no other.
     pub purpose: Option<String>,
+    /// Admits everybody whose token from `issuer` has these claims, each as a caller of their own.
+    /// A claim has one value or a list of alternatives, and a trailing `*` is a wildcard. A name
+    /// such as `/kubernetes.io/namespace` is a path into the token.
+    pub claims: Option<BTreeMap<String, ClaimPatterns>>,
+    /// With `claims`: the `aud` that tokens must have.
+    pub audience: Option<String>,
+    /// With `claims`: the claim that identifies the subject. Default: `sub`.
+    pub subject_claim: Option<String>,
+    /// With `claims`: what the subjects are. Default: `person` with a `client_id`, else `workload`.
+    pub kind: Option<CallerKind>,
+    /// With `claims`: the issuer's public keys as a JWK set, in a file or at a URL. Default: those
+    /// that discovery finds.
+    pub keys: Option<String>,
+    /// With `claims`: the root certificates of the issuer, in place of the system's.
+    pub ca_file: Option<PathBuf>,
+    /// With `claims`: the public client with which people sign in on their machines.
+    pub client_id: Option<String>,
+    /// The secret of that client, for providers that give a public client one. Anybody who reaches
+    /// the relay can read it.
+    pub client_secret: Option<String>,
+    /// The scopes that this client requests besides `openid` and `offline_access`.
+    #[serde(default)]
+    pub scopes: Vec<String>,
+}
+
+impl CallerConfig {
+    fn resolve_paths(&mut self, directory: &Path) {
+        for file in [&mut self.token_file, &mut self.ca_file]
+            .into_iter()
+            .flatten()
+        {
+            *file = directory.join(&*file);
+        }
+        resolve_keys(&mut self.keys, directory);
+    }
+}
+
+/// Keys may be at a URL, which is no path.
+fn resolve_keys(keys: &mut Option<String>, directory: &Path) {
+    if let Some(keys) = keys.as_mut().filter(|keys| !keys.contains("://")) {
+        *keys = directory.join(&*keys).display().to_string();
+    }
 }
 
 /// A trusted token issuer.
@@ -247,6 +294,8 @@ pub struct IdentityConfig {
     /// Its public keys as a JWK set: a file or a URL. Required for SPIFFE; otherwise OIDC discovery
     /// finds them.
     pub keys: Option<String>,
+    /// The claim that identifies a person who signs in. Default: `sub`.
+    pub subject_claim: Option<String>,
     /// The maximum age of a sign-in. Default: 300.
     #[serde(default = "fresh_s")]
     pub fresh_s: u64,
@@ -414,7 +463,6 @@ impl Config {
                 .flatten()
                 .chain(&mut tenant.secret_patterns)
         });
-        let caller_tokens = self.callers.iter_mut().map(|caller| &mut caller.token_file);
         let server_tokens = self
             .mcp_servers
             .iter_mut()
@@ -426,7 +474,7 @@ impl Config {
             .flat_map(|tls| [&mut tls.certificate, &mut tls.key]);
 
         let paths = tenant_files
-            .chain(caller_tokens.chain(server_tokens).flatten())
+            .chain(server_tokens.flatten())
             .chain(tls_files)
             .chain(self.listen.socket.as_mut())
             .chain([&mut self.data_dir]);
@@ -434,14 +482,14 @@ impl Config {
             *path = directory.join(&*path);
         }
 
-        // Keys may be at a URL, and a tool map may be named instead. Neither is a path.
-        for identity in &mut self.identities {
-            if let Some(keys) = &mut identity.keys
-                && !keys.contains("://")
-            {
-                *keys = directory.join(&*keys).display().to_string();
-            }
+        for caller in &mut self.callers {
+            caller.resolve_paths(directory);
         }
+        for identity in &mut self.identities {
+            resolve_keys(&mut identity.keys, directory);
+        }
+
+        // A tool map may be named instead.
         for map in self.tenants.iter_mut().flat_map(|tenant| &mut tenant.tools) {
             if ToolMap::shipped_files(map).is_none() && !map.starts_with(LOG_PREFIX) {
                 *map = directory.join(&*map).display().to_string();
@@ -501,16 +549,22 @@ impl Config {
         Some(
             if !self.tenants.iter().any(|tenant| tenant.id == caller.tenant) {
                 format!("there is no tenant {:?}", caller.tenant)
-            } else if caller.token_file.is_none()
+            } else if let Some(error) = claims::error(caller) {
+                error
+            } else if caller.claims.is_none()
+                && caller.token_file.is_none()
                 && caller.token_sha256.is_none()
                 && caller.user.is_none()
             {
-                "add `token_file` or `user`, by which the relay recognises it".to_owned()
+                "add `token_file` or `user`, by which the relay recognises it, or `claims`"
+                    .to_owned()
             } else if let Some((key, _)) = wrong_digest {
                 format!("`{key}` is not a SHA-256: expected 64 hexadecimal digits")
             } else if caller.user.is_some() && self.listen.socket.is_none() {
                 "`user` works only over the Unix socket: add `socket` to [listen]".to_owned()
-            } else if caller.agents.is_empty() || caller.subjects.is_empty() {
+            } else if caller.claims.is_none()
+                && (caller.agents.is_empty() || caller.subjects.is_empty())
+            {
                 "add `agents` and `subjects`, which it may name".to_owned()
             } else if caller
                 .purpose

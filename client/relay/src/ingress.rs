@@ -2,12 +2,12 @@
 //!
 //! Each translates its protocol into calls of a tenant's parts, and decides nothing itself.
 
+mod devices;
 mod grpc;
 pub(crate) mod hooks;
 pub(crate) mod http;
 pub(crate) mod mcp;
 pub(crate) mod otlp;
-mod remote;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,12 +15,16 @@ use axum::http::{HeaderMap, header};
 
 use crate::{
     identity::{
-        caller::{Caller, CallerRegistry, RequestOrigin},
+        caller::{Caller, RequestOrigin},
+        registry::{CallerRegistry, bearer},
         tokens::TokenVerifier,
     },
     protocol::response::ApiError,
+    storage::fault::Fault,
     tenant::Tenant,
 };
+
+const SUFFIX_BYTES: usize = 8;
 
 /// The state that all request handlers share.
 pub(crate) struct Relay {
@@ -31,7 +35,7 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    pub(crate) fn caller(
+    pub(crate) async fn caller(
         &self,
         headers: &HeaderMap,
         origin: RequestOrigin,
@@ -39,26 +43,58 @@ impl Relay {
         let authorization = headers
             .get(header::AUTHORIZATION)
             .map(|value| value.to_str().unwrap_or_default());
-        self.caller_with(authorization, origin)
+        self.caller_with(authorization, origin).await
     }
 
-    pub(crate) fn caller_with(
+    pub(crate) async fn caller_with(
         &self,
         authorization: Option<&str>,
         origin: RequestOrigin,
     ) -> Result<(Caller, Arc<Tenant>), ApiError> {
-        self.with_tenant(self.callers.find(authorization, origin)?, origin)
+        let found = self.callers.find(authorization, origin);
+        self.or_by_claims(found, authorization).await
     }
 
-    pub(crate) fn with_tenant(
+    /// Like [`Self::caller_with`], and also accepts a token for telemetry.
+    pub(crate) async fn exporter(
         &self,
-        caller: Caller,
+        authorization: Option<&str>,
         origin: RequestOrigin,
     ) -> Result<(Caller, Arc<Tenant>), ApiError> {
-        let tenant = self
-            .tenants
-            .get(caller.tenant())
-            .ok_or_else(|| origin.unknown_caller())?;
-        Ok((caller, Arc::clone(tenant)))
+        let found = self.callers.find_exporter(authorization, origin);
+        self.or_by_claims(found, authorization).await
+    }
+
+    /// A token that no table has as its own may be admitted by its claims.
+    async fn or_by_claims(
+        &self,
+        found: Result<Caller, ApiError>,
+        authorization: Option<&str>,
+    ) -> Result<(Caller, Arc<Tenant>), ApiError> {
+        let caller = match (found, authorization.and_then(bearer)) {
+            (Err(unknown), Some(token)) => {
+                let tables = self.callers.by_claims();
+                let suffix = |table: &Caller, subject: &str| self.suffix(table, subject);
+                tables.find(token, suffix).await?.ok_or(unknown)?
+            }
+            (found, _) => found?,
+        };
+
+        let tenant = Arc::clone(self.tenant_of(&caller)?);
+        Ok((caller, tenant))
+    }
+
+    /// The digest is keyed, because it enters the log and a subject may be an address.
+    fn suffix(&self, table: &Caller, subject: &str) -> Result<String, ApiError> {
+        let policy = &self.tenant_of(table)?.storage.content.policy;
+        let digest = policy.keyed_digest(table.tenant(), &["identity", table.issuer(), subject]);
+
+        let digest = digest.map_err(Fault::from)?;
+        Ok(format!("~{}", hex::encode(digest.split_at(SUFFIX_BYTES).0)))
+    }
+
+    fn tenant_of(&self, caller: &Caller) -> Result<&Arc<Tenant>, ApiError> {
+        let tenant = self.tenants.get(caller.tenant());
+        tenant.ok_or_else(|| RequestOrigin::Network.unknown_caller())
     }
 }

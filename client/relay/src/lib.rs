@@ -44,6 +44,10 @@ mod storage;
 mod tenant;
 
 pub use config::{Config, ConfigError};
-pub use ingress::hooks::{CodingAgent, HookArguments, SetupArguments, hook, setup};
+pub use ingress::hooks::{SetupArguments, setup};
 pub use ingress::mcp::{McpArguments, mcp};
+pub use proofline_connect::{
+    Agent as CodingAgent,
+    command::hook::{HookArguments, hook},
+};
 pub use server::{check::check, recovery::recover, run};

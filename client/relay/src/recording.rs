@@ -93,6 +93,16 @@ impl Recorder {
         caller: &Caller,
         acknowledgement: Acknowledgement,
     ) -> Result<(Vec<String>, Durability), ApiError> {
+        let mut are_recalled = true;
+        for report in reports {
+            // One failure shows that the ledger is not at hand.
+            let sessions = (report.session.as_str(), report.parent_session.as_str());
+            are_recalled &= self
+                .sessions
+                .recall_briefly(caller, sessions, are_recalled)
+                .await?;
+        }
+
         // Every report is checked before any is queued.
         let mut ids = Vec::new();
         let mut new = Vec::new();
@@ -104,6 +114,13 @@ impl Recorder {
             let id = request::id(report.id.as_deref()).map_err(at)?;
             let (mut event, bound) =
                 prepare_event(report, &id, caller, &self.registration.config, &mut update)
+                    .map_err(|problem| {
+                        if are_recalled {
+                            problem
+                        } else {
+                            problem.unless_ledger_knows()
+                        }
+                    })
                     .map_err(at)?;
             self.sessions
                 .link_sessions(&mut update, caller, report, &event)?;
@@ -113,6 +130,8 @@ impl Recorder {
             let key = format!("event:{}", request_id(caller, &id));
             let fingerprint = fingerprint(&event).to_vec();
             bound.fill_purpose(&mut event);
+            let tree = update.tree(&report.session)?;
+            event.collector_memory = self.sessions.memory_of_event(caller.name(), &tree)?;
 
             let contents = self
                 .storage

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     config::Config,
-    identity::{caller::CallerRegistry, tokens::TokenVerifier},
+    identity::{registry::CallerRegistry, tokens::TokenVerifier},
     ingress::{Relay, mcp::UpstreamServers},
     tenant::Tenant,
 };

@@ -10,8 +10,10 @@ mod erasures;
 mod idle_sessions;
 pub(crate) mod judged_calls;
 pub(crate) mod memory;
+pub(crate) mod missing_results;
 pub(crate) mod prompt_author;
 pub(crate) mod prompts;
+pub(crate) mod recall;
 pub(crate) mod remembering;
 pub(crate) mod tool_call;
 pub(crate) mod workspaces;
@@ -26,9 +28,12 @@ use self::{
     context_store::SessionContexts,
     idle_sessions::IdleSessions,
     memory::SessionMemory,
+    missing_results::MissingResults,
 };
 use crate::{
-    delivery::registration::Registration,
+    delivery::{
+        circuit_breaker::CircuitBreaker, progress::DeliveryProgress, registration::Registration,
+    },
     policy::tool_maps::{ActiveMaps, ToolMaps},
     storage::{TenantStorage, fault::Fault},
 };
@@ -38,7 +43,11 @@ use crate::{
 pub(crate) struct Sessions {
     contexts: SessionContexts,
     memory: SessionMemory,
+    pub(crate) missing_results: MissingResults,
     stateless: IdleSessions,
+    generation: u64,
+    breaker: CircuitBreaker,
+    progress: Arc<DeliveryProgress>,
     registration: Arc<Registration>,
     storage: TenantStorage,
     maps: Arc<ToolMaps>,
@@ -50,13 +59,18 @@ impl Sessions {
         registration: &Arc<Registration>,
         storage: &TenantStorage,
         maps: &Arc<ToolMaps>,
+        progress: Arc<DeliveryProgress>,
     ) -> Result<Self> {
         let memory_bytes_max = registration.config.memory_max_mib.saturating_mul(1 << 20);
 
         Ok(Self {
             contexts: SessionContexts::default(),
             memory: SessionMemory::open(directory, memory_bytes_max)?,
+            missing_results: MissingResults::default(),
             stateless: IdleSessions::default(),
+            generation: recall::generation(&storage.store)?,
+            breaker: CircuitBreaker::default(),
+            progress,
             registration: Arc::clone(registration),
             storage: storage.clone(),
             maps: Arc::clone(maps),

@@ -97,6 +97,7 @@ impl Tenant {
             &registration,
             &storage,
             &policy.maps,
+            forwarder.progress(),
         )?);
         let queue = Arc::new(EventQueue::new(&store, &forwarder, &policy));
         let recorder = Arc::new(Recorder::new(&registration, &storage, &sessions, &queue));
@@ -112,7 +113,7 @@ impl Tenant {
             telemetry: Arc::new(telemetry),
         };
         let (authorizer, outcomes) = Authorizer::open(&parts, proposer)?;
-        outcomes.resume(unfinished)?;
+        outcomes.resume(unfinished).await?;
 
         let tenant = Arc::new(Self {
             registration: parts.registration,

@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { resolve } from "node:path";
 
 import { refusalOf, type Answer } from "./answer.js";
 import { Authorization } from "./authorization.js";
@@ -17,7 +18,7 @@ import {
 } from "./outbox.js";
 import { Permit, type Outcome } from "./permit.js";
 import { defaultPrompt, resolve } from "./session.js";
-import { Endpoint } from "./transport.js";
+import {type Token, Endpoint } from "./transport.js";
 
 const ADDRESS = "http://127.0.0.1:7460";
 const TIMEOUT_S = 3;
@@ -314,12 +315,14 @@ function withContext(
   return [context, { ...others, ...context.members() }];
 }
 
-function tokenOfEnvironment(): string | undefined {
+function tokenOfEnvironment(): Token | undefined {
+  const token = process.env["PROOFLINE_TOKEN"];
   const file = process.env["PROOFLINE_TOKEN_FILE"];
-  return (
-    process.env["PROOFLINE_TOKEN"] ??
-    (file ? readFileSync(file, "utf8").trim() : undefined)
-  );
+  if (token !== undefined || !file) return token;
+
+  // A file that cannot be read is an error at the start.
+  readFileSync(file);
+  return { file: resolve(file) };
 }
 
 let defaultClient: Relay | undefined;

@@ -1,5 +1,6 @@
 /** HTTP requests to a relay: one connection each, over TCP or a Unix socket. */
 
+import { readFileSync } from "node:fs";
 import {
   request as overHttp,
   type ClientRequest,
@@ -61,21 +62,24 @@ export class Response {
   }
 }
 
+/** A file is read for each request, because its token may be renewed. */
+export type Token = string | { readonly file: string };
+
 /**
  * A relay's address, `http://HOST:PORT` or `unix:PATH`, and the caller's token.
  */
 export class Endpoint {
-  readonly #token: string | undefined;
+  readonly #token: Token | undefined;
 
   constructor(
     readonly address: string,
-    token: string | undefined,
+    token: Token | undefined,
   ) {
     this.#token = token;
   }
 
   equals(other: Endpoint): boolean {
-    return this.address === other.address && this.#token === other.#token;
+    return this.address === other.address && JSON.stringify(this.#token) === JSON.stringify(other.#token);
   }
 
   /** Makes one request: a POST, or a GET if there is no body. Never rejects. */
@@ -84,9 +88,17 @@ export class Endpoint {
     body: string | undefined,
     timeout_s: number,
   ): Promise<Response> {
+    let token = this.#token;
+    try {
+      if (typeof token === "object") token = readFileSync(token.file, "utf8").trim();
+    } catch (error) {
+      const message = `the token cannot be read (${messageOf(error)})`;
+      return Response.failure(UNREACHABLE, message, { retry: true });
+    }
+
     let request: ClientRequest;
     try {
-      request = this.#open(body === undefined ? "GET" : "POST", path);
+      request = this.#open(body === undefined ? "GET" : "POST", path, token);
     } catch (error) {
       const message = `${messageOf(error)}. Check PROOFLINE_RELAY and PROOFLINE_TOKEN`;
       return Response.failure(UNREACHABLE, message, { retry: false });
@@ -128,14 +140,14 @@ export class Endpoint {
     return Response.failure(UNREACHABLE, message, { retry: status >= 500 });
   }
 
-  #open(method: string, path: string): ClientRequest {
+  #open(method: string, path: string, token: string | undefined): ClientRequest {
     const { address } = this;
     const options: RequestOptions = {
       method,
       agent: false,
       headers: {
         "Content-Type": "application/json",
-        ...(this.#token && { Authorization: `Bearer ${this.#token}` }),
+        ...(token && { Authorization: `Bearer ${token}` }),
       },
     };
     if (address.startsWith(UNIX))

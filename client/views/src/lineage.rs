@@ -69,6 +69,18 @@ pub async fn trace(
     let purpose = names::query_purpose(&query, &purpose, connection)?;
     let query = names::query(query, connection).await?;
 
+    let mut people = BTreeMap::<_, Vec<_>>::new();
+    for start in query
+        .starts
+        .iter()
+        .filter(|start| start.dimension() == Dimension::Principal)
+    {
+        people
+            .entry(start.tenant_id.clone())
+            .or_default()
+            .push(start.value.clone());
+    }
+
     // An entry whose list of resources was cut may belong to the result without carrying a start
     // key. A second query finds those entries, so that the result can report them as a gap.
     let starts = cut_keys(&query, connection).await?;
@@ -98,8 +110,15 @@ pub async fn trace(
         .await?;
     }
 
+    let mut other_issuers = Vec::new();
+    for (tenant, keys) in people {
+        let keys: Vec<_> = keys.iter().map(String::as_str).collect();
+        other_issuers.extend(names::other_issuers(&tenant, &keys, connection).await);
+    }
+
     Ok(QueryResult {
         resource_gap: cut.gap(&result.summary.question),
+        other_issuers,
         ..result
     })
 }
@@ -215,6 +234,7 @@ async fn read_pages(
         segments,
         resource_gap: None,
         reported_losses,
+        other_issuers: Vec::new(),
     })
 }
 

@@ -5,6 +5,7 @@
 //! would hide is returned in clear only if the log already has it that way.
 
 mod command;
+mod issuers;
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,10 @@ use proofline_client::{
 };
 use proofline_proto::v1::{self, Dimension};
 
-pub use self::command::{operator_subject, passkey_subjects, private_action, targets};
+pub use self::{
+    command::{operator_subject, passkey_subjects, private_action, targets},
+    issuers::{Namesake, other_issuers},
+};
 use crate::connection::Connection;
 
 /// Returns the ways in which the log may have a name: the current one first, and the clear one only

@@ -2,7 +2,7 @@
 //! they are here so that one list has every schema.
 
 pub mod admin;
-pub mod agents;
+pub use proofline_connect::report as agents;
 pub mod evidence;
 pub mod ingest;
 pub mod rules;

@@ -2,6 +2,7 @@
 
 mod access;
 mod coverage;
+mod devices;
 mod grants;
 mod purpose;
 mod unexplained;
@@ -19,6 +20,7 @@ use serde::Serialize;
 pub use self::{
     access::{AccessReport, AuthorityReport, CredentialReport, UsageReport, access, authority},
     coverage::{CollectorReport, CoverageReport, collector_gaps, coverage},
+    devices::{Device, SILENT_AFTER_DAYS, devices},
     grants::{TenantGrants, WITHOUT_HISTORY},
     purpose::{PurposeProposal, StoppedCall, propose as propose_purpose},
     unexplained::{

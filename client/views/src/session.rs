@@ -331,6 +331,7 @@ impl Session {
                     ContainmentAction::RevokeSession => "revoked",
                     ContainmentAction::QuarantineAgent => "agent quarantined",
                     ContainmentAction::RevokeCredential => "credential revoked",
+                    ContainmentAction::SuspendPerson => "person suspended",
                     ContainmentAction::HaltAgents => "agents halted",
                     ContainmentAction::BlockServer | ContainmentAction::Unspecified => "contained",
                 };

@@ -28,7 +28,7 @@ root="$work/root"
 say() { echo "package: $*"; }
 
 say "collecting programs, manual pages and completions"
-for program in proofline proofline-node proofline-relay proofline-cluster proofline-verify proofline-witness; do
+for program in proofline proofline-node proofline-relay proofline-guard proofline-cluster proofline-verify proofline-witness; do
   install -D "$programs/$program" "$root/usr/bin/$program"
   strip "$root/usr/bin/$program"
   "$here/manual.sh" "$root/usr/bin/$program" "$root/usr/share/man/man1"

@@ -20,7 +20,7 @@ words() { # PROGRAM [COMMAND]: the flags and commands that its help names
   "$@" --help | sed -n 's/^ *\(-[a-zA-Z], \)\{0,1\}\(--[a-z-]*\).*/\2/p; /^Commands:/,/^$/s/^  \([a-z][a-z-]*\) .*/\1/p'
 }
 
-for program in proofline-node proofline-relay proofline-cluster proofline-verify proofline-witness; do
+for program in proofline-node proofline-relay proofline-guard proofline-cluster proofline-verify proofline-witness; do
   all="$(words "$programs/$program")"
   for command in $(echo "$all" | grep -v -e '^-' -e '^help$' || true); do
     all+=" $(words "$programs/$program" "$command")"

@@ -5,7 +5,8 @@ use proofline_proto::v1::{self, entry_core, event::Body};
 use proofline_verifier::EntryIndex;
 use prost::Message as _;
 
-/// Returns the published entries of all logs. Fails if the ledger has rejected an event.
+/// Returns the published entries of all logs. Fails if the ledger has rejected an event, unless a
+/// relay has only learned from that of another one.
 pub async fn entries(client: Client) -> Vec<v1::EntryCore> {
     let mut reader = EntryReader::new(client, EntryIndex(0), ReadMode::Published);
     let mut entries = Vec::new();
@@ -17,9 +18,11 @@ pub async fn entries(client: Client) -> Vec<v1::EntryCore> {
         );
     }
 
-    let rejection = entries
-        .iter()
-        .find(|entry| matches!(entry.body, Some(entry_core::Body::Rejection(_))));
+    let is_stale =
+        |rejection: &v1::Rejection| rejection.reason() == v1::RejectionReason::StaleMemory;
+    let rejection = entries.iter().find(
+        |entry| matches!(&entry.body, Some(entry_core::Body::Rejection(it)) if !is_stale(it)),
+    );
     assert!(rejection.is_none(), "{rejection:?}");
     entries
 }

@@ -27,7 +27,7 @@ use crate::limits::{
 };
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
-use crate::model::target::{check, is_short, shown, target, target_key, tokens};
+use crate::model::target::{check, is_person, is_short, shown, target, target_key, tokens};
 use crate::state::Ledger;
 use crate::state::log::{EntryDraft, InSession};
 use crate::state::session::SessionClaim;
@@ -39,7 +39,7 @@ use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
-    [1 Responder from 1, 2 if request.with_identities]
+    [1 Responder from 1, 4 if is_person(request.target.as_ref()), 2 if request.with_identities]
     Contain(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
         contain(ledger, writes, request, context.index);
     [2 Responder from 1]

@@ -1,9 +1,10 @@
 //! The scope of active holds: whether a payload may be deleted, and whether a subject or a session
 //! may be erased.
 //!
-//! A hold targets a tenant, session, agent, instance, credential or server, and covers the payloads
-//! of that target's events. A hold on a session also covers its descendants. Two tables avoid a log
-//! scan: the held targets, and for each subject and session the targets linked to its payloads.
+//! A hold targets a tenant, session, agent, instance, credential, server or person, and covers the
+//! payloads of that target's events. A hold on a session also covers its descendants. Two tables
+//! avoid a log scan: the held targets, and for each subject and session the targets linked to its
+//! payloads.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -261,8 +262,8 @@ enum HoldLookup {
     TooWide,
 }
 
-/// Looks for a hold on one of these targets, on an ancestor session, or on the agent of such a
-/// session.
+/// Looks for a hold on one of these targets, on an ancestor session, or on the agent or the
+/// person of such a session.
 fn on_any<S: Store>(
     writes: &WriteSet<'_, S>,
     tenant: &str,
@@ -281,11 +282,13 @@ fn on_any<S: Store>(
     }
 
     while let Some(id) = sessions.pop() {
-        let (agent, above) = agent_and_parents(writes, tenant, &id)?;
+        let (bound, above) = binding_and_parents(writes, tenant, &id)?;
+        let person = bound.initiator.map(|person| person.key());
         for (kind, id) in above
             .iter()
             .map(|id| (TargetKind::Session, id))
-            .chain([(TargetKind::Agent, &agent)])
+            .chain([(TargetKind::Agent, &bound.agent_id)])
+            .chain(person.iter().map(|person| (TargetKind::Person, person)))
         {
             if let Some(hold) = on(writes, tenant, kind, id)? {
                 return Ok(HoldLookup::Held(hold));
@@ -324,13 +327,13 @@ fn held_under<S: Store>(
     )
 }
 
-/// Returns a session's agent and its direct parents: the declared parent and the sessions that
+/// Returns a session's binding and its direct parents: the declared parent and the sessions that
 /// spawned it.
-fn agent_and_parents<S: Store>(
+fn binding_and_parents<S: Store>(
     writes: &WriteSet<'_, S>,
     tenant: &str,
     session: &str,
-) -> Result<(String, Vec<String>), StoreFault> {
+) -> Result<(SessionRow, Vec<String>), StoreFault> {
     let key = key::scoped(tenant, session);
     let begun = writes.read::<SessionRow>(Table::Sessions, &key)?;
     let spawns = writes
@@ -343,7 +346,7 @@ fn agent_and_parents<S: Store>(
         .chain(parent)
         .filter(|above| !above.is_empty())
         .collect();
-    Ok((begun.map(|row| row.agent_id).unwrap_or_default(), above))
+    Ok((begun.unwrap_or_default(), above))
 }
 
 /// Returns the targets that an event's payloads are directly linked to.

@@ -11,7 +11,7 @@ use crate::limits::REASON_BYTES_MAX;
 use crate::model::apply_error::ApplyError;
 use crate::model::event::is_identifier;
 use crate::model::refusal::Refusal;
-use crate::model::target::names_something;
+use crate::model::target::{is_person, names_something};
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::lists::{ListKind, ListPosition, ListState};
@@ -26,7 +26,7 @@ commands! { |ledger, writes, context|
     [1 Responder from 1, 2 if !request.containment_ids.is_empty()]
     AdvanceIncident(request) of Tenant(&request.tenant_id), changes NoSigner =>
         advance(writes, request, context.index, context.now);
-    [1 Responder from 1]
+    [1 Responder from 1, 4 if is_person(request.target.as_ref())]
     PlaceHold(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
         place(ledger, writes, request, context.index);
     [2 Responder from 1] ReleaseHold(request) of OfHold(request.hold_id), changes NoSigner =>

@@ -270,6 +270,14 @@ impl SignalSubject {
                     ..Self::default()
                 }
             }
+            TargetKind::Person => {
+                let (issuer, subject) = main.id.split_once(' ').unwrap_or(("", &main.id));
+                Self {
+                    issuer: issuer.to_owned(),
+                    subject: subject.to_owned(),
+                    ..Self::default()
+                }
+            }
             TargetKind::Credential
             | TargetKind::Server
             | TargetKind::Tenant
@@ -367,7 +375,7 @@ fn signal_kind(
     match target.kind() {
         // Also for a suspension: CAEP has no event for one, and a session that is not revoked would
         // continue.
-        TargetKind::Session | TargetKind::Agent | TargetKind::Tenant => {
+        TargetKind::Session | TargetKind::Agent | TargetKind::Person | TargetKind::Tenant => {
             Some(SignalKind::SessionRevoked)
         }
         // An instance contained along with its session is covered by the signals for its
@@ -381,6 +389,7 @@ fn signal_kind(
             | ContainmentAction::RevokeCredential
             | ContainmentAction::QuarantineAgent
             | ContainmentAction::BlockServer
+            | ContainmentAction::SuspendPerson
             | ContainmentAction::HaltAgents => SignalKind::CredentialChange,
         }),
         TargetKind::Server | TargetKind::Unspecified => None,
@@ -394,11 +403,12 @@ fn is_addressable(
     about: &SignalSubject,
 ) -> bool {
     match form {
-        SubjectForm::Complex => true,
+        // Without its user, the subject would be the whole tenant.
+        SubjectForm::Complex => target.kind() != TargetKind::Person || about.has_principal(),
         SubjectForm::Simple | SubjectForm::Unspecified => match target.kind() {
             // Addressed by its own id when its principal is unknown.
             TargetKind::Credential => target == main || about.has_principal(),
-            TargetKind::Session => about.has_principal(),
+            TargetKind::Session | TargetKind::Person => about.has_principal(),
             TargetKind::Agent
             | TargetKind::AgentInstance
             | TargetKind::Server

@@ -57,6 +57,7 @@ pub(crate) fn check_signer<S: Store>(
     command: &PreparedCommand,
     signer: &v1::CommandSignature,
     assertion: &v1::PasskeyAssertion,
+    version: u32,
 ) -> Result<(), ApplyError> {
     let Some(tenant) = passkey_tenant(&command.action) else {
         return Err(Refusal::Malformed(
@@ -79,7 +80,9 @@ pub(crate) fn check_signer<S: Store>(
     };
 
     let message = signed::command(&command.signed);
-    if webauthn::check(&passkey, &message, assertion, &signer.signature) == SignatureCheck::Forged {
+    if webauthn::check(&passkey, &message, assertion, &signer.signature, version)
+        == SignatureCheck::Forged
+    {
         // Not `Refusal::Forged`: from apply, that would mean that the leader proposed a submission
         // that it should have refused.
         return Err(Refusal::Malformed(

@@ -24,6 +24,7 @@ use openings::{original_response, remember_opening};
 use crate::commands::containment;
 use crate::commands::holds;
 use crate::crypto::hash::Hash;
+use crate::events::collector_memory;
 use crate::events::decision;
 use crate::events::duplicates;
 use crate::events::facts;
@@ -256,6 +257,10 @@ impl BatchApplier<'_> {
             return Ok(Err(v1::RejectionReason::AgentOutOfScope.into()));
         }
 
+        if collector_memory::is_stale(&mut ledger.sessions, writes, collector_id, event)? {
+            return Ok(Err(v1::RejectionReason::StaleMemory.into()));
+        }
+
         // Entering a new session takes the next ordinal, which is how the quota counts it.
         let ordinal_before = ledger.log.next_session;
         let mut next = NextSession {
@@ -318,20 +323,21 @@ impl BatchApplier<'_> {
         }
         holds::note(writes, event, &agent, ledger.log.version)?;
 
+        let collector_id = &self.batch.statement.collector_id;
+        collector_memory::note(&mut ledger.sessions, writes, collector_id, event)?;
+
         // Observe and decide.
-        let observed = facts::observe(ledger, writes, event, &agent, session)?;
+        let mut observed = facts::observe(ledger, writes, event, &agent, session)?;
+        observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
         let decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
         if let Some(kept) = &mut ledger.observed {
             kept.push((ledger.log.next(), (*observed.facts).clone()));
         }
 
         match loss_reports::of(event) {
-            Some(report) => loss_reports::record(
-                ledger,
-                writes,
-                event,
-                (&self.batch.statement.collector_id, report.log),
-            )?,
+            Some(report) => {
+                loss_reports::record(ledger, writes, event, (collector_id, report.log))?
+            }
             None => notices::enqueue(ledger, writes, event, &agent, &decision)?,
         }
 
@@ -344,12 +350,7 @@ impl BatchApplier<'_> {
         };
         let facts = observed.settle(ledger, writes, &decision, contained)?;
         containment::note_covered(writes, &cover, ledger.log.next());
-        duplicates::remember(
-            writes,
-            &self.batch.statement.collector_id,
-            event,
-            ledger.log.next(),
-        );
+        duplicates::remember(writes, collector_id, event, ledger.log.next());
 
         // Append: write the entry, which advances the state digest over the writes above.
         let grown = session.and_then(|slot| ledger.sessions.grow_at(slot));

@@ -12,7 +12,7 @@
 //! A self-test gets the findings of a real call, but changes nothing and is always denied.
 
 use proofline_proto::built_in::{
-    AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, SELF_TEST,
+    AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, OTHER_TENANT_KEYS, SELF_TEST,
 };
 use proofline_proto::{feature::Feature, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -171,6 +171,10 @@ impl DecisionBuilder<'_> {
         if observed.ran_confirmed {
             self.findings
                 .push(built_in(CONFIRMED_IN_AGENT, v1::Severity::Info));
+        }
+        if observed.has_other_keys {
+            self.findings
+                .push(built_in(OTHER_TENANT_KEYS, v1::Severity::Medium));
         }
         if loss_reports::of(self.event).is_some() {
             self.findings
@@ -432,6 +436,7 @@ impl DecisionBuilder<'_> {
             | ContainmentAction::RevokeCredential
             | ContainmentAction::BlockServer
             | ContainmentAction::HaltAgents
+            | ContainmentAction::SuspendPerson
             | ContainmentAction::Unspecified => (TargetKind::Session, ""),
         };
 

@@ -100,6 +100,8 @@ pub(crate) struct Observation<'a> {
     pub(crate) ran_despite_block: bool,
     /// Whether it is an outcome which shows that a call ran after its agent had asked its user.
     pub(crate) ran_confirmed: bool,
+    /// Whether another collector of its tenant has used other keys.
+    pub(crate) has_other_keys: bool,
     /// For a duplicate report of a call, the first report.
     pub(crate) first: Option<FirstReport>,
     now: UnixNanos,
@@ -192,6 +194,7 @@ pub(crate) fn observe<'a, S: Store>(
         event_fields::fill_provenance(&mut facts, event, &act);
     }
     event_fields::fill_outline(&mut facts, event);
+    event_fields::apply_unseen_text(&mut facts, event);
     if Feature::ChosenScopes.is_in(version) && act.is_intent {
         facts.scope_covers = Some(authority::scope_covers(writes, event, &scope, now)?);
     }
@@ -220,6 +223,7 @@ pub(crate) fn observe<'a, S: Store>(
             && intent
                 .as_ref()
                 .is_some_and(|intent| intent.awaited_confirmation),
+        has_other_keys: false,
         resolves: intent.map(|intent| intent.resolves()),
         first,
         now,

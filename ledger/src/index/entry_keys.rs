@@ -259,6 +259,7 @@ fn named(target: &v1::Target, found: &mut impl FnMut(Dimension, &str, Value<'_>)
         ),
         TargetKind::Credential => (Dimension::Credential, target.id.as_str()),
         TargetKind::Server => (Dimension::Server, target.id.as_str()),
+        TargetKind::Person => (Dimension::Principal, target.id.as_str()),
         TargetKind::Tenant | TargetKind::Unspecified => return,
     };
     found(dimension, &target.tenant_id, value.into());

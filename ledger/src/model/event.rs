@@ -171,7 +171,7 @@ type Check = fn(&v1::Event) -> bool;
 
 /// The checks in order, each with its field and requirement. Field names are recorded in entries,
 /// so changing a name or the order needs a new apply version.
-const PARTS: [(&str, Check); 20] = [
+const PARTS: [(&str, Check); 21] = [
     ("event_id: 16 bytes", |event| event.event_id.len() == 16),
     ("tenant_id: an id", |event| is_identifier(&event.tenant_id)),
     ("vantage: one of the contract's", |event| {
@@ -254,6 +254,10 @@ const PARTS: [(&str, Check); 20] = [
         "currency: three capital letters, or none",
         has_valid_currency,
     ),
+    (
+        "collector_memory: an id, and at most 16 bytes in each field",
+        |event| event.collector_memory.as_ref().is_none_or(is_short_memory),
+    ),
 ];
 
 /// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id
@@ -290,6 +294,11 @@ fn has_valid_currency(event: &v1::Event) -> bool {
         _ => return true,
     };
     currency.is_empty() || is_currency(currency)
+}
+
+fn is_short_memory(memory: &v1::CollectorMemory) -> bool {
+    let fields = [&memory.id, &memory.project, &memory.keys];
+    !memory.id.is_empty() && fields.iter().all(|field| field.len() <= 16)
 }
 
 /// Returns whether a text has the form of a currency code of ISO 4217.

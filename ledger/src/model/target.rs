@@ -9,8 +9,8 @@ use crate::model::refusal::Refusal;
 use crate::storage::key;
 
 /// Returns the targets whose containment covers an event whatever its session: all tenants, its
-/// tenant, its agent, and the credentials, instance and MCP server that it names. `agent` is the
-/// event's, or else its session's.
+/// tenant, its agent, and the person, credentials, instance and MCP server that it names. `agent`
+/// is the event's, or else its session's.
 #[must_use]
 pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
     let tenant = event.tenant_id.as_str();
@@ -25,7 +25,16 @@ pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
             .map(|(kind, id)| target(*kind, tenant, id)),
     );
     targets.extend(server(event).map(|id| target(TargetKind::Server, tenant, id)));
+
+    let attribution = event.attribution.as_ref();
+    let person = attribution.and_then(|attribution| attribution.initiator.as_ref());
+    targets.extend(person.map(|person| target(TargetKind::Person, tenant, &person.key())));
     targets
+}
+
+/// Returns whether a command's target needs [`Feature::PersonTargets`].
+pub(crate) fn is_person(target: Option<&v1::Target>) -> bool {
+    target.is_some_and(|target| target.kind() == TargetKind::Person)
 }
 
 /// Returns the identities that an event acted as, which its session may share with others.
@@ -136,6 +145,7 @@ pub(crate) fn check(request: &v1::Contain) -> Result<&v1::Target, Refusal> {
         }
         ContainmentAction::BlockServer => target.kind() == TargetKind::Server,
         ContainmentAction::HaltAgents => target.kind() == TargetKind::Tenant,
+        ContainmentAction::SuspendPerson => target.kind() == TargetKind::Person,
         ContainmentAction::Unspecified => false,
     };
     if !fits {
@@ -161,9 +171,11 @@ pub(crate) fn names_something(target: &v1::Target) -> bool {
             .id
             .split_once('/')
             .is_some_and(|(agent, instance)| is_identifier(agent) && is_identifier(instance)),
-        TargetKind::Session | TargetKind::Credential | TargetKind::Agent | TargetKind::Server => {
-            is_identifier(&target.id)
-        }
+        TargetKind::Session
+        | TargetKind::Credential
+        | TargetKind::Agent
+        | TargetKind::Server
+        | TargetKind::Person => is_identifier(&target.id),
     };
     is_id && target.tenant_id != "*" && is_identifier(&target.tenant_id)
 }

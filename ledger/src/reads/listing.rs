@@ -2,6 +2,7 @@
 //! register keys.
 
 mod approval_wait;
+mod bindings;
 mod containment;
 mod decisions;
 mod lanes;
@@ -25,6 +26,7 @@ use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
 pub use approval_wait::over_by;
+pub use bindings::{find_issuers, session_binding, session_project};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use decisions::{
     UnresolvedPage, UnresolvedQuery, active_rules, approvals, asked_in, carried_out, facts, hold,
@@ -237,27 +239,6 @@ pub fn payload_bytes_used(
     Ok(row
         .filter(|row| row.hour >= now.0 / HOUR_NS)
         .map_or(0, |row| row.payload_bytes))
-}
-
-/// Returns the initiator and parent that a session is bound to.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-pub fn session_binding(
-    store: &impl Store,
-    tenant: &str,
-    session: &str,
-) -> Result<v1::GetSessionBindingResponse, StoreFault> {
-    let bound = |row: SessionRow| v1::GetSessionBindingResponse {
-        known: true,
-        initiator: row.initiator,
-        parent_session_id: row.parent,
-    };
-    Ok(
-        row::read(store, Table::Sessions, &key::scoped(tenant, session))?
-            .map(bound)
-            .unwrap_or_default(),
-    )
 }
 
 /// Returns a collector's registration.

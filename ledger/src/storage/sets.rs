@@ -38,6 +38,10 @@ pub(crate) enum Set {
     SessionOutsideDevelopment = 14,
     /// One row without a member: the credential that a session is bound to.
     SessionCredential = 15,
+    /// One row for each vantage: the collector that remembers a session.
+    SessionCollectors = 16,
+    /// One row without a member: the keys that a tenant's collectors use.
+    TenantKeys = 17,
 }
 
 const _: () = assert!(
@@ -238,6 +242,16 @@ pub(crate) fn calls<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], name: &str
 /// The key of the credential that a session is bound to.
 pub(crate) fn bound_credential(session: &[u8]) -> RowKey {
     prefix(Set::SessionCredential, session)
+}
+
+/// The key of the collector that remembers a session from one vantage.
+pub(crate) fn served(session: &[u8], vantage: proofline_proto::v1::Vantage) -> RowKey {
+    key::join(&[&[Set::SessionCollectors as u8], session, &[vantage as u8]])
+}
+
+/// The key of the keys that a tenant's collectors use.
+pub(crate) fn tenant_keys(tenant: &str) -> RowKey {
+    prefix(Set::TenantKeys, &key::text(tenant))
 }
 
 /// The key of what approvals cover for an agent.

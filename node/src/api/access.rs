@@ -133,6 +133,8 @@ pub enum Rpc {
     FindSessions,
     /// `Browse.CountKeys`
     CountKeys,
+    /// `Browse.FindIssuers`
+    FindIssuers,
     /// `Browse.FollowTenant`
     FollowTenant,
     /// `Browse.ListLaneEvents`
@@ -189,7 +191,7 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 75] = [
+    pub const ALL: [Self; 76] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -247,6 +249,7 @@ impl Rpc {
         Self::GetOwnRoles,
         Self::FindSessions,
         Self::CountKeys,
+        Self::FindIssuers,
         Self::FollowTenant,
         Self::ListLaneEvents,
         Self::PutPayload,
@@ -347,6 +350,7 @@ impl Rpc {
             | Self::GetAdmissionInputs
             | Self::ProveSigners
             | Self::ListLossReports
+            | Self::FindIssuers
             | Self::GetErasure
             | Self::GetRetention => {
                 AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator])

@@ -150,7 +150,7 @@ pub(super) fn chat_message(
 /// Describes a containment as an order, such as "suspend session s-1".
 pub(super) fn containment_in_words(action: ContainmentAction, target: Option<&Target>) -> String {
     let verb = match action {
-        ContainmentAction::SuspendSession => "suspend",
+        ContainmentAction::SuspendSession | ContainmentAction::SuspendPerson => "suspend",
         ContainmentAction::RevokeSession | ContainmentAction::RevokeCredential => "revoke",
         ContainmentAction::QuarantineAgent => "quarantine",
         ContainmentAction::BlockServer => "block",

@@ -45,6 +45,21 @@ pub(crate) fn may_sign(
         && command.expires_unix_ns.saturating_sub(committed_unix_ns) <= COMMAND_LIFE_MAX_NS
 }
 
+/// Reads client data in any form of JSON.
+fn has_members(client_data: &[u8], challenge: &str, page_origin: &str) -> bool {
+    let Ok(members) = serde_json::from_slice::<serde_json::Map<_, _>>(client_data) else {
+        return false;
+    };
+    let has = |name: &str, text: &str| members.get(name).is_some_and(|value| value == text);
+    let given = |name: &str| members.get(name).filter(|value| !value.is_null());
+
+    has("type", "webauthn.get")
+        && has("challenge", challenge)
+        && has("origin", page_origin)
+        && given("crossOrigin").is_none_or(|value| value == false)
+        && given("topOrigin").is_none()
+}
+
 /// Verifies that a passkey signed a command on its own page.
 pub(crate) fn verify_assertion(
     passkey: &v1::Passkey,
@@ -64,7 +79,8 @@ pub(crate) fn verify_assertion(
     );
     let is_of_page = client_data.len() <= CLIENT_DATA_BYTES_MAX
         && (client_data.starts_with(format!(r#"{start},"crossOrigin":false"#).as_bytes())
-            || *client_data == format!("{start}}}").as_bytes());
+            || *client_data == format!("{start}}}").as_bytes()
+            || has_members(client_data, &challenge, &passkey.page_origin));
 
     // The authenticator must have signed for the page's host, with the user present and verified.
     let host = passkey

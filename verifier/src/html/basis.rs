@@ -22,8 +22,8 @@ pub(super) fn section(report: &Report) -> String {
     let has_doubt = report.facts.iter().any(|fact| fact.name == TIME_DOUBT);
 
     format!(
-        "<section class=\"basis{}\"><h3>When this was recorded</h3>{time}<h3>Whom this \
-         trusts</h3><p>The trust policy has the fingerprint {}.</p></section>\n",
+        "<section class=\"basis{}\"><h2>When this was recorded</h2>{time}<h2>Whom this \
+         trusts</h2><p>The trust policy has the fingerprint {}.</p></section>\n",
         if has_doubt { " doubt" } else { "" },
         whole(&policy.value)
     )

@@ -73,6 +73,7 @@ impl ReachTally {
                 TargetKind::Credential => drop(credentials.insert(id)),
                 TargetKind::AgentInstance
                 | TargetKind::Server
+                | TargetKind::Person
                 | TargetKind::Tenant
                 | TargetKind::Unspecified => (),
             }

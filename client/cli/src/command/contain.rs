@@ -57,6 +57,17 @@ pub(crate) enum StopCommand {
                       proofline contain instance billing-01/pod-7f9c --tenant acme --reason 'host \
                       compromised' --signer rita=rita.key.pem")]
     Instance(TargetArguments),
+    /// Stop every session that runs for a person or a workload, by its subject
+    #[command(after_help = "Example:\n  \
+                      proofline contain person 00u1 --issuer https://idp.acme.example --tenant acme \
+                      --reason 'laptop stolen' --signer rita=rita.key.pem")]
+    Person {
+        /// Identity provider that the subject belongs to
+        #[arg(long, default_value = "")]
+        issuer: String,
+        #[command(flatten)]
+        target: TargetArguments,
+    },
     /// Stop every action on an MCP server
     #[command(after_help = "Example:\n  \
                       proofline contain server mcp-files --tenant acme --reason 'tools changed' \
@@ -188,6 +199,14 @@ impl StopCommand {
                 target.id,
                 target.why,
             ),
+            Self::Person { issuer, target } => {
+                let person = v1::Principal {
+                    issuer,
+                    subject: target.id,
+                    ..Default::default()
+                };
+                (Kind::Person, Do::SuspendPerson, person.key(), target.why)
+            }
             Self::Server(target) => (Kind::Server, Do::BlockServer, target.id, target.why),
             Self::Halt { why } => (Kind::Tenant, Do::HaltAgents, String::new(), why),
         };
@@ -217,6 +236,16 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
                 ..contain.clone()
             })
         };
+        if typed.kind() == v1::TargetKind::Person {
+            let others =
+                views::names::other_issuers(&typed.tenant_id, &[&typed.id], connection).await;
+            for person in others {
+                errln!(
+                    "note: this does not cover the same subject as {}",
+                    escape(&person.to_string())
+                );
+            }
+        }
         contain.target = Some(cover_older_spellings(&typed, action, &signing, connection).await?);
     }
     let tenant = contain
@@ -347,6 +376,14 @@ async fn unknown_target_warning(
             (!servers.iter().any(|server| server.0.server_id == *id)).then_some(
                 "no server with this id is registered, or in the log yet. Check its spelling and \
                  case with `proofline agent server list`\n",
+            )
+        }
+        v1::TargetKind::Person => {
+            let key = views::lineage::key(tenant_id, v1::Dimension::Principal, id);
+            let counts = views::lineage::count(&[key], 0, connection).await.ok()?;
+            // The containment itself is an entry of the person.
+            counts.iter().all(|count| count.entries <= 2).then_some(
+                "this person has hardly any entries in the log. Check the subject and the issuer\n",
             )
         }
         v1::TargetKind::Tenant if tenant_id != "*" => {

@@ -42,6 +42,12 @@ pub(crate) fn summary(result: &QueryResult) -> String {
             .iter()
             .map(|segment| ("stretch", segment.to_string())),
     );
+    rows.extend(
+        result
+            .other_issuers
+            .iter()
+            .map(|person| ("not included", format!("the same subject as {person}"))),
+    );
     rows.extend(result.losses().map(|lost| ("LOST", lost)));
     rows.push((
         "completeness",

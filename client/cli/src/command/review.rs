@@ -18,7 +18,7 @@ use proofline_views::{
     lineage::{QueryResult, Window, WindowBound},
     period::Period,
     review::{
-        AccessReport, ActionExplanation, AuthorityReport, CollectorReport, CoverageReport,
+        AccessReport, ActionExplanation, AuthorityReport, CollectorReport, CoverageReport, Device,
         INTENT_WINDOW_S, link_label,
     },
 };
@@ -78,7 +78,8 @@ Examples:
         #[command(flatten)]
         sign_off: Box<sign_off::SignOffArguments>,
     },
-    /// Measure how many of the recorded events can be attributed
+    /// Measure how many of the recorded events can be attributed, and list the devices that have
+    /// unguarded coding agents or have fallen silent
     #[command(after_help = "Examples:\n  \
                       proofline review coverage --from 2026-11-01T00:00:00Z\n  \
                       proofline review coverage --tenant acme")]
@@ -498,7 +499,41 @@ fn coverage(report: &CoverageReport) -> String {
         String::new(),
     ]);
 
-    table(["WHAT", "EVENTS", "SHARE"], rows)
+    table(["WHAT", "EVENTS", "SHARE"], rows) + &devices(&report.devices)
+}
+
+fn devices(all: &[Device]) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+
+    let row = |device: &Device| {
+        let silent = if device.is_silent { ", silent" } else { "" };
+        [
+            format!("{} ({})", device.id, device.system),
+            device.person.clone(),
+            format!(
+                "{}{silent}",
+                views::describe::time(device.reported_unix_ns.0)
+            ),
+            device.unguarded.join(", "),
+            device.unknown.join(", "),
+        ]
+    };
+    let rows: Vec<_> = all
+        .iter()
+        .filter(|device| device.needs_attention())
+        .map(row)
+        .collect();
+    format!(
+        "\ndevices: {}; with agents that may be unguarded, or silent: {}\n{}",
+        all.len(),
+        rows.len(),
+        table(
+            ["DEVICE", "PERSON", "LAST REPORT", "UNGUARDED", "UNKNOWN"],
+            rows
+        )
+    )
 }
 
 fn collector_gaps(report: &CollectorReport) -> String {

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
     fs, io,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -13,8 +12,6 @@ use anyhow::{Context as _, Result};
 use crate::agent::{Agent, Locations};
 
 const CLAUDE_MANAGED_PATH: &str = "CLAUDE_CODE_MANAGED_SETTINGS_PATH";
-/// The permission bits that let a group or others write.
-const WRITABLE_BY_OTHERS: u32 = 0o022;
 
 /// The variables with which the agent would be started.
 pub(super) struct Environment(pub(super) BTreeMap<OsString, OsString>);
@@ -155,10 +152,24 @@ fn gemini_system_file(file: &Path) -> Result<Source> {
     for path in file.ancestors().chain(target.ancestors()) {
         let metadata =
             fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
-        if metadata.uid() != 0 || metadata.mode() & WRITABLE_BY_OTHERS != 0 {
+        if !is_only_for_root(&metadata) {
             source.doubt = Some(format!("others than root can change {}", path.display()));
             break;
         }
     }
     Ok(source)
+}
+
+#[cfg(unix)]
+fn is_only_for_root(metadata: &fs::Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+
+    const WRITABLE_BY_OTHERS: u32 = 0o022;
+    metadata.uid() == 0 && metadata.mode() & WRITABLE_BY_OTHERS == 0
+}
+
+/// Access lists are not read, so the doubt stays.
+#[cfg(not(unix))]
+fn is_only_for_root(_: &fs::Metadata) -> bool {
+    false
 }

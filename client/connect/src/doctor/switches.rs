@@ -11,7 +11,7 @@ use super::{
     sources::{Environment, Owner, Source, sources},
 };
 use crate::{
-    agent::{Agent, Locations},
+    agent::{Agent, Locations, own_name},
     codex_trust,
     document::{Document, lookup},
     file_change::read,
@@ -83,7 +83,7 @@ impl Layers {
     /// Returns the hook before a call, and what is wrong with the settings.
     pub(super) fn check(&self) -> (Option<Hook>, Vec<Check>) {
         let agent = self.agent;
-        let reconnect = format!("Run `proofline connect {}`", agent.name());
+        let reconnect = format!("Run `{} connect {}`", own_name(), agent.name());
         let Some(installed) = self.find(agent.before_call()) else {
             let detail = format!(
                 "Neither the user's nor the managed settings have a `{}` hook of Proofline. \

@@ -12,13 +12,14 @@ use axum::{
     },
     response::{AppendHeaders, Html, IntoResponse as _, Redirect, Response},
 };
+use proofline_oidc::Attempt;
 use proofline_proto::v1;
 use proofline_verifier::escape;
 use proofline_views::{Connection, error::in_one_line, registry};
 
 use super::{
     cookies::{cookie, header, is_page, sent},
-    oidc::{Attempt, Provider},
+    oidc::Provider,
 };
 use crate::{
     config::{Group, SharedConfig},
@@ -155,7 +156,7 @@ impl SignInGate {
         };
         let identity = self
             .provider
-            .finish(callback.needed("code")?, attempt)
+            .finish(callback.needed("code")?, &attempt)
             .await?;
 
         let tenants = |is_wanted: fn(&Group) -> bool| -> Vec<String> {

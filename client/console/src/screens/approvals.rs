@@ -101,7 +101,7 @@ fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
             tr data-key=(index) {
                 td {
                     a.title href=(at.link("/approvals", "entry", index)) {
-                        (text(&request.intent.as_ref().map_or_else(|| request.call.tool.clone(), v1::ActionIntent::title)))
+                        (text(&title(request.intent.as_ref(), &request.call.tool)))
                     }
                     @if let Some(resource) = request
                         .intent
@@ -598,4 +598,15 @@ fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
     };
 
     sign::form(at, Some(&action), extra, "Sign decision")
+}
+
+/// Names a call by its outline, or else by its tool and the tool's server.
+fn title(intent: Option<&v1::ActionIntent>, tool: &str) -> String {
+    let has_outline = |intent: &&v1::ActionIntent| {
+        let outline = intent.outline.as_ref();
+        outline.is_some_and(|outline| !outline.to_string().is_empty())
+    };
+    intent
+        .filter(has_outline)
+        .map_or_else(|| tool.to_owned(), v1::ActionIntent::title)
 }

@@ -20,17 +20,31 @@ const CONDITIONS: &str = include_str!("../../../rules/tools/conditions.toml");
 const SERVERS: &str = include_str!("../../../rules/tools/servers.toml");
 
 /// The maps that are shipped, by name.
-const SHIPPED: [(&str, &str); 4] = [
+const SHIPPED: [(&str, &str); 6] = [
     (
         "claude-code",
         include_str!("../../../rules/tools/claude-code.toml"),
     ),
-    ("codex", include_str!("../../../rules/tools/codex.toml")),
+    (
+        "codex",
+        concat!(
+            include_str!("../../../rules/tools/codex.toml"),
+            include_str!("../../../rules/tools/patches.toml")
+        ),
+    ),
+    ("cursor", include_str!("../../../rules/tools/cursor.toml")),
     (
         "gemini-cli",
         include_str!("../../../rules/tools/gemini-cli.toml"),
     ),
     ("mcp-servers", ""),
+    (
+        "vscode",
+        concat!(
+            include_str!("../../../rules/tools/vscode.toml"),
+            include_str!("../../../rules/tools/patches.toml")
+        ),
+    ),
 ];
 
 /// The tools that are known, by name.
@@ -165,6 +179,11 @@ impl ToolMap {
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
+    }
+
+    /// Returns the names of the tools that belong to no server.
+    pub fn tool_names(&self) -> impl Iterator<Item = &str> {
+        self.tool.keys().map(String::as_str)
     }
 
     fn impossible_names(&self) -> Vec<String> {

@@ -31,6 +31,8 @@ pub enum SessionText {
     Result(ResultText),
     /// Something that an agent wrote was forgotten here, so no later result vouches for anything.
     Gap,
+    /// The agent may have read a text here that is not known, and that may name any target.
+    Unseen,
 }
 
 /// The strings of a result.
@@ -125,7 +127,7 @@ impl SessionText {
                 result.fields.as_slice(),
                 result.other_text.as_ref(),
             ),
-            Self::Gap => (None, &[][..], None),
+            Self::Gap | Self::Unseen => (None, &[][..], None),
         };
         one.into_iter().chain(many).chain(other)
     }
@@ -178,7 +180,7 @@ impl<'a> SessionTexts<'a> {
 
     /// Returns a target's origin, and the position of the text that has it. The caller knows
     /// whether it was used before. Returns `None` for an [incidental](Target::is_incidental) target
-    /// that no untrusted source has named.
+    /// that no untrusted source can have named.
     #[must_use]
     pub fn origin(&self, target: &Target) -> Option<(ValueOrigin, Option<usize>)> {
         let names = |text: &str| {
@@ -198,9 +200,11 @@ impl<'a> SessionTexts<'a> {
         let mut free = None;
         let mut may_vouch = true;
         let mut is_suggested = false;
+        let mut is_unseen = false;
         for (position, (text, all)) in self.texts.iter().enumerate() {
             match text {
                 SessionText::Gap => may_vouch = false,
+                SessionText::Unseen => is_unseen = true,
                 // Once the agent has written the value, a result may only be showing it again.
                 SessionText::Written(_) => may_vouch = may_vouch && !names(all),
                 SessionText::Result(result) if names(all) => {
@@ -230,7 +234,7 @@ impl<'a> SessionTexts<'a> {
             Some(_) => (ValueOrigin::UntrustedText, free),
             None => (ValueOrigin::Nowhere, None),
         };
-        (is_suggested || !target.is_incidental).then(|| vouching.unwrap_or(unvouched))
+        (is_suggested || is_unseen || !target.is_incidental).then(|| vouching.unwrap_or(unvouched))
     }
 }
 

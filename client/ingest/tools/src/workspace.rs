@@ -60,6 +60,9 @@ pub struct Workspace {
     /// The git branch, with the directory in which it is checked out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) branch: Option<(FilePath, String)>,
+    /// The session has a project, which may be any directory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_unknown_project: bool,
 }
 
 /// Where a path is.
@@ -113,6 +116,17 @@ impl Workspace {
             project: project.filter(FilePath::can_be_project),
             home,
             branch: None,
+            has_unknown_project: false,
+        }
+    }
+
+    /// For a session whose project was named elsewhere. No path counts as inside it, and removing
+    /// any directory that is not temporary counts as removing it.
+    #[must_use]
+    pub fn in_unknown_project(cwd: &str) -> Self {
+        Self {
+            has_unknown_project: true,
+            ..Self::new(cwd, "")
         }
     }
 
@@ -250,6 +264,7 @@ impl Workspace {
                 whole.name() == ".git" && self.locate(&whole.parent()) == Location::Project
             }
             Location::Project => whole == *path,
+            Location::Outside if self.has_unknown_project => true,
             Location::Outside if path.anchor == Anchor::Start => match path.steps.as_slice() {
                 [name] if name == ".git" => true,
                 steps => whole.steps.iter().all(|step| step == "..") && steps != ["*"],

@@ -27,6 +27,34 @@ impl Client {
         intents: &[u64],
         wait: Duration,
     ) -> Result<Vec<ApprovalState>, CallError> {
+        let response = self.approvals_of(collector_id, intents, wait).await?;
+        Ok(response.states().collect())
+    }
+
+    /// Returns the entry under which responders find the approval request of a collector's own
+    /// intent. That is an earlier one if the same action was waiting already.
+    ///
+    /// # Errors
+    /// As for [`Self::await_approvals`].
+    pub async fn approval_request(
+        &self,
+        collector_id: &str,
+        intent: u64,
+    ) -> Result<u64, CallError> {
+        let response = self
+            .approvals_of(collector_id, &[intent], Duration::ZERO)
+            .await?;
+
+        // Nodes before release 0.4.0 do not say.
+        Ok(response.request_indexes.first().copied().unwrap_or(intent))
+    }
+
+    async fn approvals_of(
+        &self,
+        collector_id: &str,
+        intents: &[u64],
+        wait: Duration,
+    ) -> Result<v1::AwaitApprovalsResponse, CallError> {
         let wait = wait.min(WAIT_MAX);
         let request = v1::AwaitApprovalsRequest {
             collector_id: collector_id.to_owned(),
@@ -38,14 +66,12 @@ impl Client {
             async move { link.ingest_api().await_approvals(request).await }
         };
         let within = wait + TRANSIT_MARGIN;
-        let answer = self
-            .quiet()
+        self.quiet()
             .with_retry(RetryPolicy {
                 within,
                 attempt: within,
             })
             .call(call)
-            .await?;
-        Ok(answer.states().collect())
+            .await
     }
 }

@@ -154,7 +154,6 @@ impl Privacy {
         Ok(binding)
     }
 
-    /// Nodes before release 0.3.0 cannot say, so there every session counts as new.
     async fn fetch_binding(
         &self,
         collector_id: &str,
@@ -168,23 +167,36 @@ impl Privacy {
             collector_id,
             tenant_id,
             session_id,
+            ..Default::default()
         };
-        match self
-            .client
-            .call(|link: Link| async move {
-                link.ingest_api().get_session_binding(request.clone()).await
-            })
-            .await
-        {
-            Ok(response) => Ok(SessionBinding {
-                is_known: response.known,
-                initiator: response.initiator,
-            }),
+        let response = self.client.session_binding(request).await?;
+        Ok(SessionBinding {
+            is_known: response.known,
+            initiator: response.initiator,
+        })
+    }
+}
+
+impl crate::Client {
+    /// Returns what a session is bound to. Nodes before release 0.3.0 cannot say, so there every
+    /// session counts as new.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn session_binding(
+        &self,
+        request: &v1::GetSessionBindingRequest,
+    ) -> Result<v1::GetSessionBindingResponse, CallError> {
+        let call = |link: Link| async move {
+            link.ingest_api().get_session_binding(request.clone()).await
+        };
+
+        match self.call(call).await {
             // The ledger rejects the event of another tenant, or with an invalid id, and says why.
             Err(CallError::Refused(refusal)) if is_without_binding(refusal.code) => {
-                Ok(SessionBinding::default())
+                Ok(v1::GetSessionBindingResponse::default())
             }
-            Err(error) => Err(error.into()),
+            response => response,
         }
     }
 }

@@ -291,11 +291,16 @@ def _is_opaque(value: Any) -> bool:
     return kind.__repr__ is object.__repr__ and kind.__str__ is object.__str__
 
 
-def _token() -> str | None:
+def _token() -> str | Path | None:
+    token = os.environ.get("PROOFLINE_TOKEN")
     file = os.environ.get("PROOFLINE_TOKEN_FILE")
-    return os.environ.get("PROOFLINE_TOKEN") or (
-        Path(file).read_text().strip() if file else None
-    )
+    if token or not file:
+        return token
+
+    # A file that cannot be read is an error at the start.
+    path = Path(file).absolute()
+    path.read_bytes()
+    return path
 
 
 _shared: Relay | None = None

@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -61,10 +62,13 @@ class Response:
 
 @dataclass(frozen=True)
 class Endpoint:
-    """A relay's address, and the caller's token."""
+    """A relay's address, and the caller's token.
+
+    A file is read for each request, because its token may be renewed.
+    """
 
     address: str
-    token: str | None = field(repr=False)
+    token: str | Path | None = field(repr=False)
 
     def send(
         self,
@@ -75,8 +79,15 @@ class Endpoint:
     ) -> Response:
         """Make one request: a POST, or a GET if there is no body."""
         headers = {"Content-Type": "application/json", **(headers or {})}
-        if self.token:
-            headers["Authorization"] = f"Bearer {self.token}"
+        token = self.token
+        if isinstance(token, Path):
+            try:
+                token = token.read_text(encoding="utf-8-sig").strip()
+            except (OSError, UnicodeDecodeError) as error:
+                message = f"the token in {self.token} cannot be read ({error})"
+                return Response.failure(UNREACHABLE, message, retry=True)
+        if token:
+            headers["Authorization"] = f"Bearer {token}"
 
         try:
             connection = self._connection(timeout_s)

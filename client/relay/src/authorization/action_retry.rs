@@ -2,6 +2,7 @@
 //! whatever the call's id.
 
 use proofline_proto::clock;
+use tokio::time::Instant;
 
 use super::{
     Authorizer,
@@ -26,6 +27,8 @@ impl Authorizer {
         caller: &Caller,
     ) -> Result<AuthorizationResponse, ApiError> {
         let id = request::id(request.id.as_deref())?;
+        let deadline = Instant::now() + request.timeout()?;
+        self.intents.recall(&request, caller, deadline).await?;
         self.expect_telemetry(&request, &id, caller).await?;
 
         let action_key = format!("action:{}", request_id(caller, action));
@@ -35,7 +38,9 @@ impl Authorizer {
 
         request.id = Some(id.clone());
         request.action_key = Some(action_key.clone());
-        let mut answer = self.authorize(request, caller, None).await?;
+        let mut answer = self
+            .authorize_recalled(request, caller, None, deadline)
+            .await?;
         if answer.verdict != Verdict::RequireApproval || answer.awaits_confirmation {
             return Ok(answer);
         }
@@ -46,6 +51,7 @@ impl Authorizer {
         match first_answer {
             Some(first) if first.why == answer.why => {
                 answer.index = first.index;
+                answer.approval = first.approval;
                 answer.grant = first.grant;
                 answer.confirm = first.confirm;
             }

@@ -2,7 +2,8 @@
 //! refuses the batch, or another process has taken the lane.
 //!
 //! Invariant: such a call runs only if the configuration lists its tool in `when_away`, it is
-//! harmless, its session is known not to be contained, and its record is on disk first.
+//! harmless, the relay knows its session's past and that it is not contained, and its record is on
+//! disk first.
 
 use std::sync::Arc;
 
@@ -54,16 +55,18 @@ impl FailOpen {
     /// Lets the call run and records that, or returns why it may not run.
     pub(super) async fn decide(&self, pending: PendingRequest) -> Result<RequestState, ApiError> {
         self.check_tool(&pending.event)?;
+        self.check_past(&pending)?;
         self.check_containment(&pending.event)?;
 
         // The queue needs room for the intent and the decision.
         self.queue.check_intake(2 * pending.event.encoded_len())?;
-        pending
+        let result = pending
             .remember_allowed(&self.sessions, Clearance::Unvouched)
             .await?;
 
         let mut intent = follow_up_event(&pending.event, pending.event.body.clone());
         intent.provenance.clone_from(&pending.event.provenance);
+        intent.collector_memory = pending.event.collector_memory.clone().map(without_claim);
         if let Some(arguments) = pending.arguments
             && matches!(self.content.argument_storage(), ArgumentStorage::Always)
         {
@@ -92,7 +95,7 @@ impl FailOpen {
         let running = RunningCall::new(
             authorization,
             &pending.event,
-            pending.call,
+            (pending.call, result),
             &self.registration.config,
         );
         Ok(RequestState::Running(answer, running))
@@ -122,6 +125,17 @@ impl FailOpen {
         )))
     }
 
+    fn check_past(&self, pending: &PendingRequest) -> Result<(), ApiError> {
+        let tree = self.sessions.tree(&pending.caller, pending.session_id())?;
+        if pending.lacks_past || tree.state.is_partial {
+            return Err(ApiError::unreachable(
+                "no verdict in time, and the relay does not know what the session has done before: \
+                 do not run the call",
+            ));
+        }
+        Ok(())
+    }
+
     fn check_containment(&self, event: &v1::Event) -> Result<(), ApiError> {
         // Containments name such a session by its pseudonym, which only the ledger can confirm.
         let is_renamed = event.session.as_ref().is_some_and(|session| {
@@ -145,8 +159,17 @@ fn follow_up_event(base: &v1::Event, body: Option<Body>) -> v1::Event {
         observed_unix_ns: clock::now_unix_ns(),
         payloads: Vec::new(),
         provenance: None,
+        collector_memory: None,
         body,
         ..base.clone()
+    }
+}
+
+/// A call that has run must be recorded, whoever has served its session.
+fn without_claim(memory: v1::CollectorMemory) -> v1::CollectorMemory {
+    v1::CollectorMemory {
+        claims_whole: false,
+        ..memory
     }
 }
 

@@ -24,7 +24,7 @@ use crate::{
         response::ApiError,
     },
     recording::event::{prepare_intent, request_fingerprint, request_id},
-    sessions::{Sessions, context::BoundSession, tool_call::ToolCall, workspaces},
+    sessions::{Sessions, context::BoundSession, remembering::is_spawn, tool_call::ToolCall},
     storage::{TenantStorage, fault::Fault},
 };
 
@@ -40,9 +40,12 @@ pub(super) struct ValidRequest<'a> {
 }
 
 impl<'a> ValidRequest<'a> {
-    pub(super) fn new(body: AuthorizationRequest, caller: &'a Caller) -> Result<Self, ApiError> {
+    pub(super) fn new(
+        body: AuthorizationRequest,
+        caller: &'a Caller,
+        deadline: Instant,
+    ) -> Result<Self, ApiError> {
         let id = request::id(body.id.as_deref())?;
-        let deadline = Instant::now() + body.timeout()?;
 
         Ok(Self {
             key: request_id(caller, &id),
@@ -66,6 +69,7 @@ pub(super) struct ClassifiedCall {
     /// The arguments as canonical JSON, until [`IntentBuilder::redact`] takes them.
     arguments: Option<String>,
     argument_bytes: usize,
+    lacks_past: bool,
 }
 
 /// The redacted event of a call.
@@ -106,6 +110,26 @@ impl IntentBuilder {
         }
     }
 
+    /// Learns the past of a request's session. If the ledger does not say it, the request gets no
+    /// verdict later on, but its prompt is still recorded.
+    pub(super) async fn recall(
+        &self,
+        request: &AuthorizationRequest,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let sessions = (request.session.as_str(), request.parent_session.as_str());
+        if self.sessions.recall(caller, sessions, deadline).await? {
+            return Ok(());
+        }
+
+        let bound = self
+            .sessions
+            .update(caller.name())
+            .bind(caller, &request.claim());
+        bound.map(drop).map_err(ApiError::unless_ledger_knows)
+    }
+
     /// Binds the request to its session, and reads the call with the caller's tool maps.
     pub(super) async fn classify(
         &self,
@@ -125,8 +149,8 @@ impl IntentBuilder {
         body.parent_session
             .clone_from(&session.session.parent_session_id);
 
-        let workspace = workspaces::of_request(&self.storage.store, caller.name(), body).await?;
         let tree = update.tree(&body.session)?;
+        let workspace = self.sessions.workspace(caller.name(), &tree, body).await?;
         let hints = self
             .sessions
             .hints(caller.name(), &body.server, &body.tool)?;
@@ -166,6 +190,7 @@ impl IntentBuilder {
             targets: reading.targets,
             argument_bytes: reading.meaning.arguments.as_ref().map_or(0, String::len),
             arguments: reading.meaning.arguments,
+            lacks_past: !tree.own.is_checked && !tree.state.is_partial,
         })
     }
 
@@ -215,9 +240,11 @@ impl IntentBuilder {
         intent: &mut Intent,
     ) -> Result<TracedTargets, Fault> {
         // Read the tree again: the prompt may have shown whose child the session is.
-        let tree = self
-            .sessions
-            .tree(request.caller.name(), &request.body.session)?;
+        let caller = request.caller.name();
+        let mut tree = self.sessions.tree(caller, &request.body.session)?;
+        tree.state = tree.state.join(self.sessions.missing_results.state(&tree));
+
+        intent.event.collector_memory = self.sessions.memory_of_intent(caller, &tree)?;
         if !Feature::Provenance.is_in(call.maps.apply_version) {
             return Ok(TracedTargets::default());
         }
@@ -248,7 +275,10 @@ impl IntentBuilder {
             .sessions
             .spawn_keys(caller.name(), &intent.event, &body.arguments)?;
 
+        let is_of_server = !body.server.is_empty() || body.tool.starts_with("mcp__");
         let tool_call = ToolCall {
+            is_local: caller.hook_map().is_some() && !is_of_server && !call.targets.is_untrusted,
+            is_spawn: is_spawn(&intent.event),
             session: body.session,
             server: body.server,
             tool: body.tool,
@@ -273,6 +303,7 @@ impl IntentBuilder {
             arguments: intent.arguments,
             for_approver: targets.for_approver,
             call: Some(Box::new(tool_call)),
+            lacks_past: call.lacks_past,
         })
     }
 

@@ -27,6 +27,7 @@ fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse 
         contained: None,
         wait: None,
         sign_in: None,
+        approval: None,
         grant: None,
         confirm: None,
         awaits_confirmation: false,
@@ -183,6 +184,7 @@ pub(super) fn with_values(
 pub(super) fn approval_needed(
     id: &str,
     decision: &ProposalDecision,
+    index: u64,
     tenant: &TenantConfig,
     set: Option<&RuleSet>,
 ) -> AuthorizationResponse {
@@ -198,7 +200,6 @@ pub(super) fn approval_needed(
         return AuthorizationResponse { message, ..held };
     }
 
-    let index = decision.index;
     let grant = grant_command(index, tenant);
     let has_page =
         !tenant.console.is_empty() && set.is_some_and(|set| may_be_confirmed(decision, set));
@@ -215,6 +216,7 @@ pub(super) fn approval_needed(
             "{needs}; a responder can grant it with `{grant}`. Then ask again with the same id"
         ),
         wait: Some(format!("/v1/ask/{id}?wait_s=60")),
+        approval: Some(index.to_string()),
         grant: Some(grant),
         confirm: has_page.then(page),
         ..held

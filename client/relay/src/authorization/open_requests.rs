@@ -21,7 +21,7 @@ use crate::{
     config::TenantConfig,
     in_flight::InFlight,
     protocol::response::{ApiError, AuthorizationResponse, Verdict},
-    sessions::tool_call::ToolCall,
+    sessions::{missing_results::AwaitedResult, tool_call::ToolCall},
     storage::{fault::Fault, store::RelayStore},
 };
 
@@ -210,13 +210,14 @@ pub(super) struct RunningCall {
     pub(super) session: String,
     /// What was called, for what its result shows. After a restart it is in the session's memory.
     pub(super) call: Option<Box<ToolCall>>,
+    pub(super) result: AwaitedResult,
 }
 
 impl RunningCall {
     pub(super) fn new(
         authorization: Authorization,
         intent: &v1::Event,
-        call: Option<Box<ToolCall>>,
+        (call, result): (Option<Box<ToolCall>>, AwaitedResult),
         config: &TenantConfig,
     ) -> Box<Self> {
         Box::new(Self {
@@ -224,6 +225,7 @@ impl RunningCall {
             deadline: outcome_deadline(config),
             session: session_id(intent).to_owned(),
             call,
+            result,
         })
     }
 

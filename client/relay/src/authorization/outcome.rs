@@ -21,6 +21,7 @@ use super::{
     open_requests::{
         Authorization, OpenRequests, RequestLookup, RequestState, RunningCall, outcome_deadline,
     },
+    pending::session_id,
 };
 use crate::{
     delivery::registration::Registration,
@@ -180,26 +181,26 @@ impl OutcomeRecorder {
     }
 
     /// Resumes the calls that had been allowed when the relay stopped.
-    pub(crate) fn resume(&self, unfinished: Vec<(v1::Event, Permit)>) -> Result<(), Fault> {
+    pub(crate) async fn resume(&self, unfinished: Vec<(v1::Event, Permit)>) -> Result<(), Fault> {
         for (intent, permit) in unfinished {
             match stored_outcome(&self.storage.store, &intent)? {
                 Some((outcome, result)) => result
                     .into_iter()
                     .fold(permit, Permit::with_payload)
                     .report_in_background(outcome),
-                None => self.reopen(&intent, permit)?,
+                None => self.reopen(&intent, permit).await?,
             }
         }
         Ok(())
     }
 
     /// Opens the request of a call that may still be running.
-    fn reopen(&self, intent: &v1::Event, permit: Permit) -> Result<(), Fault> {
+    async fn reopen(&self, intent: &v1::Event, permit: Permit) -> Result<(), Fault> {
         let key = intent
             .correlation
             .as_ref()
             .map_or("", |correlation| &correlation.request_id);
-        let id = key.split_once('/').map_or("", |(_, id)| id);
+        let (caller, id) = key.rsplit_once('/').unwrap_or_default();
         let record = IdempotencyRecord::read(&self.storage.store, key)?;
         let fingerprint = record
             .as_ref()
@@ -214,10 +215,13 @@ impl OutcomeRecorder {
             .filter(is_final)
             .unwrap_or_else(|| messages::allowed(id, permit.decided()));
 
+        let tree = self.sessions.tree(caller, session_id(intent))?;
+        let call = self.sessions.memory().call(&tree.key, key).await;
+        let result = self.sessions.missing_results.begin(&tree, call.as_deref());
         let running = RunningCall::new(
             Authorization::Permit(permit),
             intent,
-            None,
+            (None, result),
             &self.registration.config,
         );
         self.requests

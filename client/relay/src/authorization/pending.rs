@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     protocol::response::{ApiError, AuthorizationResponse},
-    sessions::{Sessions, remembering::Clearance, tool_call::ToolCall},
+    sessions::{
+        Sessions, context_store::TreeState, missing_results::AwaitedResult, remembering::Clearance,
+        tool_call::ToolCall,
+    },
     storage::fault::Fault,
 };
 
@@ -24,6 +27,8 @@ pub(super) struct PendingRequest {
     /// Its untrusted targets, which are stored only if it needs approval.
     pub(super) for_approver: Option<Content>,
     pub(super) call: Option<Box<ToolCall>>,
+    /// The ledger had not said whether its session has a past, so the call may be read too mildly.
+    pub(super) lacks_past: bool,
 }
 
 impl PendingRequest {
@@ -36,15 +41,26 @@ impl PendingRequest {
         &self,
         sessions: &Sessions,
         clearance: Clearance,
-    ) -> Result<(), Fault> {
+    ) -> Result<AwaitedResult, Fault> {
+        let session = self
+            .call
+            .as_ref()
+            .map_or(self.session_id(), |call| &call.session);
         match &self.call {
             Some(call) => {
                 sessions
                     .remember_allowed(&self.caller, &self.key, call, clearance)
-                    .await
+                    .await?
             }
-            None => sessions.assume_worst(&self.caller, self.session_id()).await,
+            None => {
+                sessions
+                    .mark(&self.caller, session, TreeState::UNKNOWN)
+                    .await?
+            }
         }
+
+        let tree = sessions.tree(&self.caller, session)?;
+        Ok(sessions.missing_results.begin(&tree, self.call.as_deref()))
     }
 }
 
@@ -95,6 +111,7 @@ impl PendingApproval {
             arguments: self.arguments.clone(),
             for_approver: None,
             call: None,
+            lacks_past: false,
         })
     }
 }

@@ -67,17 +67,21 @@ impl TargetTracer {
         tree: &SessionTree,
         arguments: (&Value, Option<&Content>),
     ) -> Result<TracedTargets, Fault> {
-        // Incidental targets alone need the texts only if the tree has an untrusted result.
+        // Incidental targets alone need the texts only if the tree may have an untrusted result.
         let memory = self.sessions.memory();
+        let is_suspect = || tree.state.has_unseen_text || memory.has_untrusted_result(&tree.key);
         let needs_search = call
             .targets
             .iter()
-            .any(|target| !target.is_incidental || memory.has_untrusted_result(&tree.key));
+            .any(|target| !target.is_incidental || is_suspect());
         let mut texts = if needs_search {
             memory.texts(&tree.key).await
         } else {
             Vec::new()
         };
+        if tree.state.has_unseen_text {
+            texts.insert(0, (SessionText::Unseen, TextSource::default()));
+        }
         if tree.state.has_gap {
             texts.insert(0, (SessionText::Gap, TextSource::default()));
         }

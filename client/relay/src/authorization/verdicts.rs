@@ -11,7 +11,7 @@ use proofline_client::{
     ProposeError, Proposer, Reason,
 };
 use proofline_proto::{
-    built_in::{self, AWAITS_CONFIRMATION, CONFIRMED_WITH_PASSKEY},
+    built_in::{self, AWAITS_CONFIRMATION, CONFIRMED_WITH_PASSKEY, OTHER_TENANT_KEYS},
     v1::{self, event::Body},
 };
 use proofline_tools::{UNREADABLE, needs_refusal};
@@ -19,7 +19,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     approvals::ApprovalTracker,
-    circuit_breaker::CircuitBreaker,
     dependencies::Dependencies,
     fail_open::FailOpen,
     idempotency::IdempotencyRecord,
@@ -28,13 +27,19 @@ use super::{
     pending::{PendingApproval, PendingRequest},
 };
 use crate::{
-    delivery::registration::Registration,
+    delivery::{circuit_breaker::CircuitBreaker, registration::Registration},
     policy::Policy,
     protocol::response::{ApiError, AuthorizationResponse},
     recording::queue::EventQueue,
-    sessions::{Sessions, context::SessionTree, memory::MemoryItem, remembering::Clearance},
+    sessions::{
+        Sessions, context::SessionTree, context_store::TreeState, memory::MemoryItem,
+        remembering::Clearance,
+    },
     storage::{TenantStorage, fault::Fault},
 };
+
+/// How long a held call waits to learn the number of its approval request.
+const APPROVAL_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a caller asks for the response to an open request.
 pub(super) enum Attempt {
@@ -168,10 +173,15 @@ impl VerdictResolver {
             pending.call = self.sessions.memory().call(&tree.key, &pending.key).await;
         }
 
+        if let Some(memory) = &mut pending.event.collector_memory {
+            self.sessions.refresh_memory(memory, &tree);
+        }
+
         // A call whose outcome could not be recorded must not run.
         self.queue.check_recording()?;
 
-        let is_ready = self.breaker.admits(self.queue.progress().unreachable_for())
+        let is_ready = !pending.lacks_past
+            && self.breaker.admits(self.queue.progress().unreachable_for())
             && timeout_at(deadline, self.wait_for_earlier_events(&tree)).await == Ok(true);
         if !is_ready {
             return self.fail_open.decide(pending).await;
@@ -227,6 +237,9 @@ impl VerdictResolver {
                 progress.note_entry(decision.index);
 
                 let findings = &decision.receipt.findings;
+                if built_in::is_among(OTHER_TENANT_KEYS, findings) {
+                    progress.note_other_keys();
+                }
                 if findings.iter().any(|finding| finding.containment_id != 0) {
                     self.policy
                         .containments
@@ -277,6 +290,11 @@ impl VerdictResolver {
                 ))
             }
             ProposalResult::Rejected(decision) => {
+                if decision.receipt.rejection() == v1::RejectionReason::StaleMemory {
+                    self.sessions
+                        .note_stale(&pending.caller, pending.session_id())
+                        .await?;
+                }
                 Err(ApiError::rejected(decision.index, &decision.receipt))
             }
         }
@@ -309,13 +327,16 @@ impl VerdictResolver {
     ) -> Result<RequestState, ApiError> {
         // If the session's memory misses this call, later verdicts could be too mild.
         let clearance = self.clearance(&permit.decided().receipt.findings).await;
-        if let Err(fault) = pending.remember_allowed(&self.sessions, clearance).await {
-            permit.report_in_background(v1::ActionOutcome {
-                status: v1::OutcomeStatus::Cancelled.into(),
-                ..Default::default()
-            });
-            return Err(fault.into());
-        }
+        let result = match pending.remember_allowed(&self.sessions, clearance).await {
+            Ok(result) => result,
+            Err(fault) => {
+                permit.report_in_background(v1::ActionOutcome {
+                    status: v1::OutcomeStatus::Cancelled.into(),
+                    ..Default::default()
+                });
+                return Err(fault.into());
+            }
+        };
 
         // This write need not be synced: after a crash, the lane's journal has the verdict.
         let answer = messages::allowed(&pending.id, permit.decided());
@@ -328,7 +349,7 @@ impl VerdictResolver {
         let running = RunningCall::new(
             Authorization::Permit(permit),
             &pending.event,
-            pending.call,
+            (pending.call, result),
             &self.registration.config,
         );
         Ok(RequestState::Running(answer, running))
@@ -367,6 +388,9 @@ impl VerdictResolver {
         pending
             .remember_allowed(&self.sessions, Clearance::Unvouched)
             .await?;
+        self.sessions
+            .mark(&pending.caller, pending.session_id(), TreeState::FREE_TEXT)
+            .await?;
 
         let answer = messages::confirmation_needed(&pending.id, decision);
         Ok(RequestState::Completed(
@@ -404,6 +428,7 @@ impl VerdictResolver {
         let answer = messages::approval_needed(
             &pending.id,
             decision,
+            self.approval_request(decision).await,
             &self.registration.config,
             set.as_deref(),
         );
@@ -432,6 +457,23 @@ impl VerdictResolver {
         };
         record.store(&self.storage.store, pending.key).await?;
         Ok(RequestState::AwaitingApproval(answer, Box::new(approval)))
+    }
+
+    /// Returns the entry under which the call's approval can be granted. Another relay may have
+    /// requested it first.
+    async fn approval_request(&self, decision: &ProposalDecision) -> u64 {
+        let Registration {
+            client,
+            collector_id,
+            ..
+        } = &*self.registration;
+        let lookup = client.approval_request(collector_id, decision.index);
+
+        match tokio::time::timeout(APPROVAL_LOOKUP_TIMEOUT, lookup).await {
+            Ok(Ok(index)) => index,
+            // Unless the same action was waiting already, this is the request.
+            Ok(Err(_)) | Err(_) => decision.index,
+        }
     }
 
     /// Explains and stores the response to a call that may not run.

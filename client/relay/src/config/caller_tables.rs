@@ -38,12 +38,8 @@ impl CallerTables {
         };
 
         let directory = path.parent().unwrap_or(Path::new(""));
-        for file in tables
-            .callers
-            .iter_mut()
-            .filter_map(|caller| caller.token_file.as_mut())
-        {
-            *file = directory.join(&*file);
+        for caller in &mut tables.callers {
+            caller.resolve_paths(directory);
         }
         tables
     }
@@ -78,8 +74,12 @@ fn sections(text: &str) -> Vec<(usize, String)> {
     // A table within a multi-line string is no caller.
     while let Some((part, after)) = rest.split_at_checked(multi_line_string(rest).unwrap_or(1)) {
         let part = part.concat();
+        let is_header = part.trim_start().starts_with('[');
+        let is_claims = part.replace([' ', '\t'], "").starts_with("[caller.claims]");
         match sections.last_mut() {
-            Some((_, section)) if !part.trim_start().starts_with('[') => section.push_str(&part),
+            Some((_, section)) if !is_header || (is_claims && is_caller(section)) => {
+                section.push_str(&part);
+            }
             Some(_) | None => sections.push((lines.len() - rest.len() + 1, part)),
         }
         rest = after;
@@ -178,6 +178,14 @@ mod tests {
                 1
             );
         }
+    }
+
+    #[test]
+    fn claims_stay_with_their_table() {
+        let tables = split("[caller.claims]\ngroups = 'staff'\n[[mcp]]\nnonsense\n");
+
+        assert_eq!(names(&tables), ["first", "last"]);
+        assert!(tables.callers[0].claims.is_some() && tables.callers[1].claims.is_none());
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::{
 
 /// How many rejections are remembered. A waiting caller looks up its own at once.
 const REJECTED_MAX: usize = 1_000;
+const OTHER_KEYS_WARNING: Duration = Duration::from_hours(1);
 
 #[derive(Debug)]
 pub(crate) struct DeliveryProgress {
@@ -54,6 +55,8 @@ struct ProgressState {
     rejected: VecDeque<(String, ApiError)>,
     unreachable_since: Option<Instant>,
     fault: Option<Fault>,
+    /// When the ledger last said that another collector of the tenant has other keys.
+    other_keys_at: Option<Instant>,
 }
 
 impl DeliveryProgress {
@@ -176,6 +179,17 @@ impl DeliveryProgress {
         self.state()
             .unreachable_since
             .get_or_insert_with(Instant::now);
+    }
+
+    pub(crate) fn note_other_keys(&self) {
+        self.state().other_keys_at = Some(Instant::now());
+    }
+
+    /// Returns whether another collector of the tenant has lately used other keys.
+    pub(crate) fn has_seen_other_keys(&self) -> bool {
+        self.state()
+            .other_keys_at
+            .is_some_and(|at| at.elapsed() < OTHER_KEYS_WARNING)
     }
 
     /// Returns why the last attempt to deliver failed, if it did.

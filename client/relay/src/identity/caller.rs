@@ -1,72 +1,30 @@
-//! Authenticates callers, and checks which agents and subjects each may name. Tokens are stored as
-//! digests, so timing does not reveal how much of a token was right.
+//! An authenticated caller, and the agents and subjects that it may name.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError, RwLock},
-};
+use std::{future, sync::Arc};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
-use proofline_connect::Token;
 use proofline_proto::v1;
-use sha2::{Digest as _, Sha256};
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::{CallerConfig, Config},
+    config::CallerConfig,
     protocol::response::{ApiError, ErrorCode},
 };
 
-/// A shorter token can be guessed.
-const TOKEN_BYTES_MIN: usize = 20;
-const ANY: &str = "*";
-pub(crate) const USERS_FILE: &str = "/etc/passwd";
-
-/// The configured callers, by token and by Unix user.
-#[derive(Debug, Default)]
-pub(crate) struct CallerRegistry {
-    credentials: RwLock<Credentials>,
-    /// Why callers are disabled.
-    faults: Mutex<Vec<String>>,
-    /// Why the configuration file is not wholly in force.
-    reload_error: Mutex<Option<String>>,
-}
-
-#[derive(Debug, Default)]
-struct Credentials {
-    /// Looked up by the digest: how long that takes says nothing of the token.
-    by_token: BTreeMap<[u8; 32], (Caller, TokenScope)>,
-    by_user: BTreeMap<u32, Caller>,
-    by_name: BTreeMap<String, Caller>,
-}
-
-/// What identifies one caller.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct CallerKeys {
-    token_digests: Vec<([u8; 32], TokenScope)>,
-    user: Option<u32>,
-}
-
-#[derive(Debug)]
-struct Access {
-    keys: CallerKeys,
-    revoked: CancellationToken,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TokenScope {
-    All,
-    Telemetry,
-}
+pub(super) const ANY: &str = "*";
+/// The tool maps of editors.
+pub(crate) const EDITORS: [&str; 2] = ["cursor", "vscode"];
 
 /// An authenticated caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    config: Arc<CallerConfig>,
-    access: Arc<Access>,
+    pub(super) config: Arc<CallerConfig>,
+    /// Cancelled once its table is removed or changed.
+    pub(super) revoked: CancellationToken,
+    /// Ends its name and the ids of its agents, if its table admits more than one identity.
+    suffix: String,
+    /// When its token expires.
+    expiry: Option<Instant>,
     /// The tool map of the agent whose hook makes the request.
     hook_map: Option<&'static str>,
 }
@@ -96,260 +54,30 @@ impl RequestOrigin {
     }
 }
 
-impl CallerRegistry {
-    pub(crate) fn new(config: &Config) -> Self {
-        let registry = Self::default();
-        registry.update(config, &config.callers, config.unreadable_callers.clone());
-        registry
-    }
-
-    /// Makes `callers` the only ones. A faulty one is disabled, and its fault joins `faults`. What
-    /// a caller has under way ends unless its table and its credentials are unchanged. `running` is
-    /// the configuration with which the relay started.
-    pub(crate) fn update(
-        &self,
-        running: &Config,
-        callers: &[CallerConfig],
-        mut faults: Vec<String>,
-    ) {
-        let previous = self
-            .credentials
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .by_name
-            .clone();
-
-        let mut next = Credentials::default();
-        for config in callers {
-            let added = match running.caller_error(config) {
-                Some(error) => Err(anyhow!(error)),
-                None => next.add(config, previous.get(&config.name)),
-            };
-            if let Err(error) = added {
-                faults.push(format!("caller {:?} is disabled: {error:#}", config.name));
-            }
-        }
-
-        let is_kept = |old: &Caller| {
-            next.by_name
-                .get(old.name())
-                .is_some_and(|new| Arc::ptr_eq(&new.access, &old.access))
-        };
-        let removed: Vec<_> = previous.values().filter(|old| !is_kept(old)).collect();
-        *self
-            .credentials
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = next;
-        for caller in removed {
-            caller.access.revoked.cancel();
-        }
-
-        let mut known = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
-        faults
-            .iter()
-            .filter(|fault| !known.contains(fault))
-            .for_each(|fault| tracing::error!("{fault}"));
-        *known = faults;
-    }
-
-    /// Authenticates a request. A token takes precedence over the Unix user.
-    pub(crate) fn find(
-        &self,
-        authorization: Option<&str>,
-        origin: RequestOrigin,
-    ) -> Result<Caller, ApiError> {
-        match self.authenticate(authorization, origin)? {
-            (caller, TokenScope::All) => Ok(caller),
-            (_, TokenScope::Telemetry) => Err(ApiError::new(
-                ErrorCode::UnknownCaller,
-                "this token can only send telemetry",
-            )),
-        }
-    }
-
-    /// Like [`Self::find`], and also accepts a token for telemetry.
-    pub(crate) fn find_exporter(
-        &self,
-        authorization: Option<&str>,
-        origin: RequestOrigin,
-    ) -> Result<Caller, ApiError> {
-        self.authenticate(authorization, origin)
-            .map(|(caller, _)| caller)
-    }
-
-    fn authenticate(
-        &self,
-        authorization: Option<&str>,
-        origin: RequestOrigin,
-    ) -> Result<(Caller, TokenScope), ApiError> {
-        let known = self
-            .credentials
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
-
-        let found = match (authorization, origin) {
-            (Some(header), _) => {
-                let bearer = header
-                    .split_once(' ')
-                    .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-                let caller = bearer.and_then(|(_, token)| {
-                    let digest = <[u8; 32]>::from(Sha256::digest(token.trim()));
-                    known.by_token.get(&digest)
-                });
-
-                let message = "the token is unknown: send `Bearer`, then the content of the \
-                               `token_file` of a [[caller]]";
-                return caller
-                    .cloned()
-                    .ok_or_else(|| ApiError::new(ErrorCode::UnknownCaller, message));
-            }
-            (None, RequestOrigin::User(user)) => known.by_user.get(&user),
-            (None, RequestOrigin::Network) => None,
-        };
-
-        found
-            .map(|caller| (caller.clone(), TokenScope::All))
-            .ok_or_else(|| origin.unknown_caller())
-    }
-
-    /// Returns why callers are disabled.
-    pub(crate) fn faults(&self) -> Vec<String> {
-        self.faults
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    }
-
-    pub(crate) fn reload_error(&self) -> Option<String> {
-        self.reload_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    }
-
-    pub(crate) fn set_reload_error(&self, error: Option<String>) {
-        *self
-            .reload_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = error;
-    }
-}
-
-impl Credentials {
-    /// Adds a caller with all its credentials, or with none.
-    fn add(&mut self, config: &CallerConfig, previous: Option<&Caller>) -> Result<()> {
-        ensure!(
-            !self.by_name.contains_key(&config.name),
-            "an earlier caller has the same name"
-        );
-        let keys = CallerKeys::read(config)?;
-        ensure!(
-            keys.token_digests
-                .iter()
-                .all(|(digest, _)| !self.by_token.contains_key(digest)),
-            "an earlier caller has the same token"
-        );
-        ensure!(
-            keys.user
-                .is_none_or(|user| !self.by_user.contains_key(&user)),
-            "an earlier caller has the same user"
-        );
-
-        let unchanged =
-            previous.filter(|previous| *previous.config == *config && previous.access.keys == keys);
-        let caller = unchanged
-            .cloned()
-            .unwrap_or_else(|| Caller::new(config.clone(), keys));
-
-        let keys = &caller.access.keys;
-        self.by_token.extend(
-            keys.token_digests
-                .iter()
-                .map(|(digest, scope)| (*digest, (caller.clone(), *scope))),
-        );
-        self.by_user
-            .extend(keys.user.map(|user| (user, caller.clone())));
-        self.by_name.insert(config.name.clone(), caller);
-        Ok(())
-    }
-}
-
-impl CallerKeys {
-    fn read(config: &CallerConfig) -> Result<Self> {
-        let mut keys = Self::default();
-        if let Some(file) = &config.token_file {
-            // Reading a pipe could block all later reloads.
-            ensure!(
-                file.is_file(),
-                "{} is missing, or is not a file",
-                file.display()
-            );
-            let token = Token::from(token(file).with_context(|| file.display().to_string())?);
-            keys.token_digests.extend([
-                (token.sha256(), TokenScope::All),
-                (token.for_telemetry().sha256(), TokenScope::Telemetry),
-            ]);
-        }
-
-        for (text, scope) in [
-            (&config.token_sha256, TokenScope::All),
-            (&config.telemetry_token_sha256, TokenScope::Telemetry),
-        ] {
-            if let Some(text) = text {
-                keys.token_digests
-                    .push((hex::FromHex::from_hex(text)?, scope));
-            }
-        }
-
-        if let Some(user) = &config.user {
-            keys.user = Some(
-                user_id(user)
-                    .with_context(|| format!("there is no user {user:?} on this machine"))?,
-            );
-        }
-        Ok(keys)
-    }
-}
-
-pub(crate) fn token(file: &Path) -> Result<String> {
-    let mode = fs::metadata(file)?.permissions().mode();
-    ensure!(mode & 0o077 == 0, "other users can read it: run chmod 600");
-
-    let token = proofline_client::read_text(file)?.trim().to_owned();
-    ensure!(
-        token.len() >= TOKEN_BYTES_MIN,
-        "the token is shorter than {TOKEN_BYTES_MIN} characters: make one with `openssl rand -hex \
-         32`"
-    );
-    Ok(token)
-}
-
-/// Looks a user up in the machine's own list.
-fn user_id(user: &str) -> Option<u32> {
-    let id_in_line = |line: &str| {
-        let mut fields = line.split(':');
-        (fields.next() == Some(user))
-            .then(|| fields.nth(1)?.parse().ok())
-            .flatten()
-    };
-
-    user.parse().ok().or_else(|| {
-        fs::read_to_string(USERS_FILE)
-            .ok()?
-            .lines()
-            .find_map(id_in_line)
-    })
-}
-
 impl Caller {
-    fn new(config: CallerConfig, keys: CallerKeys) -> Self {
+    pub(super) fn new(config: CallerConfig) -> Self {
         Self {
             config: Arc::new(config),
-            access: Arc::new(Access {
-                keys,
-                revoked: CancellationToken::new(),
-            }),
+            revoked: CancellationToken::new(),
+            suffix: String::new(),
+            expiry: None,
             hook_map: None,
+        }
+    }
+
+    /// Returns one of the identities that this table admits. All that the relay and the ledger keep
+    /// for a caller or an agent is its own, because its names end in `suffix`.
+    pub(super) fn for_identity(&self, subject: String, suffix: String, expiry: Instant) -> Self {
+        let config = CallerConfig {
+            name: format!("{}{suffix}", self.config.name),
+            subjects: vec![subject],
+            ..(*self.config).clone()
+        };
+        Self {
+            config: Arc::new(config),
+            suffix,
+            expiry: Some(expiry),
+            ..self.clone()
         }
     }
 
@@ -364,17 +92,28 @@ impl Caller {
         self.hook_map
     }
 
-    /// Completes once the caller has been removed or changed.
-    pub(crate) fn revoked(&self) -> WaitForCancellationFutureOwned {
-        self.access.revoked.clone().cancelled_owned()
+    /// Completes once the caller has been removed or changed, or its token has expired.
+    pub(crate) fn revoked(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (revoked, expiry) = (self.revoked.clone(), self.expiry);
+        let expired = async move {
+            match expiry {
+                Some(expiry) => sleep_until(expiry).await,
+                None => future::pending().await,
+            }
+        };
+
+        async move {
+            revoked.run_until_cancelled(expired).await;
+        }
     }
 
-    /// Runs a long request, unless the caller is removed or changed first.
+    /// Runs a long request, unless the caller is removed or changed first. It may outlast its
+    /// token, so that a wait for an approval is not cut short.
     pub(crate) async fn until_revoked<T>(
         &self,
         request: impl Future<Output = T>,
     ) -> Result<T, ApiError> {
-        let ended = self.access.revoked.run_until_cancelled(request).await;
+        let ended = self.revoked.run_until_cancelled(request).await;
         ended.ok_or_else(|| {
             ApiError::new(
                 ErrorCode::UnknownCaller,
@@ -393,10 +132,19 @@ impl Caller {
 
     /// Returns the agent that is meant, if this caller may name it.
     pub(crate) fn agent(&self, named: Option<&str>) -> Result<v1::Agent, ApiError> {
-        let agent_id =
-            allowed(named, &self.config.agents).ok_or_else(|| self.forbidden("agent", named))?;
+        // One table serves all coding agents of its people, so each is named after its product.
+        let product = self
+            .hook_map
+            .filter(|product| !self.suffix.is_empty() && has(&self.config.agents, product));
+        let plain = named.map(|id| id.strip_suffix(&self.suffix).unwrap_or(id));
+        let id = allowed(plain.or(product), &self.config.agents)
+            .ok_or_else(|| self.forbidden("agent", named))?;
+
+        // An editor runs the hooks of Claude Code, and so has the same caller.
+        let editor = self.hook_map.filter(|name| EDITORS.contains(name));
         Ok(v1::Agent {
-            agent_id,
+            agent_id: id + &self.suffix,
+            framework: editor.unwrap_or_default().to_owned(),
             ..Default::default()
         })
     }
@@ -410,8 +158,13 @@ impl Caller {
 
     /// Returns a person whom this caller was allowed to name before.
     pub(crate) fn principal(&self, subject: String) -> v1::Principal {
+        let kind = if self.is_workload() {
+            v1::PrincipalKind::Service
+        } else {
+            v1::PrincipalKind::Human
+        };
         v1::Principal {
-            kind: v1::PrincipalKind::Human.into(),
+            kind: kind.into(),
             issuer: self.config.issuer.clone(),
             subject,
             ..Default::default()
@@ -470,6 +223,18 @@ impl Caller {
             .filter(|subject| *subject != ANY)
     }
 
+    pub(crate) fn subjects(&self) -> &[String] {
+        &self.config.subjects
+    }
+
+    pub(crate) fn suffix(&self) -> &str {
+        &self.suffix
+    }
+
+    pub(crate) fn is_workload(&self) -> bool {
+        self.config.is_workload()
+    }
+
     pub(crate) fn issuer(&self) -> &str {
         &self.config.issuer
     }
@@ -508,187 +273,5 @@ fn allowed(named: Option<&str>, list: &[String]) -> Option<String> {
     match named {
         Some(named) => has(list, named).then(|| named.to_owned()),
         None => list.first().filter(|first| *first != ANY).cloned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn configured(token: Option<&Path>, agents: &[&str]) -> CallerConfig {
-        CallerConfig {
-            purposes: Vec::new(),
-            purpose: None,
-            name: "billing".to_owned(),
-            tenant: "acme".to_owned(),
-            token_file: token.map(Path::to_owned),
-            token_sha256: None,
-            telemetry_token_sha256: None,
-            user: Some("0".to_owned()),
-            agents: agents.iter().map(|it| (*it).to_owned()).collect(),
-            subjects: vec!["00u1".to_owned()],
-            issuer: String::new(),
-        }
-    }
-
-    fn running() -> Config {
-        Config::parse(
-            Path::new("relay.toml"),
-            "data_dir = 'd'\nlisten.socket = 's'\n[[tenant]]\nid = 'acme'\nprofile = 'p'",
-        )
-        .unwrap()
-    }
-
-    fn with_token(name: &str) -> CallerConfig {
-        CallerConfig {
-            name: name.to_owned(),
-            user: None,
-            token_sha256: Some(hex::encode(Sha256::digest(name))),
-            ..configured(None, &["a"])
-        }
-    }
-
-    #[test]
-    fn faulty_caller_disables_only_itself() {
-        let good = CallerConfig {
-            user: Some("0".to_owned()),
-            ..with_token("good")
-        };
-        let faulty = [
-            CallerConfig {
-                token_file: Some("missing".into()),
-                user: Some("7".to_owned()),
-                ..with_token("faulty")
-            },
-            CallerConfig {
-                tenant: "other".to_owned(),
-                ..with_token("faulty")
-            },
-            CallerConfig {
-                name: "good".to_owned(),
-                ..with_token("faulty")
-            },
-            CallerConfig {
-                user: good.user.clone(),
-                ..with_token("faulty")
-            },
-            CallerConfig {
-                user: Some("no such user".to_owned()),
-                ..with_token("faulty")
-            },
-            CallerConfig {
-                telemetry_token_sha256: good.token_sha256.clone(),
-                ..with_token("faulty")
-            },
-            CallerConfig {
-                telemetry_token_sha256: Some("secret".to_owned()),
-                ..with_token("faulty")
-            },
-        ];
-
-        for faulty in faulty {
-            let callers = CallerRegistry::new(&Config {
-                callers: vec![good.clone(), faulty, with_token("later")],
-                ..running()
-            });
-            let is_known = |token: &str| {
-                callers
-                    .find(Some(&format!("Bearer {token}")), RequestOrigin::Network)
-                    .is_ok()
-            };
-
-            assert_eq!(
-                ["good", "faulty", "later"].map(is_known),
-                [true, false, true],
-                "{:?}",
-                callers.faults()
-            );
-            assert!(callers.find(None, RequestOrigin::User(7)).is_err());
-            assert!(
-                matches!(&callers.faults()[..], [fault] if !fault.contains("secret")),
-                "{:?}",
-                callers.faults()
-            );
-        }
-    }
-
-    #[test]
-    fn only_a_removed_or_changed_caller_is_revoked() {
-        let names = ["kept", "removed", "changed"];
-        let callers = CallerRegistry::new(&Config {
-            callers: names.map(with_token).into(),
-            ..running()
-        });
-        let before = names.map(|name| {
-            callers
-                .find(Some(&format!("Bearer {name}")), RequestOrigin::Network)
-                .unwrap()
-        });
-
-        let changed = CallerConfig {
-            agents: vec!["b".to_owned()],
-            ..with_token("changed")
-        };
-        callers.update(&running(), &[with_token("kept"), changed], Vec::new());
-
-        assert_eq!(
-            before.map(|caller| caller.access.revoked.is_cancelled()),
-            [false, true, true]
-        );
-    }
-
-    #[test]
-    fn caller_is_identified_by_token_or_user() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("token");
-        fs::write(&file, "0123456789abcdef0123\n").unwrap();
-        let callers = || {
-            CallerRegistry::new(&Config {
-                callers: vec![configured(Some(&file), &["a"])],
-                ..running()
-            })
-        };
-        assert!(callers().faults()[0].contains("other users can read it"));
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-        let callers = callers();
-        assert!(
-            callers
-                .find(Some("Bearer 0123456789abcdef0123"), RequestOrigin::Network)
-                .is_ok()
-        );
-        assert!(callers.find(None, RequestOrigin::User(0)).is_ok());
-        let of_telemetry = format!(
-            "Bearer {}",
-            Token::from("0123456789abcdef0123".to_owned())
-                .for_telemetry()
-                .secret()
-        );
-        assert!(
-            callers
-                .find_exporter(Some(&of_telemetry), RequestOrigin::Network)
-                .is_ok()
-        );
-        for (header, origin) in [
-            (Some(of_telemetry.as_str()), RequestOrigin::Network),
-            (Some("Bearer 0123456789abcdef012"), RequestOrigin::User(0)),
-            (Some(""), RequestOrigin::Network),
-            (None, RequestOrigin::Network),
-            (None, RequestOrigin::User(7)),
-        ] {
-            assert!(
-                callers.find(header, origin).is_err(),
-                "{header:?} {origin:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn caller_names_only_permitted_identities() {
-        let caller = |agents: &[&str]| Caller::new(configured(None, agents), CallerKeys::default());
-        assert_eq!(caller(&["a", "b"]).agent(None).unwrap().agent_id, "a");
-        assert_eq!(caller(&["a", "b"]).agent(Some("b")).unwrap().agent_id, "b");
-        assert!(caller(&["a"]).agent(Some("b")).is_err());
-        assert!(caller(&["*"]).agent(Some("b")).is_ok() && caller(&["*"]).agent(None).is_err());
-        assert!(caller(&["a"]).initiator(Some("00u2")).is_err());
     }
 }

@@ -1,21 +1,25 @@
 //! Forwards a person's token to the identity team's relay. People may control the machine that
 //! their agent runs on, so a local check would only be self-reported.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
 use axum::{
     body::Body,
     http::{Response, header},
 };
+use proofline_http::{Destination, Roots};
 
-use crate::identity::tokens::keys::{client, secure};
 use crate::{
     config::IdentityTeamConfig,
-    identity::caller::token,
+    identity::registry::token,
     protocol::{
         request::SignInRequest,
         response::{ApiError, ErrorCode},
     },
 };
+
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client of the identity team's relay.
 #[derive(Debug)]
@@ -29,12 +33,15 @@ impl IdentityTeamClient {
     pub(crate) fn new(config: &IdentityTeamConfig) -> Result<Self> {
         let token =
             token(&config.token_file).with_context(|| config.token_file.display().to_string())?;
-        let address = format!(
-            "{}/v1/sign-in",
-            secure(&config.relay)?.trim_end_matches('/')
-        );
+        let address = format!("{}/v1/sign-in", config.relay.trim_end_matches('/'));
+        let url = address
+            .parse()
+            .with_context(|| format!("{:?} is not an address", config.relay))?;
+        proofline_oidc::check_secure(&url)?;
+
+        let http = proofline_http::client_builder(Destination::External, Roots::for_url(&address))?;
         Ok(Self {
-            http: client(&address)?,
+            http: http.timeout(TIMEOUT).build()?,
             address,
             token,
         })

@@ -1,24 +1,20 @@
 //! Verifies tokens: an agent's workload identity, and a person's step-up sign-in. Tokens are never
 //! stored.
 
-pub(super) mod keys;
-mod signature;
+use std::time::Duration;
 
-use std::{sync::Arc, time::Duration};
-
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use proofline_oidc::{Claims, TokenError, Verifier};
 use proofline_proto::{
     clock,
     v1::{self, CredentialKind},
 };
-use serde::Deserialize;
 
-use self::{keys::JwksCache, signature::SignedToken};
-use crate::{config::IdentityConfig, protocol::response::ApiError};
-
-const SPIFFE: &str = "spiffe://";
-const CLOCK_SKEW_S: f64 = 60.0;
+use crate::{
+    config::IdentityConfig,
+    protocol::response::{ApiError, ErrorCode},
+};
 
 /// Verifies tokens against the configured issuers.
 #[derive(Debug)]
@@ -27,7 +23,7 @@ pub(crate) struct TokenVerifier(Vec<Issuer>);
 #[derive(Debug)]
 struct Issuer {
     config: IdentityConfig,
-    keys: Arc<JwksCache>,
+    verifier: Verifier,
 }
 
 /// A sign-in that a person's token proves.
@@ -38,72 +34,6 @@ pub(crate) struct VerifiedSignIn {
     pub(crate) event: v1::StepUpCleared,
 }
 
-#[derive(Debug, Deserialize)]
-struct Claims {
-    #[serde(default)]
-    iss: String,
-    #[serde(default)]
-    sub: String,
-    #[serde(default)]
-    aud: TextOrList,
-    #[serde(default)]
-    jti: String,
-    /// What Microsoft Entra calls `jti`.
-    #[serde(default)]
-    uti: String,
-    exp: Option<f64>,
-    nbf: Option<f64>,
-    auth_time: Option<f64>,
-    #[serde(default)]
-    acr: String,
-    #[serde(default)]
-    amr: Vec<String>,
-    #[serde(default)]
-    scope: TextOrList,
-    /// What some providers call `scope`.
-    #[serde(default)]
-    scp: TextOrList,
-    /// The delegation chain, present if the token was exchanged.
-    act: Option<serde_json::Value>,
-    cnf: Option<Confirmation>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Confirmation {
-    #[serde(rename = "x5t#S256")]
-    certificate: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-enum TextOrList {
-    Apart(String),
-    Listed(Vec<String>),
-}
-
-impl Default for TextOrList {
-    fn default() -> Self {
-        Self::Listed(Vec::new())
-    }
-}
-
-impl TextOrList {
-    /// A single text is one value here, with any blanks in it.
-    fn has(&self, value: &str) -> bool {
-        match self {
-            Self::Apart(text) => text == value,
-            Self::Listed(list) => list.iter().any(|listed| listed == value),
-        }
-    }
-
-    fn list(self) -> Vec<String> {
-        match self {
-            Self::Apart(text) => text.split_whitespace().map(str::to_owned).collect(),
-            Self::Listed(list) => list,
-        }
-    }
-}
-
 impl TokenVerifier {
     pub(crate) fn new(configured: &[IdentityConfig]) -> Result<Self> {
         let issuer = |config: &IdentityConfig| {
@@ -112,9 +42,10 @@ impl TokenVerifier {
                 "identity {:?}: add `audience`, the `aud` of its tokens",
                 config.issuer
             );
+            let verifier = Verifier::new(&config.issuer, config.keys.as_deref(), None);
             Ok(Issuer {
                 config: config.clone(),
-                keys: JwksCache::new(config)?.into(),
+                verifier: verifier.with_context(|| format!("identity {:?}", config.issuer))?,
             })
         };
         configured
@@ -127,31 +58,39 @@ impl TokenVerifier {
     /// Returns the credential that a workload token shows.
     pub(crate) async fn workload(&self, token: &str) -> Result<v1::Credential, ApiError> {
         let (issuer, claims) = self.check(token, "workload_token").await?;
+        let is_spiffe = issuer.verifier.is_spiffe();
 
-        let kind = if issuer.is_spiffe() {
+        let kind = if is_spiffe {
             CredentialKind::WorkloadSvidJwt
-        } else if claims.act.is_some() {
+        } else if claims.get("act").is_some() {
             CredentialKind::OauthDelegated
         } else {
             CredentialKind::OauthAccess
         };
         let thumbprint = claims
-            .cnf
-            .and_then(|confirmation| confirmation.certificate)
+            .text("/cnf/x5t#S256")
             .and_then(|encoded| BASE64_URL_SAFE_NO_PAD.decode(encoded).ok())
             .filter(|digest| digest.len() == 32);
 
+        // Entra ID has `uti` for `jti`, and some providers have `scp` for `scope`.
+        let own_id = claims
+            .text("jti")
+            .or(claims.text("uti"))
+            .filter(|_| !is_spiffe);
+        let scopes = ["scope", "scp"].map(|name| claims.values(name).unwrap_or_default());
+        let scopes = scopes
+            .iter()
+            .flatten()
+            .flat_map(|text| text.split_whitespace());
+
         Ok(v1::Credential {
-            credential_id: [claims.jti, claims.uti]
-                .into_iter()
-                .find(|id| !id.is_empty() && !issuer.is_spiffe())
-                .unwrap_or(claims.sub),
+            credential_id: own_id.or(claims.text("sub")).unwrap_or_default().to_owned(),
             kind: kind.into(),
             issuer: issuer.config.issuer.clone(),
             audience: issuer.config.audience.clone(),
-            scopes: [claims.scope.list(), claims.scp.list()].concat(),
-            not_before_unix_ns: claims.nbf.map_or(0, nanoseconds),
-            not_after_unix_ns: claims.exp.map_or(0, nanoseconds),
+            scopes: scopes.map(str::to_owned).collect(),
+            not_before_unix_ns: claims.time("nbf").map_or(0, nanoseconds),
+            not_after_unix_ns: claims.time("exp").map_or(0, nanoseconds),
             confirmation_sha256: thumbprint.unwrap_or_default(),
             ..Default::default()
         })
@@ -161,7 +100,7 @@ impl TokenVerifier {
     pub(crate) async fn person(&self, token: &str) -> Result<VerifiedSignIn, ApiError> {
         let (issuer, claims) = self.check(token, "token").await?;
 
-        let Some(at) = claims.auth_time else {
+        let Some(at) = claims.time("auth_time") else {
             let message = "the token does not say when the person signed in: request one with \
                            `max_age=0`, which has `auth_time`";
             return Err(ApiError::invalid("token", message));
@@ -176,13 +115,14 @@ impl TokenVerifier {
         }
 
         let event = v1::StepUpCleared {
-            acr: claims.acr,
-            amr: claims.amr,
+            acr: claims.text("acr").unwrap_or_default().to_owned(),
+            amr: claims.values("amr").unwrap_or_default(),
             authenticated_unix_ns: nanoseconds(at),
         };
+        let subject = claims.subject(issuer.config.subject_claim.as_deref().unwrap_or("sub"));
         Ok(VerifiedSignIn {
             issuer: issuer.config.issuer.clone(),
-            subject: claims.sub,
+            subject: subject.map_err(|error| ApiError::invalid("token", error.to_string()))?,
             event,
         })
     }
@@ -190,59 +130,26 @@ impl TokenVerifier {
     /// Verifies a token's signature, issuer, audience and validity period. `field` names the
     /// request member in errors.
     async fn check(&self, token: &str, field: &str) -> Result<(&Issuer, Claims), ApiError> {
-        let refused =
-            |why: &str| ApiError::invalid(field, format!("the token is not valid: {why}"));
-        let token = SignedToken::parse(token).map_err(|why| refused(&why))?;
-        let claims: Claims = token.claims().map_err(|why| refused(&why))?;
+        let refused = |error: TokenError| match error {
+            TokenError::Invalid(_) => ApiError::invalid(field, error.to_string()),
+            TokenError::IssuerAway(why) => ApiError::new(ErrorCode::IssuerAway, why),
+        };
 
-        // The claims are not verified yet: they only select the issuer whose key must fit.
-        let Some(issuer) = self.0.iter().find(|issuer| issuer.has_issued(&claims)) else {
+        // These claims only select the issuer whose key must fit.
+        let named = Claims::unverified(token).map_err(|why| refused(why.into()))?;
+        let is_named = |issuer: &&Issuer| issuer.verifier.is_named_in(&named);
+        let is_addressed = |issuer: &&Issuer| named.has_audience(&issuer.config.audience);
+        let issuers = || self.0.iter().filter(is_named);
+        let Some(issuer) = issuers().find(is_addressed).or_else(|| issuers().next()) else {
             let message = format!(
                 "the configuration has no [[identity]] for the token issuer {:?}",
-                claims.iss
+                named.text("iss").unwrap_or_default()
             );
             return Err(ApiError::invalid(field, message));
         };
-        let key = issuer.keys.find(token.key_id(), field).await?;
-        token.verify(&key).map_err(|why| refused(&why))?;
 
-        if !claims.aud.has(&issuer.config.audience) {
-            return Err(refused("it is for another audience"));
-        }
-        if claims.sub.is_empty() {
-            return Err(refused("it has no `sub`"));
-        }
-
-        if claims
-            .nbf
-            .is_some_and(|not_before| not_before > now_s() + CLOCK_SKEW_S)
-        {
-            return Err(refused("its time has not begun"));
-        }
-        match claims.exp {
-            Some(expiry) if expiry >= now_s() - CLOCK_SKEW_S => Ok((issuer, claims)),
-            Some(_) => Err(refused("it has expired")),
-            None => Err(refused("it has no `exp`")),
-        }
-    }
-}
-
-impl Issuer {
-    fn is_spiffe(&self) -> bool {
-        self.config.issuer.starts_with(SPIFFE)
-    }
-
-    /// SPIFFE tokens need no `iss`: the trust domain is in `sub`.
-    fn has_issued(&self, claims: &Claims) -> bool {
-        if !self.is_spiffe() {
-            return claims.iss == self.config.issuer;
-        }
-
-        let trust_domain = self.config.issuer.trim_end_matches('/');
-        claims
-            .sub
-            .strip_prefix(trust_domain)
-            .is_some_and(|path| path.starts_with('/'))
+        let claims = issuer.verifier.verify(token, &issuer.config.audience).await;
+        Ok((issuer, claims.map_err(refused)?))
     }
 }
 

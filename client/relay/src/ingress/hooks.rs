@@ -7,9 +7,8 @@
 mod after_call;
 mod before_call;
 mod call_ids;
-mod command;
 mod dialect;
-mod local_facts;
+mod editors;
 mod prompt;
 mod self_test;
 mod setup;
@@ -28,16 +27,13 @@ use axum::{
 use proofline_connect::Agent;
 use serde_json::json;
 
+pub use self::setup::{SetupArguments, setup};
 use self::{
     before_call::denial_message,
     call_ids::CallIds,
-    dialect::{HookInput, HookPhase},
+    dialect::{CodingAgent, HookInput, HookPhase},
+    editors::Editor,
     self_test::SelfTest,
-};
-pub use self::{
-    command::{HookArguments, hook},
-    dialect::CodingAgent,
-    setup::{SetupArguments, setup},
 };
 use crate::{
     identity::caller::{Caller, RequestOrigin},
@@ -125,25 +121,41 @@ async fn answer(
         return ApiError::new(ErrorCode::NotFound, message).into_denial();
     };
 
-    // With another status than 200, some agents would run the call.
-    let deny = |event: &str, why: &str| response(StatusCode::OK, &agent.denial(event, why));
-    let deny_unreadable = |event: &str, problem: ApiError| {
-        let why = format!(
+    // Input that cannot be read is denied if it may come from the hook before a call.
+    let unreadable = |problem: ApiError| {
+        format!(
             "Proofline cannot read this call, so it may not run: {}",
             problem.message
-        );
-        deny(event, &why)
+        )
     };
-
-    // Input that cannot be read is denied if it may come from the hook before a call.
     let body = match ReportBody::read(body).await {
         Ok(body) => body,
-        Err(problem) => return deny_unreadable(agent.before_call(), problem),
+        Err(problem) => {
+            let denial = agent.denial(agent.before_call(), &unreadable(problem));
+            return response(StatusCode::OK, &denial);
+        }
     };
-    let (phase, call) = match parse_hook(agent, &body.json) {
+
+    let editor = Editor::of(agent, &body.json);
+    let map = editor.map_or(agent.name(), Editor::name);
+    let authenticate = async || {
+        let (caller, tenant) = relay.caller_with(authorization, origin).await?;
+        Ok::<_, ApiError>((caller.with_hook_map(map), tenant))
+    };
+
+    // With another status than 200, some agents would run the call.
+    let deny = |event: &str, why: &str| {
+        let denial = match editor {
+            Some(editor) => editor.denial(why),
+            None => agent.denial(event, why),
+        };
+        response(StatusCode::OK, &denial)
+    };
+
+    let (phase, call) = match parse_hook(agent, editor, &body.json) {
         Ok(parsed) => parsed,
-        Err(problem) => match agent.blocking_event_in(&body.json) {
-            Some(event) => return deny_unreadable(event, problem),
+        Err(problem) => match Agent::from(agent).blocking_event_in(&body.json) {
+            Some(event) => return deny(event, &unreadable(problem)),
             None => return problem.into_denial(),
         },
     };
@@ -153,7 +165,7 @@ async fn answer(
             let event = call.hook_event_name.clone();
             let can_ask = agent.asks_its_user(&call);
             let authorizing = async {
-                let (caller, tenant) = relay.caller_with(authorization, origin)?;
+                let (caller, tenant) = authenticate().await?;
                 if body.is_cut() {
                     return Err(ApiError::new(
                         ErrorCode::TooLarge,
@@ -170,7 +182,6 @@ async fn answer(
                     prompt::remember_schedule(scheduled, &caller, &tenant).await?;
                 }
 
-                let caller = caller.with_hook_map(agent.name());
                 let answer = before_call::authorize(agent, call, &caller, &tenant).await?;
                 Ok(match self_test {
                     Some(self_test) => self_test.answer(answer),
@@ -190,7 +201,7 @@ async fn answer(
         }
         HookPhase::Prompt | HookPhase::SubAgent | HookPhase::After => {
             let reporting = async {
-                let (caller, tenant) = relay.caller_with(authorization, origin)?;
+                let (caller, tenant) = authenticate().await?;
                 match phase {
                     HookPhase::SubAgent => remember_session(agent, &call, &caller, &tenant).await,
                     HookPhase::Prompt => {
@@ -211,8 +222,15 @@ async fn answer(
     }
 }
 
-fn parse_hook(agent: CodingAgent, body: &[u8]) -> Result<(HookPhase, HookInput), ApiError> {
-    let mut call: HookInput = read(body)?;
+fn parse_hook(
+    agent: CodingAgent,
+    editor: Option<Editor>,
+    body: &[u8],
+) -> Result<(HookPhase, HookInput), ApiError> {
+    let mut call: HookInput = match editor {
+        Some(editor) => editor.translate(body)?,
+        None => read(body)?,
+    };
 
     let Some(phase) = agent.phase(&call.hook_event_name) else {
         return Err(ApiError::invalid(

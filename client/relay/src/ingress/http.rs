@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::{
     identity::caller::RequestOrigin,
-    ingress::Relay,
+    ingress::{Relay, devices},
     policy::containment::watch,
     protocol::{
         report_body::ReportBody,
@@ -31,11 +31,10 @@ const EVENTS_MAX: usize = 1_000;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const NDJSON: &str = "application/x-ndjson";
 
-type ApiResult = Result<Response<Body>, ApiError>;
 type RelayState = State<Arc<Relay>>;
 
 /// Returns each path with its handler.
-pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 6] {
+pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 8] {
     [
         ("/v1/ask", post(authorize)),
         ("/v1/ask/{id}", get(wait_for_approval)),
@@ -43,7 +42,15 @@ pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 6] {
         ("/v1/events", post(record)),
         ("/v1/sign-in", post(sign_in)),
         ("/v1/containments", get(containments)),
+        ("/v1/login", get(login)),
+        ("/v1/devices", post(devices::report)),
     ]
+}
+
+/// Says how people sign in on their machines. It needs no token.
+async fn login(State(relay): RelayState) -> Response<Body> {
+    let clients = relay.callers.by_claims().device_clients();
+    answer(StatusCode::OK, &json!({ "clients": clients }))
 }
 
 async fn authorize(
@@ -53,7 +60,7 @@ async fn authorize(
     body: Bytes,
 ) -> Response<Body> {
     let authorizing = async {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
         let mut request: AuthorizationRequest = read(&body)?;
 
         // The token is a secret: only the credential that it proves is passed on.
@@ -94,7 +101,7 @@ async fn wait_for_approval(
     Query(WaitTimeoutQuery { wait_s }): Query<WaitTimeoutQuery>,
 ) -> Response<Body> {
     let waiting = async {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
         let verdict = tenant
             .authorizer
             .wait(&id, &caller, Duration::from_secs(wait_s));
@@ -122,7 +129,7 @@ async fn report(
     body: Body,
 ) -> Response<Body> {
     let reporting = async {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
 
         let body = ReportBody::read(body).await?;
         let mut outcome: OutcomeReport = read(&body.json)?;
@@ -152,7 +159,7 @@ async fn record(
     body: Bytes,
 ) -> Response<Body> {
     let recording = async {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
 
         let is_lines = headers
             .get(header::CONTENT_TYPE)
@@ -206,7 +213,7 @@ async fn sign_in(
     body: Bytes,
 ) -> Response<Body> {
     let signing_in = async {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
         tenant
             .sign_ins
             .record(read(&body)?, &caller, &relay.identities)
@@ -223,8 +230,8 @@ async fn containments(
     Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
 ) -> Response<Body> {
-    let following = || -> ApiResult {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+    let following = async {
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
 
         // A client that reconnects names the entry of the last change that it got.
         let last_index = headers
@@ -243,7 +250,7 @@ async fn containments(
         Ok(response)
     };
 
-    following().unwrap_or_else(ApiError::into_http_response)
+    following.await.unwrap_or_else(ApiError::into_http_response)
 }
 
 /// Streams containment changes, and reconnects when a node fails.

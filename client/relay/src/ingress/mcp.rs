@@ -54,7 +54,7 @@ async fn identity(
     Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
 ) -> Response<Body> {
-    match relay.caller(&headers, origin) {
+    match relay.caller(&headers, origin).await {
         Ok((caller, tenant)) => response(
             StatusCode::OK,
             &ledger::CallerIdentity::of(&tenant, &caller),
@@ -72,7 +72,7 @@ async fn authorize(
     body: Bytes,
 ) -> Response<Body> {
     let authorizing = async {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
         ledger::authorize_action(&tenant, &caller, read(&body)?).await
     };
 
@@ -90,7 +90,7 @@ async fn prolong(
     body: Bytes,
 ) -> Response<Body> {
     let prolonging = async {
-        let (caller, tenant) = relay.caller(&headers, origin)?;
+        let (caller, tenant) = relay.caller(&headers, origin).await?;
         let call: ledger::RunningCallName = read(&body)?;
         tenant
             .outcomes

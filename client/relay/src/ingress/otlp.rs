@@ -219,8 +219,7 @@ async fn ingest(
     form: OtlpEncoding,
     body: Bytes,
 ) -> Result<RejectedRecords, ApiError> {
-    let (caller, tenant) =
-        relay.with_tenant(relay.callers.find_exporter(authorization, origin)?, origin)?;
+    let (caller, tenant) = relay.exporter(authorization, origin).await?;
 
     // In JSON, the empty request is an object without members.
     let is_empty_object = form == OtlpEncoding::Json

@@ -259,6 +259,7 @@ impl CacheState {
                 | TargetKind::Agent
                 | TargetKind::AgentInstance
                 | TargetKind::Credential
+                | TargetKind::Person
                 | TargetKind::Unspecified => true,
                 TargetKind::Tenant | TargetKind::Server => false,
             })

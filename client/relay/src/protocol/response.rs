@@ -31,6 +31,10 @@ pub(crate) struct AuthorizationResponse {
     pub(crate) wait: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sign_in: Option<String>,
+    /// The entry under which responders find the approval request. That is an earlier one than
+    /// `index` if the same action was waiting already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) approval: Option<String>,
     /// The command with which a responder approves the call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grant: Option<String>,
@@ -166,6 +170,7 @@ pub(crate) struct ApiError {
 
 /// The `Retry-After` value of retryable errors.
 const RETRY_AFTER_S: &str = "1";
+const MEMORY_FIELD: &str = "collector_memory";
 
 impl ApiError {
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
@@ -216,12 +221,31 @@ impl ApiError {
         Self::new(ErrorCode::LedgerAway, message)
     }
 
+    /// For a request whose session the ledger was asked for in vain: the session may have the
+    /// person and the agent that the request leaves out.
+    pub(crate) fn unless_ledger_knows(self) -> Self {
+        let is_left_out = matches!(self.field.as_deref(), Some("agent" | "subject"));
+        if self.error == ErrorCode::Invalid && is_left_out {
+            Self::unreachable(format!("the ledger does not answer, and {}", self.message))
+        } else {
+            self
+        }
+    }
+
+    /// Returns whether the ledger rejected an intent because another relay has served its session.
+    pub(crate) fn is_stale_memory(&self) -> bool {
+        self.error == ErrorCode::Rejected && self.field.as_deref() == Some(MEMORY_FIELD)
+    }
+
     /// The ledger records what it rejects, with the reason.
     pub(crate) fn rejected(index: u64, receipt: &v1::EventReceipt) -> Self {
         let reason = receipt.rejection().label().to_ascii_lowercase();
         let message =
             format!("the ledger rejected the event ({reason}), and recorded the rejection");
-        let field = (!receipt.field.is_empty()).then(|| receipt.field.clone());
+        let field = match receipt.rejection() {
+            v1::RejectionReason::StaleMemory => Some(MEMORY_FIELD.to_owned()),
+            _ => (!receipt.field.is_empty()).then(|| receipt.field.clone()),
+        };
         Self {
             field,
             index: Some(index.to_string()),

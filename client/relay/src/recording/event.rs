@@ -81,6 +81,7 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         observed_unix_ns: 0,
         payloads: Vec::new(),
         provenance: None,
+        collector_memory: None,
         ..event.clone()
     };
 

@@ -131,6 +131,26 @@ fn reconcile(
 struct CallerTelemetry {
     source: TraceSource,
     live: SpanBuffer,
+    agent_suffix: String,
+    is_workload: bool,
+}
+
+impl CallerTelemetry {
+    /// Returns the events that are due, attributed as the caller's other requests are.
+    fn take(&mut self, now_s: u64, timeouts: SpanTimeouts, is_tight: bool) -> FlushOutput {
+        let mut taken = self.live.take(&self.source, now_s, timeouts, is_tight);
+
+        let events = taken.events.iter_mut();
+        for attribution in events.filter_map(|mapped| mapped.event.attribution.as_mut()) {
+            if let Some(agent) = &mut attribution.agent {
+                agent.agent_id.push_str(&self.agent_suffix);
+            }
+            if let Some(initiator) = attribution.initiator.as_mut().filter(|_| self.is_workload) {
+                initiator.set_kind(v1::PrincipalKind::Service);
+            }
+        }
+        taken
+    }
 }
 
 impl TelemetryReceiver {
@@ -316,9 +336,7 @@ pub(crate) async fn drain(config: &TenantConfig, storage: TenantStorage) -> Resu
                 agent_s: 0,
                 link_s: 0,
             };
-            let mut taken = telemetry
-                .live
-                .take(&telemetry.source, now_s(), no_waiting, true);
+            let mut taken = telemetry.take(now_s(), no_waiting, true);
             has_more = taken.has_more;
 
             let matches = reconcile(&recorder.storage, caller, &mut taken, &recorder.active);
@@ -392,6 +410,8 @@ impl TelemetryRecorder {
                     own: KnownIdentity::default(),
                 },
                 live: SpanBuffer::default(),
+                agent_suffix: document.agent_suffix,
+                is_workload: false,
             });
 
         // The newest document sets the identity: older ones may have come under another
@@ -401,6 +421,7 @@ impl TelemetryRecorder {
             agent: document.agent,
         };
         telemetry.source.issuer = document.issuer;
+        telemetry.is_workload = document.is_workload;
         telemetry.live.push(number, spans, document.received_s);
     }
 
@@ -431,11 +452,7 @@ impl TelemetryRecorder {
             if let Some(telemetry) = self.callers.get_mut(caller) {
                 // Without a configured map calls would look harmless, so spans wait for it.
                 if self.active.missing.is_none() {
-                    taken = tokio::task::block_in_place(|| {
-                        telemetry
-                            .live
-                            .take(&telemetry.source, now, timeouts, is_tight)
-                    });
+                    taken = tokio::task::block_in_place(|| telemetry.take(now, timeouts, is_tight));
                 }
                 unnamed += telemetry.live.waiting();
             }

@@ -143,7 +143,18 @@ fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
     let content_error = tenant.storage.content.queue.stats().error;
     let content = content_error.map(|error| format!("content waits: {error}"));
 
-    [damage, content, tenant.registration.certificate_warning()]
-        .into_iter()
-        .flatten()
+    let keys = tenant.queue.progress().has_seen_other_keys().then(|| {
+        "another relay of the tenant has other keys, so pseudonyms and approvals differ between \
+         the two: give both the same keys"
+            .to_owned()
+    });
+
+    [
+        damage,
+        content,
+        keys,
+        tenant.registration.certificate_warning(),
+    ]
+    .into_iter()
+    .flatten()
 }

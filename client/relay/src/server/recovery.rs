@@ -20,6 +20,7 @@ use crate::{
     config::{Config, TenantConfig},
     delivery::forwarder::BATCH_MAX,
     recording::telemetry,
+    sessions::recall,
     storage::{
         content::TenantContent,
         directory::TenantDirectory,
@@ -106,6 +107,7 @@ async fn recover_tenant(
             .values()
             .map(|outcome| WriteOp::event(&QueuedEvent::new(outcome))),
     );
+    writes.push(recall::new_generation()?);
     directory.content.queue.sync().await?;
     records.write(writes).await?;
 

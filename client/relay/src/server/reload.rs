@@ -18,7 +18,7 @@ use anyhow::{Context as _, Result};
 
 use crate::{
     config::{self, CallerTables, Config},
-    identity::caller::USERS_FILE,
+    identity::registry::USERS_FILE,
     ingress::Relay,
 };
 

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Deeper than the ledger lets sessions nest.
-const DEPTH_MAX: usize = 64;
+pub(super) const DEPTH_MAX: usize = 64;
 
 /// A session in its tree.
 #[derive(Clone, Debug)]
@@ -30,6 +30,10 @@ pub(crate) struct SessionTree {
     /// The same for the whole tree.
     pub(crate) key: String,
     pub(crate) state: TreeState,
+    /// The context of the session itself.
+    pub(crate) own: SessionContext,
+    /// The [`SessionContext::logged_project`] of the nearest session that has one.
+    pub(crate) logged_project: Option<Vec<u8>>,
 }
 
 /// The session and attribution of a request's event.
@@ -229,9 +233,12 @@ impl<'a> ContextUpdate<'a> {
     pub(crate) fn tree(&mut self, session: &str) -> Result<SessionTree, Fault> {
         let mut sessions = Vec::new();
         let mut root = session.to_owned();
+        let own = self.context(session)?.clone();
+        let mut logged_project = None;
         loop {
             sessions.push(root.clone());
             let context = self.context(&root)?;
+            logged_project = logged_project.or_else(|| context.logged_project.clone());
             if let Some(spawner) = &context.spawner
                 && sessions.len() < DEPTH_MAX
                 && !sessions.contains(spawner)
@@ -250,6 +257,8 @@ impl<'a> ContextUpdate<'a> {
                 sessions,
                 key: format!("{}\n{root}", self.caller),
                 state,
+                own,
+                logged_project,
             });
         }
     }
@@ -281,6 +290,9 @@ impl<'a> ContextUpdate<'a> {
                 spawner: merge(stored.spawner, &before.spawner, after.spawner),
                 purpose: merge(stored.purpose, &before.purpose, after.purpose),
                 state: stored.state.join(after.state),
+                memory_id: stored.memory_id.or(after.memory_id),
+                is_checked: merge(stored.is_checked, &before.is_checked, after.is_checked),
+                logged_project: after.logged_project.or(stored.logged_project),
             };
             writes.push(contexts.write(key, merged));
         }
@@ -289,7 +301,7 @@ impl<'a> ContextUpdate<'a> {
         Ok(())
     }
 
-    fn context(&mut self, session: &str) -> Result<&mut SessionContext, Fault> {
+    pub(super) fn context(&mut self, session: &str) -> Result<&mut SessionContext, Fault> {
         use std::collections::btree_map::Entry;
 
         let key = format!("context:{}\n{session}", self.caller);

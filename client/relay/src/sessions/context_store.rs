@@ -29,6 +29,16 @@ pub(crate) struct SessionContext {
     pub(crate) purpose: Option<String>,
     /// Only that of a root counts.
     pub(crate) state: TreeState,
+    /// Names this memory of the session to the ledger. Release 0.3.0 wrote none.
+    #[serde(default)]
+    pub(crate) memory_id: Option<u64>,
+    /// The ledger has said whether the session has a past.
+    #[serde(default)]
+    pub(crate) is_checked: bool,
+    /// The digest of the project that the session named before this relay met it. Empty if it may
+    /// have named one, and the ledger does not know which.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) logged_project: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,6 +51,7 @@ pub(crate) struct FirstRequest {
 
 /// What has happened in a tree of sessions. Nothing here is ever taken back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[allow(clippy::struct_excessive_bools)]
 pub(crate) struct TreeState {
     /// It has read untrusted or free text, or the relay cannot rule that out.
     pub(crate) read_free_text: bool,
@@ -48,6 +59,12 @@ pub(crate) struct TreeState {
     pub(crate) has_written: bool,
     /// Some of that text is forgotten.
     pub(crate) has_gap: bool,
+    /// It may have read a text from outside that the relay has not seen.
+    #[serde(default)]
+    pub(crate) has_unseen_text: bool,
+    /// A part of it was served elsewhere, or is forgotten.
+    #[serde(default)]
+    pub(crate) is_partial: bool,
 }
 
 impl TreeState {
@@ -56,6 +73,22 @@ impl TreeState {
         read_free_text: true,
         has_written: true,
         has_gap: true,
+        has_unseen_text: true,
+        is_partial: false,
+    };
+
+    /// After calls that the relay has never seen.
+    pub(crate) const PARTIAL: Self = Self {
+        is_partial: true,
+        ..Self::UNKNOWN
+    };
+
+    pub(crate) const FREE_TEXT: Self = Self {
+        read_free_text: true,
+        has_written: false,
+        has_gap: false,
+        has_unseen_text: false,
+        is_partial: false,
     };
 
     pub(crate) fn join(self, other: Self) -> Self {
@@ -63,6 +96,8 @@ impl TreeState {
             read_free_text: self.read_free_text || other.read_free_text,
             has_written: self.has_written || other.has_written,
             has_gap: self.has_gap || other.has_gap,
+            has_unseen_text: self.has_unseen_text || other.has_unseen_text,
+            is_partial: self.is_partial || other.is_partial,
         }
     }
 }

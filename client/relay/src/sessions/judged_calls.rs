@@ -141,6 +141,7 @@ impl JudgedCall {
             event: v1::Event {
                 payloads: Vec::new(),
                 correlation: None,
+                collector_memory: None,
                 // A later report comes after the call, when nobody can be asked any more.
                 can_confirm: false,
                 ..event.clone()

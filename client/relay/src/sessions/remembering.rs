@@ -77,6 +77,7 @@ impl Sessions {
                 read_free_text,
                 has_written,
                 has_gap,
+                ..TreeState::default()
             };
             update.mark(session, state)?;
         }
@@ -106,10 +107,15 @@ impl Sessions {
         Ok(ErasureScope { subjects, sessions })
     }
 
-    /// Notes that a call runs of which the relay no longer knows anything.
-    pub(crate) async fn assume_worst(&self, caller: &str, session: &str) -> Result<(), Fault> {
+    /// Adds to what has happened in a session's tree.
+    pub(crate) async fn mark(
+        &self,
+        caller: &str,
+        session: &str,
+        state: TreeState,
+    ) -> Result<(), Fault> {
         let mut update = self.update(caller);
-        update.mark(session, TreeState::UNKNOWN)?;
+        update.mark(session, state)?;
         update.commit().await
     }
 
@@ -175,11 +181,7 @@ impl Sessions {
         intent: &v1::Event,
         arguments: &Value,
     ) -> Result<Vec<String>, Fault> {
-        let is_spawn = match &intent.body {
-            Some(Body::ActionIntent(action)) => action.verb() == v1::ActionVerb::Spawn,
-            _ => false,
-        };
-        if !is_spawn {
+        if !is_spawn(intent) {
             return Ok(Vec::new());
         }
 
@@ -310,6 +312,10 @@ impl Sessions {
             .map(|record| serde_json::from_slice(&record).map_err(damaged))
             .transpose()
     }
+}
+
+pub(crate) fn is_spawn(event: &v1::Event) -> bool {
+    matches!(&event.body, Some(Body::ActionIntent(intent)) if intent.verb() == v1::ActionVerb::Spawn)
 }
 
 /// Returns the write that keeps what a `tool_defined` event's definition says.

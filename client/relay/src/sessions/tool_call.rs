@@ -10,6 +10,7 @@ use crate::policy::tool_maps::ActiveMaps;
 
 /// A call as the caller made it, and what the relay learns if it runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(clippy::struct_excessive_bools)]
 pub(crate) struct ToolCall {
     pub(crate) session: String,
     pub(crate) server: String,
@@ -25,6 +26,11 @@ pub(crate) struct ToolCall {
     pub(crate) may_write: bool,
     pub(crate) result_trust: ResultTrust,
     pub(crate) is_untrusted: bool,
+    /// It is a coding agent's own tool, and reads nothing that a map calls untrusted.
+    #[serde(default)]
+    pub(crate) is_local: bool,
+    #[serde(default)]
+    pub(crate) is_spawn: bool,
     /// The baseline keys of the targets that its agent has not used before.
     pub(crate) new_targets: Vec<String>,
     /// The keys of the prompts that it gives to a sub-agent.

@@ -1,11 +1,15 @@
 //! Remembers the project of each session, and the directory of calls that run elsewhere, as
 //! idempotency records.
 
+use std::iter;
+
 use proofline_tools::Workspace;
 
 use crate::{
     clock::now_s,
+    identity::caller::Caller,
     protocol::request::AuthorizationRequest,
+    sessions::{Sessions, context::SessionTree},
     storage::{
         fault::{Fault, FaultCause},
         store::{RelayStore, WriteOp},
@@ -14,69 +18,135 @@ use crate::{
 
 /// A session keeps its project for this long after it first names it.
 const PROJECT_KEPT_S: u64 = 90 * 24 * 3_600;
+const SEPARATORS: [char; 2] = ['/', '\\'];
+const ANCESTORS_MAX: usize = 64;
 
-/// Returns a session's project. The first directory that a session names becomes its project,
-/// unless its parent has one.
-pub(crate) async fn project(
-    store: &RelayStore,
-    caller: &str,
-    session: &str,
-    parent_session: &str,
-    cwd: Option<&str>,
-) -> Result<Option<String>, Fault> {
-    let key = project_key(caller, session);
-    if let Some(project) = read(store, &key)? {
-        return Ok(Some(project));
-    }
-
-    let inherited = if parent_session.is_empty() {
-        None
-    } else {
-        read(store, &project_key(caller, parent_session))?
-    };
-    let Some(project) = inherited.or_else(|| cwd.map(str::to_owned)) else {
-        return Ok(None);
-    };
-
-    store
-        .put_idempotency_record(key, project.clone().into_bytes(), now_s() + PROJECT_KEPT_S)
-        .await?;
-    Ok(Some(project))
+/// The project of a session.
+enum Project {
+    Unnamed,
+    Directory(String),
+    /// It was named to another relay, and is not among the directories that the relay has seen.
+    Unknown,
 }
 
-/// Returns the workspace of a call.
-pub(crate) async fn of_request(
-    store: &RelayStore,
-    caller: &str,
-    request: &AuthorizationRequest,
-) -> Result<Workspace, Fault> {
-    let cwd = request.cwd.as_deref();
-    let Some(project) = project(
-        store,
-        caller,
-        &request.session,
-        &request.parent_session,
-        cwd,
-    )
-    .await?
-    else {
-        return Ok(Workspace::default());
-    };
+impl Sessions {
+    /// Notes the directory of a prompt, which may be the session's project.
+    pub(crate) async fn note_directory(
+        &self,
+        caller: &Caller,
+        (session, parent): (&str, &str),
+        cwd: Option<&str>,
+    ) -> Result<(), Fault> {
+        self.recall_briefly(caller, (session, parent), true).await?;
 
-    // Telemetry reports the call again, with neither.
-    let (cwd, branch) = (cwd.unwrap_or(""), request.branch.as_deref().unwrap_or(""));
-    let is_special = !cwd.is_empty() && (cwd != project || !branch.is_empty());
-    if is_special && !request.call_id.is_empty() {
-        let key = call_key(caller, &request.session, &request.call_id);
-        store
-            .write_best_effort(vec![WriteOp::PutIdempotencyRecord {
-                key,
+        let mut update = self.update(caller.name());
+        update.link(session, parent)?;
+        let tree = update.tree(session)?;
+        self.project(caller.name(), &tree, (session, parent), cwd)
+            .await?;
+        Ok(())
+    }
+
+    /// Returns the workspace of a call.
+    pub(crate) async fn workspace(
+        &self,
+        caller: &str,
+        tree: &SessionTree,
+        request: &AuthorizationRequest,
+    ) -> Result<Workspace, Fault> {
+        let sessions = (request.session.as_str(), request.parent_session.as_str());
+        let project = self.project(caller, tree, sessions, request.cwd.as_deref());
+
+        let cwd = request.cwd.as_deref().unwrap_or("");
+        let branch = request.branch.as_deref().unwrap_or("");
+        let project = match project.await? {
+            Project::Unnamed => return Ok(Workspace::default()),
+            Project::Unknown => return Ok(Workspace::in_unknown_project(cwd).on_branch(branch)),
+            Project::Directory(project) => project,
+        };
+
+        // Telemetry reports the call again, with neither.
+        let is_special = !cwd.is_empty() && (cwd != project || !branch.is_empty());
+        if is_special && !request.call_id.is_empty() {
+            let write = WriteOp::PutIdempotencyRecord {
+                key: call_key(caller, &request.session, &request.call_id),
                 record: format!("{cwd}\0{branch}").into(),
                 at_s: now_s(),
-            }])
-            .await;
+            };
+            self.storage.store.write_best_effort(vec![write]).await;
+        }
+        Ok(Workspace::new(cwd, &project).on_branch(branch))
     }
-    Ok(Workspace::new(cwd, &project).on_branch(branch))
+
+    /// Returns the digest of a session's project, which is empty if the relay knows none.
+    pub(super) fn project_digest_of(
+        &self,
+        caller: &str,
+        tree: &SessionTree,
+    ) -> Result<Vec<u8>, Fault> {
+        let session = tree.sessions.first().map_or("", String::as_str);
+        let project = read(&self.storage.store, &project_key(caller, session))?;
+        project.map_or(Ok(Vec::new()), |project| self.project_digest(&project))
+    }
+
+    fn project_digest(&self, project: &str) -> Result<Vec<u8>, Fault> {
+        self.short_digest("project", project.trim_end_matches(SEPARATORS))
+    }
+
+    /// The first directory that a session names becomes its project, unless its parent has one.
+    async fn project(
+        &self,
+        caller: &str,
+        tree: &SessionTree,
+        (session, parent): (&str, &str),
+        cwd: Option<&str>,
+    ) -> Result<Project, Fault> {
+        let store = &self.storage.store;
+        let key = project_key(caller, session);
+        let own = read(store, &key)?;
+        let known = match &own {
+            None if !parent.is_empty() => read(store, &project_key(caller, parent))?,
+            own => own.clone(),
+        };
+
+        let project = match (tree.logged_project.as_deref(), known) {
+            (None, known) => known.or(cwd.map(str::to_owned)),
+            (Some([]), None) if cwd.is_some() => return Ok(Project::Unknown),
+            (Some([]), known) => known,
+            (Some(digest), known) => match self.find_project(digest, known.as_deref(), cwd)? {
+                None => return Ok(Project::Unknown),
+                found => found,
+            },
+        };
+        let Some(project) = project else {
+            return Ok(Project::Unnamed);
+        };
+
+        if own.as_ref() != Some(&project) {
+            let kept_until_s = now_s() + PROJECT_KEPT_S;
+            store
+                .put_idempotency_record(key, project.clone().into_bytes(), kept_until_s)
+                .await?;
+        }
+        Ok(Project::Directory(project))
+    }
+
+    /// Looks for the directory with a digest: the known one, the working directory, or one above
+    /// it.
+    fn find_project(
+        &self,
+        digest: &[u8],
+        known: Option<&str>,
+        cwd: Option<&str>,
+    ) -> Result<Option<String>, Fault> {
+        let upwards = iter::successors(cwd, |path| Some(path.rsplit_once(SEPARATORS)?.0));
+        for directory in known.into_iter().chain(upwards.take(ANCESTORS_MAX)) {
+            if self.project_digest(directory)? == digest {
+                return Ok(Some(directory.to_owned()));
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// Returns the workspace in which a call that telemetry reports was judged, if its session has

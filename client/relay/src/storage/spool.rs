@@ -49,6 +49,11 @@ pub(crate) struct SpooledDocument {
     /// Encrypted on disk, under the key that [`DocumentKeys`] has for the document's number.
     #[prost(bytes = "bytes", tag = "8")]
     pub(crate) body: Bytes,
+    /// What the ids of its agents end in.
+    #[prost(string, tag = "9")]
+    pub(crate) agent_suffix: String,
+    #[prost(bool, tag = "10")]
+    pub(crate) is_workload: bool,
 }
 
 /// How many records of a document were rejected, and why.
@@ -69,6 +74,8 @@ impl SpooledDocument {
             is_json: form == OtlpEncoding::Json,
             received_s: now_s(),
             body,
+            agent_suffix: caller.suffix().to_owned(),
+            is_workload: caller.is_workload(),
         }
     }
 

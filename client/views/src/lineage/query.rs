@@ -128,15 +128,12 @@ pub fn target_key(target: &v1::Target) -> Option<(Dimension, &str)> {
         TargetKind::AgentInstance => Some((Dimension::Agent, target.id.split('/').next()?)),
         TargetKind::Credential => Some((Dimension::Credential, &target.id)),
         TargetKind::Server => Some((Dimension::Server, &target.id)),
+        TargetKind::Person => Some((Dimension::Principal, &target.id)),
         TargetKind::Tenant | TargetKind::Unspecified => None,
     }
 }
 
 /// Returns the value of a person's key.
 pub fn principal_key(principal: &v1::Principal) -> String {
-    if principal.issuer.is_empty() {
-        principal.subject.clone()
-    } else {
-        format!("{} {}", principal.issuer, principal.subject)
-    }
+    principal.key()
 }

@@ -8,7 +8,7 @@ use proofline_verifier::{
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, Serializer};
 
-use crate::{basis::Basis, json::Decimal};
+use crate::{basis::Basis, json::Decimal, names::Namesake};
 
 /// How far a verified result reaches, as a whole and in each log. Its JSON form is a
 /// [`QuerySummary`].
@@ -21,6 +21,8 @@ pub struct QueryResult {
     pub resource_gap: Option<String>,
     /// What collectors have reported as lost within the window.
     pub reported_losses: Vec<String>,
+    /// Those who have the subject of a person that the query starts at, under another issuer.
+    pub other_issuers: Vec<Namesake>,
 }
 
 /// Whether a result is proven to have every matching entry.
@@ -99,6 +101,7 @@ impl Serialize for QueryResult {
             detail: self.detail(),
             stretches,
             reported_losses: self.reported_losses.clone(),
+            other_issuers: self.other_issuers.clone(),
             ..self.query_summary()
         }
         .serialize(serializer)
@@ -138,6 +141,10 @@ pub struct QuerySummary {
     /// The part of the window in each log, if it spans several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stretches: Vec<SegmentSummary>,
+    /// Those who have the subject of a person that the query starts at, under another issuer. Their
+    /// entries are not in the result.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    other_issuers: Vec<Namesake>,
     /// The claims of collectors that events of the window are lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reported_losses: Vec<String>,
@@ -199,6 +206,7 @@ impl From<&AnswerSummary> for QuerySummary {
             completeness,
             detail,
             stretches: Vec::new(),
+            other_issuers: Vec::new(),
             reported_losses: Vec::new(),
         }
     }

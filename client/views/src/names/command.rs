@@ -83,11 +83,11 @@ pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<
     let tenant = &typed.tenant_id;
     let ids = match typed.kind() {
         TargetKind::Session => recorded(tenant, Dimension::Session, &typed.id, connection).await?,
-        kind @ (TargetKind::Credential | TargetKind::Server) => {
-            let dimension = if kind == TargetKind::Server {
-                Dimension::Server
-            } else {
-                Dimension::Credential
+        kind @ (TargetKind::Credential | TargetKind::Server | TargetKind::Person) => {
+            let dimension = match kind {
+                TargetKind::Server => Dimension::Server,
+                TargetKind::Person => Dimension::Principal,
+                _ => Dimension::Credential,
             };
             let mut ids = spellings(tenant, dimension, &typed.id, connection).await?;
             if ids.len() > 1 {

@@ -1,12 +1,15 @@
 //! How complete the record is: the share of attributed events, and the gaps in a collector's
 //! reports.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use proofline_client::{coverage_of, numbering_of};
 use proofline_proto::v1::Dimension;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
+use super::devices::{Device, devices};
 use crate::{
     basis::WithBasis,
     clock::SECOND_NS,
@@ -43,6 +46,8 @@ pub struct CoverageReport {
     #[serde(serialize_with = "as_map")]
     #[schemars(with = "std::collections::BTreeMap<String, Decimal>")]
     pub vantages: Vec<(&'static str, Decimal)>,
+    /// The devices that have reported in the last 90 days, whatever the window.
+    pub devices: Vec<Device>,
     pub summary: QueryResult,
     /// The inputs that one node reported without a proof.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -82,6 +87,13 @@ pub async fn coverage(
     let (entries, summary) = lineage::entries(keys, window, connection).await?;
     let counts = coverage_of(&entries);
 
+    let events = entries.iter().filter_map(|entry| entry.event.as_ref());
+    let tenants: BTreeSet<_> = events
+        .map(|event| event.tenant_id.as_str())
+        .chain(tenant)
+        .collect();
+    let devices = devices(tenants, &window.purpose, connection).await?.value;
+
     let basis = reported.unwrap_or_else(|| summary.basis());
     let value = CoverageReport {
         events: counts.events.into(),
@@ -102,6 +114,7 @@ pub async fn coverage(
             .iter()
             .map(|(from, count)| (from.label(), Decimal(*count)))
             .collect(),
+        devices,
         summary,
         not_proven,
     };

@@ -64,6 +64,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-forms",
             "proofline-http",
             "proofline-ledger",
+            "proofline-oidc",
             "proofline-proto",
             "proofline-tools",
             "proofline-traces",
@@ -73,7 +74,12 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "proofline-connect",
-        &["proofline-client", "proofline-http", "proofline-proto"],
+        &["proofline-http", "proofline-oidc", "proofline-proto"],
+        &[],
+    ),
+    (
+        "proofline-oidc",
+        &["proofline-http", "proofline-proto"],
         &[],
     ),
     (
@@ -90,6 +96,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         "proofline-views",
         &[
             "proofline-client",
+            "proofline-connect",
             "proofline-forms",
             "proofline-joining",
             "proofline-ledger",
@@ -128,6 +135,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-http",
             "proofline-index",
             "proofline-ledger",
+            "proofline-oidc",
             "proofline-proto",
             "proofline-verifier",
             "proofline-views",

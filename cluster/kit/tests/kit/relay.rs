@@ -3,11 +3,14 @@
 mod agentgateway;
 mod api;
 mod approvals;
+mod claims;
 mod commands;
 mod confirmations;
 mod content;
 mod context;
 mod deciders;
+mod devices;
+mod editors;
 mod judging;
 mod limits;
 mod mcp_calls;
@@ -23,6 +26,7 @@ mod self_tests;
 mod signing_in;
 mod telemetry;
 mod tool_maps;
+mod two_relays;
 
 use std::{ops::Deref, time::Duration};
 

@@ -39,6 +39,7 @@ const DOORS: &str = "
     GetOwnRoles          *      *     *        *        * *     * *       * *
     FindSessions         -      -     -        -        t *     t *       - -
     CountKeys            -      -     -        -        t *     t *       - -
+    FindIssuers          -      -     -        -        t *     t *       - -
     FollowTenant         -      -     -        -        t *     t *       - -
     ListLaneEvents       -      -     *        -        - -     - -       - -
     PutPayload           -      -     *        -        - -     - -       - -
@@ -218,6 +219,7 @@ async fn in_the_name_of_a_collector(kit: &Kit, identity: &str) -> Vec<Called> {
         ..Default::default()
     };
     let binding = v1::GetSessionBindingRequest {
+        vantage: 0,
         collector_id: id(),
         tenant_id: TENANT.to_owned(),
         session_id: "s".to_owned(),
@@ -590,6 +592,11 @@ async fn about_entries_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Called
         keys: vec![start.clone()],
         since_unix_ns: 0,
     };
+    let issuers = v1::FindIssuersRequest {
+        tenant_id: tenant_id.clone(),
+        subjects: vec!["00u1".to_owned()],
+        ..Default::default()
+    };
     let newest = v1::FindSessionsRequest {
         tenant_id: tenant_id.clone(),
         ..Default::default()
@@ -656,6 +663,12 @@ async fn about_entries_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Called
             browse.find_sessions(newest).await,
         ),
         called("CountKeys", about, "Ok", browse.count_keys(counts).await),
+        called(
+            "FindIssuers",
+            about,
+            "Ok",
+            browse.find_issuers(issuers).await,
+        ),
         called(
             "FollowTenant",
             about,

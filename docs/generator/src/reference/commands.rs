@@ -9,10 +9,11 @@ use syn::Expr;
 
 use crate::{markdown, repository::Repository, source};
 
-const PROGRAMS: [&str; 6] = [
+const PROGRAMS: [&str; 7] = [
     "proofline",
     "proofline-node",
     "proofline-relay",
+    "proofline-guard",
     "proofline-verify",
     "proofline-cluster",
     "proofline-witness",

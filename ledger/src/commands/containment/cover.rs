@@ -88,6 +88,7 @@ pub(crate) fn cover_of_subject<S: Store>(
         TargetKind::Agent
         | TargetKind::Credential
         | TargetKind::Server
+        | TargetKind::Person
         | TargetKind::Tenant
         | TargetKind::Unspecified => {}
     }
@@ -139,8 +140,8 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
         Ok(Coverage { sessions, ..cover })
     }
 
-    /// Adds the containments of one session, its agent, and the credentials and instances that it
-    /// used.
+    /// Adds the containments of one session, its agent and person, and the credentials and
+    /// instances that it used.
     fn session(&mut self, tenant: &str, id: &str, cover: &mut Coverage) -> Result<(), StoreFault> {
         let writes = self.writes;
         let cases_of = |kind, id: &str| {
@@ -159,6 +160,9 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
             return Ok(());
         };
         cover.add(cases_of(TargetKind::Agent, session.agent())?);
+        if let Some(person) = session.initiator() {
+            cover.add(cases_of(TargetKind::Person, &person.key())?);
+        }
 
         let shared = match session.shared(self.generation) {
             Some(known) => known,

@@ -4,6 +4,8 @@
 //! Invariants: a call counts as often as any single reporter saw it, so reusing an id cannot hide
 //! calls; and a report that claims more than the first is a separate call, so a call cannot be
 //! understated in advance.
+//!
+//! A request that is sent again through another relay is one call too, and gets its first answer.
 
 use proofline_proto::{feature::Feature, v1};
 use prost::Message;
@@ -34,6 +36,9 @@ const CALLS_MAX: usize = 16;
 const REPORTERS_MAX: usize = 8;
 /// Reports without a common id are duplicates only if their observed times are within this window.
 const DEDUP_WINDOW_NS: u64 = 60 * SECOND_NS;
+
+/// As long as a relay keeps its answers by default.
+const RETRY_WINDOW_NS: u64 = 3_600 * SECOND_NS;
 
 /// Returns whether an outcome shows that its call ran. A command that exited with an error code
 /// did, and so did a call that failed after it had touched records or money.
@@ -67,6 +72,12 @@ struct CallRecord {
     /// Whether a report gave it an id.
     #[prost(bool, tag = "4")]
     has_id: bool,
+    /// A digest of its request id, if its collector names a memory.
+    #[prost(fixed64, optional, tag = "5")]
+    request: Option<u64>,
+    /// The memories that have had an answer to that request.
+    #[prost(bytes = "vec", repeated, tag = "6")]
+    memories: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -229,9 +240,27 @@ fn first_of_intent<S: Store>(
             .as_ref()
             .and_then(|(_, row)| row.calls.iter().rfind(|call| is_alike(call)))
     };
-    let first = match by_id.or_else(by_content) {
-        Some(call) => FirstReport::read(ledger, writes, EntryIndex(call.first), event, intent)?,
-        None => None,
+    let request = request_digest(event);
+    let memory = event.collector_memory.as_ref().map(|memory| &memory.id);
+    let is_retried = |call: &&CallRecord| {
+        request.is_some()
+            && call.request == request
+            && call.reporters.len() < REPORTERS_MAX
+            && memory.is_some_and(|memory| !call.memories.contains(memory))
+            && call.observed_unix_ns.abs_diff(event.observed_unix_ns) <= RETRY_WINDOW_NS
+    };
+    let retried = content_row
+        .as_ref()
+        .and_then(|(_, row)| row.calls.iter().rfind(is_retried));
+
+    let read = |call: &CallRecord| {
+        FirstReport::read(ledger, writes, EntryIndex(call.first), event, intent)
+    };
+    let first = match (by_id.or_else(by_content), retried) {
+        (Some(call), _) => read(call)?,
+        // The attempt after an approval or a sign-in is a call of its own, on one relay too.
+        (None, Some(call)) => read(call)?.filter(|first| first.decision.is_some()),
+        (None, None) => None,
     };
 
     let report = CallRecord {
@@ -242,6 +271,8 @@ fn first_of_intent<S: Store>(
         observed_unix_ns: event.observed_unix_ns,
         reporters: vec![reporter],
         has_id: !id.is_empty(),
+        request,
+        memories: memory.cloned().into_iter().collect(),
     };
     if recording == Recording::Yes {
         for (key, mut row) in [id_row, content_row].into_iter().flatten() {
@@ -251,6 +282,15 @@ fn first_of_intent<S: Store>(
     }
 
     Ok(first)
+}
+
+fn request_digest(event: &v1::Event) -> Option<u64> {
+    event.collector_memory.as_ref()?;
+    let id = &event.correlation.as_ref()?.request_id;
+
+    let digest = blake3::hash(id.as_bytes());
+    let head = digest.as_bytes().first_chunk().filter(|_| !id.is_empty());
+    head.copied().map(u64::from_be_bytes)
 }
 
 /// Returns a call's row keys: by id, and by content.
@@ -288,6 +328,7 @@ impl CallsRow {
             Some(known) => {
                 known.has_id |= report.has_id;
                 known.reporters.extend(report.reporters.iter().cloned());
+                known.memories.extend(report.memories.iter().cloned());
             }
             None => {
                 if self.calls.len() >= CALLS_MAX {

@@ -146,6 +146,13 @@ pub(super) fn fill_outline(facts: &mut v1::Facts, event: &v1::Event) {
     }
 }
 
+/// Counts text that the collector has not seen as untrusted. The session's own taint stays as it
+/// is, because the text may still be reported.
+pub(super) fn apply_unseen_text(facts: &mut v1::Facts, event: &v1::Event) {
+    let memory = event.collector_memory.as_ref();
+    facts.tainted |= memory.is_some_and(|memory| memory.unseen_text);
+}
+
 /// Converts the number of a protobuf enum value. A negative one counts as unspecified.
 fn enum_number(value: i32) -> u64 {
     u64::try_from(value).unwrap_or_default()

@@ -189,7 +189,9 @@ impl Observation<'_> {
                 | Set::SessionNotices
                 | Set::AgentApprovals
                 | Set::SessionOutsideDevelopment
-                | Set::SessionCredential => (),
+                | Set::SessionCredential
+                | Set::SessionCollectors
+                | Set::TenantKeys => (),
             }
         }
 

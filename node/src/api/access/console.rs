@@ -57,6 +57,7 @@ pub(super) fn permits(person: Option<&NamedReader>, rpc: Rpc, scope: TenantScope
         | Rpc::ListOperators
         | Rpc::ListGrants
         | Rpc::ListLossReports
+        | Rpc::FindIssuers
         | Rpc::GetErasure
         | Rpc::GetRetention => person.is_none_or(|person| covers(&person.tenant_ids)),
         _ => false,

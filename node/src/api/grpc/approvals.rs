@@ -58,13 +58,13 @@ impl NodeContext {
             }
 
             let query = request.clone();
-            let states = self
+            let response = self
                 .read_applied(move |applied| states(applied, &query, seen.last_committed))
                 .await??;
-            let response = AwaitApprovalsResponse {
-                states: states.iter().map(|state| (*state).into()).collect(),
-            };
-            if states.iter().any(|state| *state != ApprovalState::Waiting) {
+            if response
+                .states()
+                .any(|state| state != ApprovalState::Waiting)
+            {
                 return Ok(response);
             }
 
@@ -89,13 +89,16 @@ fn states(
     applied: &StateDb,
     request: &AwaitApprovalsRequest,
     now: UnixNanos,
-) -> Result<Result<Vec<ApprovalState>, Status>, StoreFault> {
-    let mut states = Vec::with_capacity(request.intent_indexes.len());
+) -> Result<Result<AwaitApprovalsResponse, Status>, StoreFault> {
+    let mut response = AwaitApprovalsResponse::default();
     for index in request.intent_indexes.iter().copied() {
         match listing::asked_in(applied, EntryIndex(index))?
             .filter(|(collector, _)| *collector == request.collector_id)
         {
-            Some((_, approval)) => states.push(state(&approval, now)),
+            Some((_, approval)) => {
+                response.push_states(state(&approval, now));
+                response.request_indexes.push(approval.intent_index);
+            }
             None => {
                 let message = format!(
                     "entry {index} is not an intent of collector {:?} that needs an approval",
@@ -105,7 +108,7 @@ fn states(
             }
         }
     }
-    Ok(Ok(states))
+    Ok(Ok(response))
 }
 
 fn state(approval: &Approval, now: UnixNanos) -> ApprovalState {

@@ -130,6 +130,31 @@ impl Browse for LogRouter {
             .map(Response::new)
     }
 
+    async fn find_issuers(
+        &self,
+        request: Request<v1::FindIssuersRequest>,
+    ) -> Result<Response<v1::FindIssuersResponse>, Status> {
+        let api = self.node()?;
+        let caller = caller(&request)?;
+        let request = request.into_inner();
+        api.check_role(
+            &caller,
+            Rpc::FindIssuers,
+            TenantScope::Tenant(&request.tenant_id),
+        )?;
+
+        if request.subjects.len() > SUBJECTS_MAX {
+            return Err(malformed(
+                Reason::Malformed,
+                format!("give at most {SUBJECTS_MAX} subjects"),
+            ));
+        }
+
+        api.read_applied(move |state| listing::find_issuers(state, &request))
+            .await
+            .map(Response::new)
+    }
+
     async fn follow_tenant(
         &self,
         request: Request<v1::FollowTenantRequest>,

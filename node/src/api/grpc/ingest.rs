@@ -168,10 +168,12 @@ impl Ingest for NodeContext {
         request: Request<GetSessionBindingRequest>,
     ) -> Result<Response<GetSessionBindingResponse>, Status> {
         let caller = caller(&request)?;
+        let vantage = request.get_ref().vantage();
         let GetSessionBindingRequest {
             collector_id,
             tenant_id,
             session_id,
+            ..
         } = request.into_inner();
 
         self.check_begun()?;
@@ -182,9 +184,14 @@ impl Ingest for NodeContext {
             ));
         }
 
-        self.read_applied(move |state| listing::session_binding(state, &tenant_id, &session_id))
-            .await
-            .map(Response::new)
+        self.read_applied(move |state| {
+            Ok(GetSessionBindingResponse {
+                project: listing::session_project(state, &tenant_id, &session_id, vantage)?,
+                ..listing::session_binding(state, &tenant_id, &session_id)?
+            })
+        })
+        .await
+        .map(Response::new)
     }
 
     async fn find_events(

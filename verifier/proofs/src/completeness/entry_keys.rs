@@ -112,6 +112,7 @@ impl KeyCollector {
             ),
             TargetKind::Credential => (Dimension::Credential, target.id.as_str()),
             TargetKind::Server => (Dimension::Server, target.id.as_str()),
+            TargetKind::Person => (Dimension::Principal, target.id.as_str()),
             TargetKind::Tenant | TargetKind::Unspecified => return,
         };
         self.add(dimension, &target.tenant_id, id);

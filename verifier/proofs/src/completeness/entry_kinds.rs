@@ -132,7 +132,10 @@ pub fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
         (_, Some(Action::SealSession(_))) => EntryKind::Seal,
         (_, Some(_)) => EntryKind::Change,
         (Body::Rejection(rejection), None)
-            if rejection.reason() == v1::RejectionReason::Duplicate =>
+            if matches!(
+                rejection.reason(),
+                v1::RejectionReason::Duplicate | v1::RejectionReason::StaleMemory
+            ) =>
         {
             return Vec::new();
         }

@@ -333,7 +333,7 @@ fn render(table: &Table, columns: &[&str], rows_max: usize) -> String {
     };
 
     format!(
-        "<div class=\"scroll\"><table><thead><tr>{}</tr></thead><tbody>{}</tbody></table></div>{more}",
+        "<div class=\"scroll\" tabindex=\"0\"><table><thead><tr>{}</tr></thead><tbody>{}</tbody></table></div>{more}",
         columns.iter().map(heading).collect::<String>(),
         rows().map(line).collect::<String>()
     )

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use proofline_client::Link;
-use proofline_connect::{NewCaller, RelayConfig};
+use proofline_connect::{NewCaller, RelayConfig, command::connect::LocalRelay};
 use proofline_proto::{shell, v1};
 use proofline_views::Connection;
 
@@ -25,9 +25,47 @@ const OF_SYSTEM: [&str; 2] = [
     "/etc/proofline/relay.toml",
 ];
 
+/// The relays on this machine.
+pub(super) struct OwnRelay<'a> {
+    global: &'a GlobalOptions,
+    /// The cluster that is to get rules.
+    cluster: Option<DevelopmentCluster>,
+}
+
+impl<'a> OwnRelay<'a> {
+    pub(super) fn new(global: &'a GlobalOptions) -> Self {
+        Self {
+            global,
+            cluster: None,
+        }
+    }
+}
+
+impl LocalRelay for OwnRelay<'_> {
+    fn find(&self, address: Option<&str>) -> Result<Option<RelayConfig>> {
+        find(self.global, address)
+    }
+
+    async fn plan_rules(&mut self, config: &RelayConfig) -> Result<Option<String>> {
+        self.cluster = DevelopmentCluster::without_rules(config, self.global).await?;
+        Ok(self.cluster.as_ref().map(DevelopmentCluster::summary))
+    }
+
+    async fn activate_rules(&self) -> Result<()> {
+        match &self.cluster {
+            Some(cluster) => cluster.activate_rules().await,
+            None => Ok(()),
+        }
+    }
+
+    fn next_steps(&self, config: &RelayConfig, caller: &NewCaller) -> Option<String> {
+        next_steps(config, caller)
+    }
+}
+
 /// Returns the first configuration that the user can write and whose relay has this address, if one
 /// is given: that of the profile's development cluster, that of the default one, or the system's.
-pub(super) fn find(global: &GlobalOptions, address: Option<&str>) -> Result<Option<RelayConfig>> {
+fn find(global: &GlobalOptions, address: Option<&str>) -> Result<Option<RelayConfig>> {
     let of_profile = global
         .profile
         .as_deref()
@@ -61,35 +99,10 @@ pub(super) fn find(global: &GlobalOptions, address: Option<&str>) -> Result<Opti
     Ok(None)
 }
 
-/// Returns `proofline-relay`, which hooks run: the one beside this program, or else the first in
-/// PATH.
-pub(super) fn program() -> Result<PathBuf> {
-    let beside = env::current_exe()?.parent().map(Path::to_owned);
-    let path = env::var_os("PATH").unwrap_or_default();
-    let found = beside
-        .into_iter()
-        .chain(env::split_paths(&path))
-        .map(|directory| directory.join("proofline-relay"))
-        .find(|program| program.is_file());
-    found.context(
-        "hooks need the program proofline-relay, which is neither beside this one nor in PATH: \
-         install it",
-    )
-}
-
-/// Returns the directory of the development cluster that a relay belongs to.
-fn cluster_directory(config: &RelayConfig) -> Option<&Path> {
-    config
-        .path
-        .ancestors()
-        .nth(2)
-        .filter(|root| root.join("cluster.json").is_file())
-}
-
 /// Returns the commands that a user of a relay's development cluster needs next, or `None` if it
 /// has no such cluster.
-pub(super) fn next_steps(config: &RelayConfig, caller: &NewCaller) -> Option<String> {
-    let root = cluster_directory(config)?;
+fn next_steps(config: &RelayConfig, caller: &NewCaller) -> Option<String> {
+    let root = config.cluster_directory()?;
     let quoted = |file: &str| shell::quote(&root.join(file).to_string_lossy());
     Some(format!(
         "In a terminal of your own:\n  \
@@ -107,7 +120,7 @@ pub(super) fn next_steps(config: &RelayConfig, caller: &NewCaller) -> Option<Str
 }
 
 /// A cluster that `proofline-cluster up` made. Its directory has the keys of its registrars.
-pub(super) struct DevelopmentCluster {
+struct DevelopmentCluster {
     root: PathBuf,
     connection: Connection,
 }
@@ -120,11 +133,8 @@ struct RulesLine {
 
 impl DevelopmentCluster {
     /// Returns the development cluster of a relay, if it has one and no rules are in force there.
-    pub(super) async fn without_rules(
-        config: &RelayConfig,
-        global: &GlobalOptions,
-    ) -> Result<Option<Self>> {
-        let Some(root) = cluster_directory(config) else {
+    async fn without_rules(config: &RelayConfig, global: &GlobalOptions) -> Result<Option<Self>> {
+        let Some(root) = config.cluster_directory() else {
             return Ok(None);
         };
         let admin = GlobalOptions {
@@ -146,7 +156,7 @@ impl DevelopmentCluster {
         }))
     }
 
-    pub(super) fn summary(&self) -> String {
+    fn summary(&self) -> String {
         format!(
             "Activate the rule packs proofline and coding-agents: the development cluster in {} \
              has no rules",
@@ -154,7 +164,7 @@ impl DevelopmentCluster {
         )
     }
 
-    pub(super) async fn activate_rules(&self) -> Result<()> {
+    async fn activate_rules(&self) -> Result<()> {
         let [alice, bob] = ["alice", "bob"].map(|name| {
             format!(
                 "--signer={name}={}",

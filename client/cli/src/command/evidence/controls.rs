@@ -136,6 +136,7 @@ fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
 
     let pages = file.audit.as_ref().map_or(0, Audit::pages);
     QueryResult {
+        other_issuers: Vec::new(),
         summary: AnswerSummary {
             question,
             commitment,

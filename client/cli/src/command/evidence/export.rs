@@ -220,6 +220,7 @@ pub(crate) async fn export(
         .find(|fact| fact.name == "incomplete")
         .map(|fact| fact.value.clone());
     let result = QueryResult {
+        other_issuers: Vec::new(),
         summary,
         segments: Vec::new(),
         resource_gap,

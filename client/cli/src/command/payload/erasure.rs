@@ -44,6 +44,8 @@ Examples:
 --session includes the sessions of its sub-agents. --entry includes every entry of the same session that commits to the same
 digest, such as the retry after an approval, even if it comes later. Both need apply version 3.
 
+Exit code 7: the same subject has payloads under another issuer, which need a command of their own.
+
 Entries and proofs stay valid. A hold on any of the payloads defers the erasure (`proofline payload hold list`).")]
 pub(crate) struct EraseArguments {
     #[command(flatten)]
@@ -97,7 +99,15 @@ pub(super) async fn erase(
             subject,
             ground,
         };
-        return erase_subject(erasure, &signing, connection).await;
+        let others = under_other_issuers(
+            &erasure.tenant_id,
+            &erasure.issuer,
+            &erasure.subject,
+            connection,
+        )
+        .await;
+        let output = erase_subject(erasure, &signing, connection).await?;
+        return Ok(with_other_issuers(output, others));
     }
 
     if let Some(typed) = &mut target.session {
@@ -254,10 +264,68 @@ async fn least_erased(
         .to_owned())
 }
 
+/// Says under which other issuers the log has the same subject. Returns whether payloads are left
+/// there, or may be.
+async fn under_other_issuers(
+    tenant: &str,
+    issuer: &str,
+    subject: &str,
+    connection: &Connection,
+) -> bool {
+    let typed = v1::Principal {
+        issuer: issuer.to_owned(),
+        subject: subject.to_owned(),
+        ..Default::default()
+    };
+
+    let mut has_payloads = false;
+    for other in names::other_issuers(tenant, &[&typed.key()], connection).await {
+        let request = v1::GetErasureRequest {
+            tenant_id: tenant.to_owned(),
+            issuer: other.issuer.clone(),
+            subject: other.subject.clone(),
+            ..Default::default()
+        };
+        let found = views::retention::erasure(request, connection).await;
+        let is_empty = found.is_ok_and(|found| found.value.nodes.iter().all(|node| node.keys == 0));
+
+        has_payloads |= !is_empty;
+        let state = if is_empty {
+            "has no payloads"
+        } else {
+            "has payloads, which this does not cover"
+        };
+        errln!(
+            "note: the same subject also exists as {}, and {state}",
+            escape(&other.to_string())
+        );
+    }
+    has_payloads
+}
+
+fn with_other_issuers(output: CommandOutput, has_payloads: bool) -> CommandOutput {
+    if has_payloads && output.exit == Exit::Done {
+        output.with_exit(Exit::Degraded)
+    } else {
+        output
+    }
+}
+
 pub(super) async fn status(
-    mut target: TargetArguments,
+    target: TargetArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
+    let others = match &target.subject {
+        Some(subject) => {
+            under_other_issuers(&target.tenant, &target.issuer, subject, connection).await
+        }
+        None => false,
+    };
+    let output = status_of(target, connection).await?;
+    Ok(with_other_issuers(output, others))
+}
+
+async fn status_of(mut target: TargetArguments, connection: &Connection) -> Result<CommandOutput> {
     if let Some(typed) = &target.subject {
         target.subject = Some(least_erased(&target, typed, connection).await?);
     }

@@ -486,6 +486,7 @@ pub fn outcome_event(
         body: Some(body),
         payloads,
         provenance: None,
+        collector_memory: None,
         ..intent
     });
 

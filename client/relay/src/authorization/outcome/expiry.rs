@@ -47,6 +47,15 @@ impl OutcomeRecorder {
             return;
         }
 
+        // The result may have gone to another relay. After a fault the next tick retries.
+        let (caller, _) = key.rsplit_once('/').unwrap_or_default();
+        let marking = self
+            .sessions
+            .mark(caller, &running.session, running.result.if_lost);
+        if marking.await.is_err() {
+            return;
+        }
+
         let answer = answer.clone();
         let unknown = v1::ActionOutcome {
             status: v1::OutcomeStatus::Unknown.into(),

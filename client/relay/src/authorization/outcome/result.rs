@@ -125,7 +125,13 @@ impl OutcomeRecorder {
         )?;
 
         // The part of a result that the relay did not see may hold any instruction.
-        let is_unread = report.is_cut || report.error_type == UNREADABLE_RESULT;
+        let may_have_result = matches!(
+            report.status,
+            ReportedStatus::Succeeded | ReportedStatus::Unknown
+        );
+        let is_unread = report.is_cut
+            || report.error_type == UNREADABLE_RESULT
+            || (may_have_result && result.is_none());
         let state = TreeState {
             read_free_text: is_unread || accessed_untrusted,
             ..TreeState::default()

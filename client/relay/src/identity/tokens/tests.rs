@@ -1,10 +1,9 @@
-use std::fs;
+use std::{fs, sync::Arc};
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, jwk::Jwk};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::protocol::response::ErrorCode;
 
 const IDP: &str = "https://idp.acme.example";
 const DOMAIN: &str = "spiffe://acme.example";
@@ -46,6 +45,7 @@ impl Provider {
             audience: "proofline".to_owned(),
             keys: Some(keys.clone()),
             fresh_s: 300,
+            subject_claim: None,
         };
         TokenVerifier::new(&[of(IDP), of(DOMAIN)]).unwrap()
     }
@@ -295,6 +295,7 @@ async fn cached_key_does_not_wait_for_hung_issuer() {
         audience: "proofline".to_owned(),
         keys,
         fresh_s: 300,
+        subject_claim: None,
     }])
     .unwrap();
     let (known, unknown) = (

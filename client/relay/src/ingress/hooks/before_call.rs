@@ -88,7 +88,10 @@ pub(super) fn denial_message(answer: &AuthorizationResponse) -> String {
         .as_ref()
         .map_or_else(String::new, |text| format!(" {text}"));
 
-    match (answer.verdict, &answer.index) {
+    match (
+        answer.verdict,
+        answer.approval.as_ref().or(answer.index.as_ref()),
+    ) {
         (Verdict::Deny, _) if answer.explanation.is_some() => format!("Proofline:{explanation}"),
         _ if answer.awaits_confirmation && answer.explanation.is_some() => {
             format!("Proofline:{explanation}")

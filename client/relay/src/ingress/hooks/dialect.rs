@@ -1,6 +1,5 @@
 //! The hook input and output formats of each coding agent.
 
-use clap::ValueEnum;
 use proofline_connect::Agent;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,10 +9,9 @@ use crate::protocol::request::ReportedStatus;
 /// The modes in which `make coding-agents` shows that Claude Code asks a person at its terminal.
 const ASKING_MODES: [&str; 4] = ["default", "acceptEdits", "plan", "bypassPermissions"];
 
-/// A coding agent that has hooks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum CodingAgent {
-    // Texts of values would double the length of the help.
+/// The dialect of a coding agent's hooks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CodingAgent {
     ClaudeCode,
     Codex,
     GeminiCli,
@@ -113,10 +111,11 @@ impl From<CodingAgent> for Agent {
 
 impl CodingAgent {
     pub(super) fn named(name: &str) -> Option<Self> {
-        Self::value_variants()
-            .iter()
-            .copied()
-            .find(|agent| agent.name() == name)
+        Some(match Agent::named(name)? {
+            Agent::ClaudeCode => Self::ClaudeCode,
+            Agent::Codex => Self::Codex,
+            Agent::GeminiCli => Self::GeminiCli,
+        })
     }
 
     /// The name that its tool map has, too.
@@ -140,23 +139,6 @@ impl CodingAgent {
     /// The event of the hook before a tool call.
     pub(super) fn before_call(self) -> &'static str {
         Agent::from(self).before_call()
-    }
-
-    /// Returns the event before a call, if input that cannot be parsed may be of one: one of its
-    /// `hook_event_name` values is that event, or it has none.
-    pub(super) fn blocking_event_in(self, input: &[u8]) -> Option<&'static str> {
-        let input = String::from_utf8_lossy(input);
-        let values = input
-            .split("\"hook_event_name\"")
-            .skip(1)
-            .map(|rest| rest.trim_start().strip_prefix(':')?.split('"').nth(1));
-        let named: Vec<_> = values.flatten().collect();
-
-        Agent::from(self)
-            .blocking_events()
-            .iter()
-            .copied()
-            .find(|event| named.is_empty() || named.contains(event))
     }
 
     /// Returns the prompt of the later turn that a call schedules.

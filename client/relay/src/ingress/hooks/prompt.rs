@@ -15,7 +15,7 @@ use crate::{
     identity::caller::Caller,
     protocol::{request::EventReport, response::ApiError},
     recording::Acknowledgement,
-    sessions::{prompt_author::typed_part, workspaces},
+    sessions::prompt_author::typed_part,
     storage::fault::Fault,
     tenant::Tenant,
 };
@@ -36,14 +36,11 @@ pub(super) async fn record(
     let ids = CallIds::new(agent, &input);
 
     // Codex gives the directory of a command as its hook's, so a call does not show the project.
-    workspaces::project(
-        &tenant.storage.store,
-        caller.name(),
-        &ids.session,
-        &ids.parent_session,
-        input.cwd.as_deref(),
-    )
-    .await?;
+    let sessions = (ids.session.as_str(), ids.parent_session.as_str());
+    tenant
+        .sessions
+        .note_directory(caller, sessions, input.cwd.as_deref())
+        .await?;
 
     let is_scheduled = !input.is_typed()
         && tenant

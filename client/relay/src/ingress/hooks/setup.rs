@@ -2,10 +2,7 @@
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use proofline_connect::{Agent, Hook, Settings, Token};
-
-use super::dialect::CodingAgent;
-use crate::ingress::remote::{RelayClient, RemoteArguments};
+use proofline_connect::{Agent, Hook, RelayClient, RemoteArguments, Settings, Token};
 
 const CLAUDE_CODE: &str = "\
 Merge it into ~/.claude/settings.json, or into the managed settings, which users cannot switch off.
@@ -24,7 +21,7 @@ const GEMINI_CLI: &str =
 pub struct SetupArguments {
     /// Coding agent whose settings to print
     #[arg(value_enum, value_name = "AGENT")]
-    pub agent: CodingAgent,
+    pub agent: Agent,
     /// The relay that its hooks ask.
     #[command(flatten)]
     pub relay: RemoteArguments,
@@ -35,8 +32,10 @@ pub struct SetupArguments {
 /// # Errors
 /// The settings would not work: there is no token, or the relay's address is none.
 pub fn setup(arguments: &SetupArguments) -> Result<()> {
-    let agent = Agent::from(arguments.agent);
-    let RemoteArguments { relay, token_file } = &arguments.relay;
+    let agent = arguments.agent;
+    let RemoteArguments {
+        relay, token_file, ..
+    } = &arguments.relay;
 
     let is_socket = relay.starts_with("unix:");
     ensure!(
@@ -92,9 +91,10 @@ mod tests {
         let relay = RemoteArguments {
             relay: "http://127.0.0.1:7460".to_owned(),
             token_file: None,
+            use_proxy: false,
         };
         let error = setup(&SetupArguments {
-            agent: CodingAgent::GeminiCli,
+            agent: Agent::GeminiCli,
             relay,
         })
         .unwrap_err();

@@ -30,7 +30,8 @@ pub(super) async fn status(
             format!("there are no hooks for {agent:?}"),
         )
     })?;
-    let (caller, tenant) = relay.caller_with(authorization, origin)?;
+    let (caller, tenant) = relay.caller_with(authorization, origin).await?;
+    let caller = caller.with_hook_map(agent.name());
 
     // The rest of the status is useful even while the ledger is unreachable.
     let registration = &tenant.registration;

@@ -8,7 +8,7 @@ use tower::ServiceExt as _;
 
 use super::*;
 use crate::{
-    identity::{caller::CallerRegistry, tokens::TokenVerifier},
+    identity::{registry::CallerRegistry, tokens::TokenVerifier},
     ingress::mcp::UpstreamServers,
     protocol::{
         request::ReportedStatus,
@@ -49,7 +49,7 @@ fn with(mut input: Value, more: &Value) -> Value {
 
 fn hear(agent: &str, input: &Value) -> (CodingAgent, HookPhase, HookInput) {
     let agent = CodingAgent::named(agent).unwrap();
-    let (phase, call) = parse_hook(agent, input.to_string().as_bytes()).unwrap();
+    let (phase, call) = parse_hook(agent, None, input.to_string().as_bytes()).unwrap();
     (agent, phase, call)
 }
 
@@ -246,6 +246,7 @@ fn denial_message_names_the_next_step() {
         why: Vec::new(),
         index: Some("17".to_owned()),
         contained: None,
+        approval: None,
         grant: None,
         confirm: None,
         awaits_confirmation: false,

@@ -153,7 +153,8 @@ async fn check_request(
     let metadata = client_headers
         .chain(texts(request.metadata_context))
         .collect();
-    let client = identify_client(&relay, origin, &headers, &request.service_names, &metadata)?;
+    let client =
+        identify_client(&relay, origin, &headers, &request.service_names, &metadata).await?;
 
     if !McpCall::is_call(&request.method) {
         return Ok(CheckResult::pass());
@@ -190,7 +191,8 @@ async fn check_response(
 ) -> Result<CheckResult, ApiError> {
     let response: McpResponse = decoded(message)?;
     let metadata = texts(response.metadata_context).collect();
-    let client = identify_client(&relay, origin, &headers, &response.service_names, &metadata)?;
+    let client =
+        identify_client(&relay, origin, &headers, &response.service_names, &metadata).await?;
     let result: Value = read(&response.mcp_response)?;
 
     let gate = &relay.mcp.gate;
@@ -224,14 +226,14 @@ fn texts(metadata: Option<Metadata>) -> impl Iterator<Item = (String, String)> {
 
 /// Identifies the client: the gateway is the caller, and the metadata that it forwards names agent
 /// and session.
-fn identify_client(
+async fn identify_client(
     relay: &Relay,
     origin: RequestOrigin,
     headers: &HeaderMap,
     servers: &[String],
     metadata: &BTreeMap<String, String>,
 ) -> Result<McpClient, ApiError> {
-    let (caller, tenant) = relay.caller(headers, origin)?;
+    let (caller, tenant) = relay.caller(headers, origin).await?;
     let server = servers.first().map_or("", String::as_str);
 
     Ok(client_from_headers(

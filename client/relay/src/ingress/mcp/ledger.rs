@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use proofline_connect::RelayClient;
 use proofline_proto::v1;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use tokio::sync::OnceCell;
 use super::message::text;
 use crate::{
     identity::caller::Caller,
-    ingress::remote::RelayClient,
     protocol::{
         request::{AuthorizationRequest, EventReport, OutcomeReport},
         response::{ApiError, AuthorizationResponse},

@@ -298,6 +298,7 @@ mod tests {
             why,
             index,
             contained: None,
+            approval: None,
             grant: None,
             confirm: None,
             awaits_confirmation: false,

@@ -14,6 +14,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use proofline_connect::{RelayClient, RemoteArguments};
 use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
 use serde_json::Value;
 use tokio::{
@@ -30,7 +31,6 @@ use super::{
     gate::{CallGate, GateDecision},
     ledger::LedgerHandle,
 };
-use crate::ingress::remote::{RelayClient, RemoteArguments};
 
 /// How long a server may take to end once its client has gone.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -33,7 +33,10 @@ use super::{
 };
 use crate::{
     config::ServerConfig,
-    identity::caller::{Caller, RequestOrigin, token},
+    identity::{
+        caller::{Caller, RequestOrigin},
+        registry::token,
+    },
     ingress::Relay,
     protocol::response::{ApiError, ErrorCode, response},
     tenant::Tenant,
@@ -232,7 +235,9 @@ async fn proxy_request(
     authorization: Option<String>,
     request: ClientRequest,
 ) -> Result<Response<Body>, ApiError> {
-    let (caller, tenant) = relay.caller_with(authorization.as_deref(), request.origin)?;
+    let (caller, tenant) = relay
+        .caller_with(authorization.as_deref(), request.origin)
+        .await?;
     let server = relay
         .mcp
         .known

@@ -7,10 +7,14 @@ use std::{
 };
 
 use anyhow::Result;
+use proofline_connect::Agent;
 use proofline_tools::{LOG_PREFIX, MapChoice};
 
 use super::{ActiveMaps, LoggedMaps, ToolMaps, read_map};
-use crate::{identity::caller::Caller, protocol::response::ApiError};
+use crate::{
+    identity::caller::{Caller, EDITORS},
+    protocol::response::ApiError,
+};
 
 #[derive(Debug)]
 pub(super) struct Selection {
@@ -65,7 +69,17 @@ impl ToolMaps {
         }
 
         let select = || {
-            let configured = [vec![read_map(name)?], selection.configured.clone()].concat();
+            // An editor has tools with the names of another agent's, and other arguments.
+            let is_of_agent = |given: &String| {
+                Agent::named(given.strip_prefix(LOG_PREFIX).unwrap_or(given)).is_some()
+            };
+            let last_of_agent = selection.names.iter().rposition(is_of_agent);
+            let position = last_of_agent
+                .filter(|_| EDITORS.contains(&name))
+                .map_or(0, |last| last + 1);
+
+            let mut configured = selection.configured.clone();
+            configured.insert(position, read_map(name)?);
             ActiveMaps::select(&configured, &LoggedMaps::cached(&self.store)?)
         };
         let maps = select().map_err(|error| {

@@ -9,10 +9,7 @@ use tower::ServiceExt as _;
 
 use super::*;
 use crate::{
-    identity::{
-        caller::{CallerRegistry, RequestOrigin},
-        tokens::TokenVerifier,
-    },
+    identity::{caller::RequestOrigin, registry::CallerRegistry, tokens::TokenVerifier},
     ingress::{http::EventsRequest, mcp::UpstreamServers},
     protocol::{
         request::{
@@ -97,7 +94,7 @@ async fn every_route_is_documented_and_responds() {
                 &path.replace("{id}", "q-1"),
             )
             .await;
-            let expected = if path == "/v1/health" {
+            let expected = if path == "/v1/health" || path == "/v1/login" {
                 StatusCode::OK
             } else {
                 StatusCode::UNAUTHORIZED
@@ -153,6 +150,7 @@ fn every_field_and_enum_value_is_documented() {
         contained: text.clone(),
         wait: text.clone(),
         sign_in: text.clone(),
+        approval: Some(String::new()),
         grant: text.clone(),
         confirm: text,
         awaits_confirmation: false,

@@ -10,9 +10,9 @@ use proofline_kit::Relay;
 use proofline_proto::{clock, v1::Vantage};
 use serde_json::{Value, json};
 
-use super::ruled;
+use super::{ruled, with};
 
-const ISSUER: &str = "https://idp.acme.example";
+pub(super) const ISSUER: &str = "https://idp.acme.example";
 const CALLERS_ISSUER: &str = "issuer = \"https://idp.acme.example\"\n";
 
 fn now_s() -> u64 {
@@ -23,18 +23,40 @@ fn base64(of: &Value) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(of.to_string())
 }
 
+/// The key of an identity provider.
+pub(super) struct Provider(SigningKey);
+
+impl Provider {
+    pub(super) fn new(seed: u8) -> Self {
+        Self(SigningKey::from_bytes(&[seed; 32]))
+    }
+
+    /// Writes `keys.json` beside a relay's configuration.
+    pub(super) fn publish(&self, relay: &PlannedRelay) {
+        let public = BASE64_URL_SAFE_NO_PAD.encode(self.0.verifying_key().as_bytes());
+        let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "kid": "first", "x": public }] });
+        fs::write(relay.config.with_file_name("keys.json"), keys.to_string()).unwrap();
+    }
+
+    /// Signs a token that is valid, unless these claims say otherwise.
+    pub(super) fn token(&self, claims: &Value) -> String {
+        let claims = with(
+            json!({ "iss": ISSUER, "aud": "proofline", "exp": now_s() + 600 }),
+            claims,
+        );
+        let signed = format!(
+            "{}.{}",
+            base64(&json!({ "alg": "EdDSA", "kid": "first" })),
+            base64(&claims)
+        );
+        let signature = self.0.sign(signed.as_bytes()).to_bytes();
+        format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))
+    }
+}
+
 /// An ID token, as the provider gives it to a person who signed in so many seconds ago.
-fn token(key: &SigningKey, person: &str, ago_s: u64) -> String {
-    let claims = json!({ "iss": ISSUER, "aud": "proofline", "sub": person, "exp": now_s() + 600, "auth_time": now_s() - ago_s });
-    let signed = format!(
-        "{}.{}",
-        base64(&json!({ "alg": "EdDSA", "kid": "first" })),
-        base64(&claims)
-    );
-    format!(
-        "{signed}.{}",
-        BASE64_URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes()).to_bytes())
-    )
+fn token(provider: &Provider, person: &str, ago_s: u64) -> String {
+    provider.token(&json!({ "sub": person, "auth_time": now_s() - ago_s }))
 }
 
 /// Adds to the one caller of a relay, and then to its whole configuration.
@@ -46,16 +68,14 @@ fn configure(relay: &PlannedRelay, lines: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn step_up_needs_the_user_and_identity_relay() {
     let kit = ruled();
-    let key = SigningKey::from_bytes(&[7; 32]);
+    let key = Provider::new(7);
     let team = RelaySettings {
         name: "identity-team",
         vantage: Vantage::IdpObserved,
         ..Default::default()
     };
     let team = kit.plan_relay(team);
-    let public = BASE64_URL_SAFE_NO_PAD.encode(key.verifying_key().as_bytes());
-    let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "kid": "first", "x": public }] });
-    fs::write(team.config.with_file_name("keys.json"), keys.to_string()).unwrap();
+    key.publish(&team);
     configure(
         &team,
         &format!(
@@ -101,11 +121,7 @@ async fn step_up_needs_the_user_and_identity_relay() {
     };
     let cases = [
         (token(&key, "you", 400), 400, "invalid"),
-        (
-            token(&SigningKey::from_bytes(&[8; 32]), "you", 0),
-            400,
-            "invalid",
-        ),
+        (token(&Provider::new(8), "you", 0), 400, "invalid"),
         (token(&key, "somebody-else", 0), 422, "rejected"),
     ];
     for (token, status, error) in cases {

@@ -39,6 +39,7 @@ pub(super) fn of_subjects(
             TargetKind::Credential => drop(search.add_events(Dimension::Credential, &subject.id)?),
             TargetKind::AgentInstance
             | TargetKind::Server
+            | TargetKind::Person
             | TargetKind::Tenant
             | TargetKind::Unspecified => (),
         }

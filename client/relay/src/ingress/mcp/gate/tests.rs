@@ -5,13 +5,12 @@ use std::sync::OnceLock;
 use axum::{Router, body::to_bytes, extract::Request};
 use tokio::net::TcpListener;
 
+use proofline_connect::{RelayClient, RemoteArguments};
+
 use super::*;
-use crate::ingress::{
-    mcp::{
-        client::{CLAUDE_CALL, CODEX_SESSION},
-        ledger::LedgerHandle,
-    },
-    remote::{RelayClient, RemoteArguments},
+use crate::ingress::mcp::{
+    client::{CLAUDE_CALL, CODEX_SESSION},
+    ledger::LedgerHandle,
 };
 
 const OUTSIDE: &str = "VANTAGE_GATEWAY_OBSERVED";
@@ -49,6 +48,7 @@ fn speaker(relay: &str) -> McpClient {
     let remote = RelayClient::new(&RemoteArguments {
         relay: relay.to_owned(),
         token_file: None,
+        use_proxy: false,
     })
     .unwrap();
     McpClient {

@@ -8,16 +8,13 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use jsonwebtoken::jwk::Jwk;
-use proofline_http::{Destination, Roots};
-use serde::{Deserialize, de::DeserializeOwned};
+use proofline_proto::text_file::read_text;
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::time::Instant;
 
-use super::SPIFFE;
-use crate::{
-    config::IdentityConfig,
-    protocol::response::{ApiError, ErrorCode},
-};
+use super::{SPIFFE, TokenError};
+use crate::provider::{Provider, secure_url};
 
 /// A key that its issuer withdraws is dropped within this time.
 const CACHE_TTL: Duration = Duration::from_secs(3_600);
@@ -26,11 +23,10 @@ const STALE_MAX: Duration = Duration::from_hours(24);
 const KNOWN_KEY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A rate limit, so that tokens with made-up key ids cannot trigger a fetch each.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 #[derive(Debug)]
 pub(super) struct JwksCache {
+    provider: Arc<Provider>,
     source: JwksSource,
     cached: Mutex<CachedKeys>,
     /// Locked during a fetch.
@@ -42,7 +38,7 @@ enum JwksSource {
     File(String),
     Address(String),
     /// Found through the issuer's OIDC discovery document.
-    Discovery(String),
+    Discovery,
 }
 
 #[derive(Debug, Default)]
@@ -58,29 +54,25 @@ struct JwkSet {
     keys: Vec<Map<String, Value>>,
 }
 
-#[derive(Deserialize)]
-struct DiscoveryDocument {
-    issuer: String,
-    jwks_uri: String,
-}
-
 impl JwksCache {
-    pub(super) fn new(config: &IdentityConfig) -> Result<Self> {
-        let source = match &config.keys {
-            Some(keys) if keys.contains("://") => JwksSource::Address(secure(keys)?),
-            Some(file) => JwksSource::File(file.clone()),
+    pub(super) fn new(provider: Arc<Provider>, keys: Option<&str>) -> Result<Self> {
+        let source = match keys {
+            Some(keys) if keys.contains("://") => JwksSource::Address(secure_url(keys)?.into()),
+            Some(file) => JwksSource::File(file.to_owned()),
             None => {
-                let issuer = &config.issuer;
+                let issuer = provider.issuer();
                 ensure!(
                     !issuer.starts_with(SPIFFE),
                     "identity {issuer:?}: add `keys`, the file or address of the trust domain's \
                      bundle"
                 );
-                JwksSource::Discovery(secure(issuer)?)
+                secure_url(issuer)?;
+                JwksSource::Discovery
             }
         };
 
         Ok(Self {
+            provider,
             source,
             cached: Mutex::default(),
             attempted_at: tokio::sync::Mutex::default(),
@@ -89,11 +81,7 @@ impl JwksCache {
 
     /// Returns the key that a token names. A token with a known key waits only briefly for the
     /// issuer.
-    pub(super) async fn find(
-        self: &Arc<Self>,
-        id: Option<&str>,
-        field: &str,
-    ) -> Result<Jwk, ApiError> {
+    pub(super) async fn find(self: &Arc<Self>, id: Option<&str>) -> Result<Jwk, TokenError> {
         let (is_known, is_old) = {
             let cached = self.cached();
             let is_old = cached.fetched_at.is_none_or(|at| at.elapsed() >= CACHE_TTL);
@@ -109,27 +97,29 @@ impl JwksCache {
 
             // In a task of its own, so that the refresh continues after the timeout.
             let cache = Arc::clone(self);
-            let refresh = tokio::spawn(async move { cache.refresh().await });
+            let refresh = tokio::spawn(async move { cache.refresh(REFRESH_INTERVAL_MIN).await });
             drop(tokio::time::timeout(timeout, refresh).await);
         }
 
         let cached = self.cached();
         match (cached.key(id), &cached.fault) {
             (Some(key), _) => Ok(key.clone()),
-            (None, Some(fault)) => Err(ApiError::new(ErrorCode::IssuerAway, fault)),
-            (None, None) => Err(ApiError::invalid(
-                field,
-                format!(
-                    "its issuer has no key {:?} for signing tokens",
-                    id.unwrap_or_default()
-                ),
-            )),
+            (None, Some(fault)) => Err(TokenError::IssuerAway(fault.clone())),
+            (None, None) => Err(TokenError::Invalid(format!(
+                "its issuer has no key {:?} for signing tokens",
+                id.unwrap_or_default()
+            ))),
         }
     }
 
-    async fn refresh(&self) {
+    /// Reads the keys now, whatever the rate limit.
+    pub(super) async fn reload(&self) {
+        self.refresh(Duration::ZERO).await;
+    }
+
+    async fn refresh(&self, interval_min: Duration) {
         let mut attempted_at = self.attempted_at.lock().await;
-        if attempted_at.is_some_and(|at| at.elapsed() < REFRESH_INTERVAL_MIN) {
+        if attempted_at.is_some_and(|at| at.elapsed() < interval_min) {
             return;
         }
 
@@ -154,31 +144,15 @@ impl JwksCache {
     async fn read(&self) -> Result<JwkSet> {
         match &self.source {
             JwksSource::File(path) => {
-                let text = proofline_client::read_text(path).with_context(|| path.clone())?;
+                let text = read_text(path).with_context(|| path.clone())?;
                 serde_json::from_str(&text).with_context(|| format!("{path} is not a JWK set"))
             }
-            JwksSource::Address(address) => self.get(address).await,
-            JwksSource::Discovery(issuer) => {
-                let description: DiscoveryDocument = self
-                    .get(&format!("{}{DISCOVERY_PATH}", issuer.trim_end_matches('/')))
-                    .await?;
-                ensure!(
-                    description.issuer == *issuer,
-                    "{issuer} describes {}",
-                    description.issuer
-                );
-                self.get(&secure(&description.jwks_uri)?).await
+            JwksSource::Address(address) => self.provider.get(address).await,
+            JwksSource::Discovery => {
+                let address = self.provider.metadata().await?.jwks_uri;
+                self.provider.get(&address).await
             }
         }
-    }
-
-    async fn get<T: DeserializeOwned>(&self, address: &str) -> Result<T> {
-        let answer = client(address)?
-            .get(address)
-            .send()
-            .await?
-            .error_for_status()?;
-        answer.json().await.with_context(|| address.to_owned())
     }
 }
 
@@ -216,24 +190,4 @@ fn signing_key(mut key: Map<String, Value>) -> Option<Jwk> {
     // The library does not know every algorithm that a key may name.
     key.remove("alg");
     serde_json::from_value(key.into()).ok()
-}
-
-pub(in crate::identity) fn client(address: &str) -> Result<reqwest::Client> {
-    Ok(
-        proofline_http::client_builder(Destination::External, Roots::for_url(address))?
-            .timeout(FETCH_TIMEOUT)
-            .build()?,
-    )
-}
-
-/// Keys and tokens go over TLS, or stay on the machine.
-pub(in crate::identity) fn secure(address: &str) -> Result<String> {
-    let url =
-        reqwest::Url::parse(address).with_context(|| format!("{address:?} is not an address"))?;
-    let is_here = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
-    ensure!(
-        url.scheme() == "https" || (url.scheme() == "http" && is_here),
-        "{address:?}: use https"
-    );
-    Ok(address.to_owned())
 }

@@ -6,7 +6,9 @@ use jsonwebtoken::{
     jwk::{AlgorithmParameters, EllipticCurve, Jwk},
 };
 use p521::ecdsa::{Signature, VerifyingKey, signature::Verifier as _};
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::Deserialize;
+
+use crate::claims::decode_part;
 
 const ES512: &str = "ES512";
 const P521_COORDINATE_BYTES: usize = 66;
@@ -15,7 +17,6 @@ pub(super) struct SignedToken<'a> {
     header: Header,
     /// The header and the claims, as they are signed.
     message: &'a str,
-    claims: &'a str,
     signature: &'a str,
 }
 
@@ -33,11 +34,10 @@ impl<'a> SignedToken<'a> {
         let parts = token
             .rsplit_once('.')
             .and_then(|(message, signature)| Some((message, message.split_once('.')?, signature)));
-        let (message, (header, claims), signature) = parts.ok_or("it does not have three parts")?;
+        let (message, (header, _), signature) = parts.ok_or("it does not have three parts")?;
         Ok(Self {
-            header: json(header)?,
+            header: decode_part(header)?,
             message,
-            claims,
             signature,
         })
     }
@@ -46,34 +46,38 @@ impl<'a> SignedToken<'a> {
         self.header.kid.as_deref()
     }
 
-    /// Returns the claims, which nobody has vouched for until [`Self::verify`] succeeds.
-    pub(super) fn claims<T: DeserializeOwned>(&self) -> Result<T, String> {
-        json(self.claims)
+    pub(super) fn has_shared_secret(&self) -> bool {
+        self.header.alg.starts_with("HS")
     }
 
     pub(super) fn verify(&self, key: &Jwk) -> Result<(), String> {
-        if let Some(extension) = self.header.crit.first() {
-            return Err(format!("it needs the extension {extension:?}"));
-        }
-
         let is_signed = if self.header.alg == ES512 {
             self.verify_es512(key).is_some()
         } else {
-            self.verify_other(key)?
+            let key = DecodingKey::from_jwk(key).map_err(|error| error.to_string())?;
+            if key.family() == AlgorithmFamily::Hmac {
+                return Err("it is signed with a shared secret, which proves nothing".to_owned());
+            }
+            self.verify_other(&key)?
         };
-        if is_signed {
-            Ok(())
-        } else {
-            Err("its signature is wrong".to_owned())
+        self.conclude(is_signed)
+    }
+
+    /// For an ID token that is signed with the client's own secret.
+    pub(super) fn verify_with_secret(&self, secret: &str) -> Result<(), String> {
+        let key = DecodingKey::from_secret(secret.as_bytes()).map_err(|error| error.to_string())?;
+        self.conclude(self.verify_other(&key)?)
+    }
+
+    fn conclude(&self, is_signed: bool) -> Result<(), String> {
+        match self.header.crit.first() {
+            Some(extension) => Err(format!("it needs the extension {extension:?}")),
+            None if is_signed => Ok(()),
+            None => Err("its signature is wrong".to_owned()),
         }
     }
 
-    fn verify_other(&self, key: &Jwk) -> Result<bool, String> {
-        let key = DecodingKey::from_jwk(key).map_err(|error| error.to_string())?;
-        if key.family() == AlgorithmFamily::Hmac {
-            return Err("it is signed with a shared secret, which proves nothing".to_owned());
-        }
-
+    fn verify_other(&self, key: &DecodingKey) -> Result<bool, String> {
         // The token chooses the algorithm, so it must be one for this kind of key.
         let algorithm = self
             .header
@@ -88,7 +92,7 @@ impl<'a> SignedToken<'a> {
         let algorithm =
             algorithm.ok_or_else(|| format!("its key does not sign with {:?}", self.header.alg))?;
 
-        jsonwebtoken::crypto::verify(self.signature, self.message.as_bytes(), &key, algorithm)
+        jsonwebtoken::crypto::verify(self.signature, self.message.as_bytes(), key, algorithm)
             .map_err(|error| error.to_string())
     }
 
@@ -115,11 +119,4 @@ impl<'a> SignedToken<'a> {
         let signature = Signature::from_slice(&signature).ok()?;
         key.verify(self.message.as_bytes(), &signature).ok()
     }
-}
-
-fn json<T: DeserializeOwned>(part: &str) -> Result<T, String> {
-    let bytes = BASE64_URL_SAFE_NO_PAD
-        .decode(part)
-        .map_err(|error| error.to_string())?;
-    serde_json::from_slice(&bytes).map_err(|error| error.to_string())
 }

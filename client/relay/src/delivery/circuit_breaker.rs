@@ -8,18 +8,18 @@ use std::{
 use tokio::time::Instant;
 
 /// Once the ledger has been unreachable for this long, requests no longer wait for it.
-pub(super) const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// While failing fast, one request per interval still probes the ledger.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct CircuitBreaker {
+pub(crate) struct CircuitBreaker {
     last_probe: Mutex<Option<Instant>>,
 }
 
 impl CircuitBreaker {
     /// Returns whether a request should try the ledger.
-    pub(super) fn admits(&self, unreachable_for: Option<Duration>) -> bool {
+    pub(crate) fn admits(&self, unreachable_for: Option<Duration>) -> bool {
         if unreachable_for.is_none_or(|duration| duration < UNREACHABLE_TIMEOUT) {
             return true;
         }

@@ -1,13 +1,16 @@
-//! `proofline doctor`: checks the hooks, the relay and the rules that guard the user's coding
+//! `doctor`: checks the hooks, the relay and the rules that guard the user's coding
 //! agents.
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use proofline_connect::{Agent, Check, CheckState, Locations, diagnose};
-use proofline_verifier::escape;
-use proofline_views::report::agents::{CheckResult, CheckStatus, DoctorReport};
+use proofline_proto::terminal::escape;
 
-use crate::{exit::Exit, output::CommandOutput};
+use super::{Ending, Outcome};
+use crate::{
+    agent::{Agent, Locations, own_name},
+    doctor::{Check, CheckState, diagnose},
+    report::{CheckResult, CheckStatus, DoctorReport},
+};
 
 const NOT_CHECKED: &str = "Not checked: the options and variables with which an agent is started \
                            elsewhere, settings from a server, and switches that this release does \
@@ -19,13 +22,15 @@ const NOT_CHECKED: &str = "Not checked: the options and variables with which an 
     Exit code 7: a check failed.\n\n\
     Examples:\n  proofline doctor\n  proofline doctor codex"
 )]
-pub(crate) struct DoctorArguments {
+pub struct DoctorArguments {
     /// Coding agent to check [default: each one that has a settings directory]
     #[arg(value_enum, value_name = "AGENT")]
     agent: Option<Agent>,
 }
 
-pub(super) async fn run(arguments: DoctorArguments) -> Result<CommandOutput> {
+/// # Errors
+/// There is no agent to check.
+pub async fn run(arguments: DoctorArguments) -> Result<Outcome<DoctorReport>> {
     let mut text = String::new();
     let mut checks = Vec::new();
     for agent in arguments
@@ -50,15 +55,20 @@ pub(super) async fn run(arguments: DoctorArguments) -> Result<CommandOutput> {
     }
     ensure!(
         !checks.is_empty(),
-        "no coding agent has settings in this home: run `proofline connect AGENT` first"
+        "no coding agent has settings in this home: run `{} connect AGENT` first",
+        own_name()
     );
 
-    let exit = if has_failed(&checks) {
-        Exit::Degraded
-    } else {
-        Exit::Done
-    };
-    Ok(CommandOutput::new(text + NOT_CHECKED, DoctorReport { checks }).with_exit(exit))
+    Ok(Outcome {
+        text: text + NOT_CHECKED,
+        note: String::new(),
+        ending: if has_failed(&checks) {
+            Ending::CheckFailed
+        } else {
+            Ending::Done
+        },
+        report: DoctorReport { checks },
+    })
 }
 
 pub(super) fn results(agent: Agent, checks: Vec<Check>) -> Vec<CheckResult> {

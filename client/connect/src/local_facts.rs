@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 /// - `proofline_branch`, if it may be about a push. Without it the branch is unknown.
 /// - `proofline_unattended`, if `entry_point`, Claude Code's name for how it was started, is not
 ///   its terminal.
-pub(super) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
+pub(crate) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
     let extended = || {
         let text = std::str::from_utf8(&input).ok()?;
         let members = [
@@ -42,7 +42,8 @@ fn branch_of(hook: &str) -> Option<String> {
         return None;
     }
 
-    let members: Map<String, Value> = serde_json::from_str(hook).ok()?;
+    let members: Map<String, Value> =
+        serde_json::from_str(hook.trim_start_matches('\u{feff}')).ok()?;
     checked_out(Path::new(members.get("cwd")?.as_str()?))
 }
 

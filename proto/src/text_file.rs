@@ -54,6 +54,7 @@ pub fn read_text_from(input: impl Read) -> io::Result<String> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -7,32 +7,41 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use clap::Args;
-use http::Method;
+use reqwest::Method;
 use serde_json::{Map, Value};
 
-use super::{dialect::CodingAgent, local_facts};
-use crate::ingress::remote::{RelayClient, RemoteArguments};
+use crate::{
+    agent::Agent,
+    device, local_facts,
+    login::LoginFile,
+    remote::{RelayClient, RemoteArguments},
+};
 
 /// Longer than the relay's authorization timeout, and shorter than the agent's hook timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(27);
 /// The only exit code on which agents block a call. They show the reason to the model.
 const EXIT_BLOCK: u8 = 2;
 /// The exit code of a hook that only reports: agents continue, and show the reason to the user.
 const EXIT_WARN: u8 = 1;
 
-/// The arguments of `proofline-relay hook`.
+/// The arguments of `hook`.
 #[derive(Debug, Args)]
 pub struct HookArguments {
     /// Coding agent that calls the hook
     #[arg(value_enum, value_name = "AGENT")]
-    pub agent: CodingAgent,
+    pub agent: Agent,
     /// Read no hook, and print what the relay knows of the caller, as JSON. `proofline doctor`
     /// explains it
     #[arg(long)]
     pub status: bool,
+    /// Read no hook, and report which coding agents are installed. `doctor` does that, and the hook
+    /// repeats it daily
+    #[arg(long, conflicts_with = "status")]
+    pub report_device: bool,
     /// The relay that answers it.
     #[command(flatten)]
     pub relay: RemoteArguments,
@@ -43,7 +52,7 @@ pub struct HookArguments {
 pub async fn hook(arguments: &HookArguments) -> ExitCode {
     // The read may block, since nothing else runs in this process.
     let mut input = Vec::new();
-    let read = if arguments.status {
+    let read = if arguments.status || arguments.report_device {
         Ok(0)
     } else {
         io::stdin()
@@ -52,40 +61,52 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
     };
     let input = Bytes::from(input);
 
-    let entry_point = std::env::var("CLAUDE_CODE_ENTRYPOINT").ok();
-    let answered = match read {
-        Ok(_) => {
-            answer(
-                arguments,
-                local_facts::add_to(input.clone(), entry_point.as_deref()),
-            )
-            .await
-        }
-        Err(error) => Err(error),
+    // Input that is cut off before it names its event blocks too.
+    let must_block = arguments.agent.blocking_event_in(&input).is_some();
+
+    // The renewal of a sign-in counts towards the time.
+    let answering = async {
+        read?;
+        answer(arguments, input, must_block).await
     };
+    let answered = tokio::time::timeout(TOTAL_TIMEOUT, answering).await;
+    let answered = answered.unwrap_or_else(|_| Err(anyhow!("no answer in time")));
 
     match answered {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Proofline: {error:#}");
-
-            // Input that is cut off before it names its event blocks too.
-            let must_block = arguments.agent.blocking_event_in(&input).is_some();
             ExitCode::from(if must_block { EXIT_BLOCK } else { EXIT_WARN })
         }
     }
 }
 
-async fn answer(arguments: &HookArguments, input: Bytes) -> Result<()> {
+async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -> Result<()> {
+    let relay = RelayClient::new(&arguments.relay)?;
+    if arguments.report_device {
+        device::report(&relay).await?;
+        return print(b"{}");
+    }
+
+    // Over the network the relay refuses a request without a token, and cannot know the remedy.
+    let address = &arguments.relay.relay;
+    if !relay.has_token() && !address.starts_with("unix:") && !arguments.status {
+        let login = LoginFile::of(address).map(|login| format!("{}, or ", login.remedy()));
+        return Err(anyhow!(
+            "the hook has no token: {}give --token-file",
+            login.unwrap_or_default()
+        ));
+    }
+
+    let entry_point = std::env::var("CLAUDE_CODE_ENTRYPOINT").ok();
+    let input = local_facts::add_to(input, entry_point.as_deref());
     let path = format!("/v1/hooks/{}", arguments.agent.name());
     let method = if arguments.status {
         Method::GET
     } else {
         Method::POST
     };
-    let (status, answer) = RelayClient::new(&arguments.relay)?
-        .call(method, &path, input, REQUEST_TIMEOUT)
-        .await?;
+    let (status, answer) = relay.call(method, &path, input, REQUEST_TIMEOUT).await?;
 
     // Agents treat output that is not JSON as no decision.
     let members: Option<Map<String, Value>> = serde_json::from_slice(&answer).ok();
@@ -101,9 +122,19 @@ async fn answer(arguments: &HookArguments, input: Bytes) -> Result<()> {
         .unwrap_or(status.as_str());
     ensure!(status.is_success() || arguments.status, "{message}");
 
+    print(&answer)?;
+
+    // No call waits for this. A failure shows as a silent device.
+    if !is_before_call && device::is_due() {
+        drop(device::report(&relay).await);
+    }
+    Ok(())
+}
+
+fn print(answer: &[u8]) -> Result<()> {
     let mut output = io::stdout().lock();
     output
-        .write_all(&answer)
+        .write_all(answer)
         .and_then(|()| output.flush())
         .context("standard output")
 }

@@ -1,0 +1,158 @@
+//! The part of a `[[caller]]` table that admits callers by the claims in their tokens.
+
+use serde::{Deserialize, Deserializer, de};
+
+use super::CallerConfig;
+
+/// Claims that all tokens of an issuer and an audience may share.
+const UNRESTRICTING: [&str; 9] = [
+    "iss",
+    "aud",
+    "azp",
+    "typ",
+    "ver",
+    "exp",
+    "nbf",
+    "iat",
+    "email_verified",
+];
+
+/// What the subjects of a table are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CallerKind {
+    /// People, who can be asked to confirm a call.
+    Person,
+    /// Jobs and services.
+    Workload,
+}
+
+/// The values of which a claim must have one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimPatterns(Vec<String>);
+
+impl ClaimPatterns {
+    pub(crate) fn admit(&self, value: &str) -> bool {
+        self.0
+            .iter()
+            .any(|pattern| match pattern.strip_suffix('*') {
+                Some(prefix) => value.starts_with(prefix),
+                None => pattern == value,
+            })
+    }
+}
+
+impl<'de> Deserialize<'de> for ClaimPatterns {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let values = match toml::Value::deserialize(from)? {
+            toml::Value::Array(values) => values,
+            value => vec![value],
+        };
+
+        let pattern = |value| match value {
+            toml::Value::String(text) => Ok(text),
+            toml::Value::Boolean(_) | toml::Value::Integer(_) => Ok(value.to_string()),
+            _ => Err(de::Error::custom(
+                "expected a value or a list of values. Put a name with a dot in quotes",
+            )),
+        };
+        values
+            .into_iter()
+            .map(pattern)
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+}
+
+impl CallerConfig {
+    pub(crate) fn is_workload(&self) -> bool {
+        let by_default = self.claims.is_some() && self.client_id.is_none();
+        self.kind
+            .map_or(by_default, |kind| kind == CallerKind::Workload)
+    }
+}
+
+/// Returns what is wrong with the keys that admit by claims.
+pub(super) fn error(caller: &CallerConfig) -> Option<String> {
+    let Some(claims) = &caller.claims else {
+        let of_claims = [
+            ("audience", caller.audience.is_some()),
+            ("subject_claim", caller.subject_claim.is_some()),
+            ("kind", caller.kind.is_some()),
+            ("keys", caller.keys.is_some()),
+            ("ca_file", caller.ca_file.is_some()),
+            ("client_id", caller.client_id.is_some()),
+            ("client_secret", caller.client_secret.is_some()),
+            ("scopes", !caller.scopes.is_empty()),
+        ];
+        let (key, _) = of_claims.into_iter().find(|(_, is_given)| *is_given)?;
+        return Some(format!(
+            "`{key}` needs `claims`, which say whose tokens are admitted"
+        ));
+    };
+
+    let has_secret = caller.token_file.is_some()
+        || caller.token_sha256.is_some()
+        || caller.telemetry_token_sha256.is_some()
+        || caller.user.is_some();
+    let restricts = |(name, patterns): (&String, &ClaimPatterns)| {
+        !UNRESTRICTING.contains(&name.as_str()) && !patterns.0.iter().any(|value| value == "*")
+    };
+    let is_unusable = |patterns: &ClaimPatterns| {
+        let has_inner_wildcard =
+            |value: &String| value.strip_suffix('*').unwrap_or(value).contains('*');
+        patterns.0.is_empty() || patterns.0.iter().any(has_inner_wildcard)
+    };
+
+    let fault = if caller.issuer.is_empty() || caller.audience.as_deref().is_none_or(str::is_empty)
+    {
+        "`claims` need `issuer` and `audience`"
+    } else if has_secret || !caller.subjects.is_empty() {
+        "with `claims` the token says who calls: remove `subjects`, `user` and the table's own \
+         tokens"
+    } else if claims.values().any(is_unusable) {
+        "each of its `claims` needs a value, and `*` may only end one"
+    } else if !claims.iter().any(restricts) {
+        "its `claims` admit everybody who gets a token of this issuer: name a group, a repository \
+         or a namespace"
+    } else if caller.agents.is_empty() {
+        "add `agents`, which it may name"
+    } else {
+        return None;
+    };
+    Some(fault.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = "name = 'ci'\ntenant = 'acme'\nagents = ['*']\nissuer = 'https://ci.example'\n\
+                         audience = 'proofline'\nclaims = { repository = 'acme/*' }";
+
+    #[test]
+    fn table_needs_issuer_audience_and_a_restricting_claim() {
+        let error_of = |old, new| error(&toml::from_str(&TABLE.replace(old, new)).unwrap());
+        assert_eq!(error_of("'acme/*'", "[74, true]"), None);
+
+        for (old, new, said) in [
+            ("issuer = 'https://ci.example'", "", "need `issuer`"),
+            ("'proofline'", "''", "`audience`"),
+            ("'acme/*'", "'*'", "admit everybody"),
+            ("'acme/*'", "['acme/a', '*']", "admit everybody"),
+            ("repository = 'acme/*'", "", "admit everybody"),
+            ("repository", "aud", "admit everybody"),
+            ("'acme/*'", "'*/shop'", "only end"),
+            ("'acme/*'", "[]", "needs a value"),
+            ("agents", "subjects = ['*']\nagents", "remove `subjects`"),
+            (
+                "claims = { repository = 'acme/*' }",
+                "user = 'ci'",
+                "`audience` needs `claims`",
+            ),
+        ] {
+            let found = error_of(old, new).unwrap_or_default();
+            assert!(found.contains(said), "{new}: {found}");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The machines that report their coding agents: which are unguarded, and which have fallen silent.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use proofline_proto::{
+    device::{DeviceReport, Guard, PARENT_SESSION},
+    v1::{self, Dimension, event::Body},
+};
+use proofline_verifier::LogEntry;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    basis::WithBasis,
+    clock::{SECOND_NS, now_ns},
+    connection::Connection,
+    json::Decimal,
+    lineage::{self, Window, WindowBound},
+};
+
+/// A device reports daily while a guarded agent is used on it.
+pub const SILENT_AFTER_DAYS: u64 = 7;
+/// A device that has been silent for longer counts as retired.
+const LISTED_FOR_DAYS: u64 = 90;
+const DAY_NS: u64 = 86_400 * SECOND_NS;
+
+/// The last report of one person's machine. It is the machine's own claim.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Device {
+    pub tenant_id: String,
+    /// Random. The machine has it in `~/.config/proofline/agents/device.json`.
+    pub id: String,
+    pub system: String,
+    /// The issuer and the subject.
+    pub person: String,
+    /// The entry of the report.
+    pub index: Decimal,
+    pub reported_unix_ns: Decimal,
+    /// It has not reported for more than seven days.
+    pub is_silent: bool,
+    pub guarded: Vec<String>,
+    pub unguarded: Vec<String>,
+    /// Editors that run the hook only if their own settings say so.
+    pub unknown: Vec<String>,
+}
+
+impl Device {
+    pub fn needs_attention(&self) -> bool {
+        self.is_silent || !self.unguarded.is_empty() || !self.unknown.is_empty()
+    }
+
+    fn of(entry: &LogEntry, now_ns: u64) -> Option<Self> {
+        let event = entry.event.as_ref()?;
+        let Some(Body::Annotation(annotation)) = &event.body else {
+            return None;
+        };
+        let report = DeviceReport::of(annotation)?;
+
+        let with = |wanted| {
+            let agents = report.agents.iter().filter(|(_, guard)| **guard == wanted);
+            agents.map(|(name, _)| name.clone()).collect()
+        };
+        let person = event
+            .attribution
+            .as_ref()
+            .and_then(|it| it.initiator.as_ref());
+
+        // A relay may have held the report for long, and a clock may be ahead.
+        let reported_ns = event.observed_unix_ns.min(entry.committed_unix_ns);
+        Some(Self {
+            tenant_id: event.tenant_id.clone(),
+            person: person.map(v1::Principal::key).unwrap_or_default(),
+            index: entry.index.0.into(),
+            reported_unix_ns: reported_ns.into(),
+            is_silent: now_ns.saturating_sub(reported_ns) > SILENT_AFTER_DAYS * DAY_NS,
+            guarded: with(Guard::Guarded),
+            unguarded: with(Guard::Unguarded),
+            unknown: with(Guard::Unknown),
+            id: report.id,
+            system: report.system,
+        })
+    }
+}
+
+/// Lists the devices of some tenants as they are now, by person.
+pub async fn devices(
+    tenants: impl IntoIterator<Item = &str>,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<WithBasis<Vec<Device>>> {
+    let key = |tenant| lineage::key(tenant, Dimension::ParentSession, PARENT_SESSION);
+    let keys: Vec<_> = tenants.into_iter().map(key).collect();
+
+    let now_ns = now_ns();
+    let window = Window {
+        from: Some(WindowBound::UnixNs(
+            now_ns.saturating_sub(LISTED_FOR_DAYS * DAY_NS),
+        )),
+        to: None,
+        purpose: purpose.to_owned(),
+    };
+
+    let mut latest = BTreeMap::new();
+    let results = lineage::each_entry(&keys, &window, connection, |entry| {
+        if let Some(device) = Device::of(entry, now_ns) {
+            let key = (
+                device.tenant_id.clone(),
+                device.person.clone(),
+                device.id.clone(),
+            );
+            let known: &mut Device = latest.entry(key).or_insert_with(|| device.clone());
+            if known.index.0 < device.index.0 {
+                *known = device;
+            }
+        }
+    });
+
+    let results = results.await?;
+    if let Some(result) = results
+        .iter()
+        .find(|result| result.completeness() != lineage::Completeness::Complete)
+    {
+        connection.warn(&format!(
+            "warning: devices may be missing: {}",
+            result.detail()
+        ));
+    }
+
+    let value = latest.into_values().collect();
+    Ok(match results.first() {
+        Some(result) => WithBasis {
+            basis: result.basis(),
+            value,
+        },
+        None => connection.reported(value),
+    })
+}

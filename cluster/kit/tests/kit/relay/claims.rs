@@ -1,0 +1,286 @@
+//! Callers that a table admits by the claims in their tokens.
+
+use std::fs;
+
+use proofline_cluster::{RelaySettings, TENANT};
+use proofline_kit::{Kit, Relay, eventually, inputs::span, prelude::*};
+use proofline_proto::v1::PrincipalKind;
+use serde_json::{Value, json};
+
+use super::{
+    CODING_MAPS, shell_hook,
+    signing_in::{ISSUER, Provider},
+    with,
+};
+
+const CI: &str = "https://ci.acme.example";
+
+struct Company {
+    relay: Relay,
+    kit: Kit,
+    provider: Provider,
+}
+
+impl Company {
+    fn start() -> Self {
+        let kit = Kit::start();
+        kit.activate(&["proofline", "coding-agents"]);
+        let lines = format!("{CODING_MAPS}\ncontent = \"all\"");
+        let relay = kit.plan_relay(RelaySettings {
+            lines: &lines,
+            ..Default::default()
+        });
+
+        let provider = Provider::new(7);
+        provider.publish(&relay);
+        let common = "tenant = 'acme'\naudience = 'proofline'\nkeys = 'keys.json'";
+        let tables = format!(
+            "[[caller]]\nname = 'staff'\n{common}\nissuer = '{ISSUER}'\nkind = 'person'\n\
+             agents = ['claude-code', 'codex']\nclaims = {{ groups = ['engineering', 'data'] }}\n\
+             [[caller]]\nname = 'ci'\n{common}\nissuer = '{CI}'\nagents = ['reviewer']\n\
+             [caller.claims]\nrepository = 'acme/*'\nref_protected = true\n"
+        );
+        fs::write(
+            &relay.config,
+            fs::read_to_string(&relay.config).unwrap() + &tables,
+        )
+        .unwrap();
+        Self {
+            relay: Relay::start(relay),
+            kit,
+            provider,
+        }
+    }
+
+    fn person(&self, subject: &str) -> String {
+        self.provider
+            .token(&json!({ "sub": subject, "groups": ["everybody", "data"] }))
+    }
+
+    async fn post(&self, token: &str, path: &str, body: &Value) -> (u16, Value) {
+        let headers =
+            format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
+        self.relay.call_as("POST", path, body, &headers).await
+    }
+
+    async fn shell(&self, token: &str, session: &str, command: &str) -> (u16, Value) {
+        self.post(token, "/v1/ask", &super::shell_request(session, command))
+            .await
+    }
+}
+
+fn job() -> Value {
+    json!({ "iss": CI, "sub": "repo:acme/shop:ref:refs/heads/main", "repository": "acme/shop", "ref_protected": "true" })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_tokens_with_issuer_audience_and_claims_are_admitted() {
+    let company = Company::start();
+    let staff = json!({ "sub": "00u1", "groups": ["data"] });
+
+    for (claims, changed, status) in [
+        (&staff, json!({}), 200),
+        (&staff, json!({ "groups": "engineering" }), 200),
+        (&staff, json!({ "groups": ["sales", "data-x"] }), 401),
+        (&staff, json!({ "groups": null }), 401),
+        (&staff, json!({ "aud": "wiki" }), 401),
+        (&staff, json!({ "exp": 1 }), 401),
+        (&staff, json!({ "iss": CI }), 401),
+        (&staff, json!({ "iss": "https://other.example" }), 401),
+        (&staff, json!({ "sub": "*" }), 401),
+        (&job(), json!({}), 200),
+        (&job(), json!({ "repository": "acme-fork/shop" }), 401),
+        (&job(), json!({ "ref_protected": false }), 401),
+    ] {
+        let token = company.provider.token(&with(claims.clone(), &changed));
+        let session = claims["sub"].as_str().unwrap();
+        let (found, answer) = company.shell(&token, session, "ls").await;
+        assert_eq!(
+            (found, &answer["go"]),
+            (status, &json!(status == 200)),
+            "{changed}: {answer}"
+        );
+    }
+
+    let forged = Provider::new(8).token(&staff);
+    assert_eq!(company.shell(&forged, "s", "ls").await.0, 401);
+    assert_eq!(company.relay.ask("static", "Glob").await.1["go"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_names_the_initiator_through_every_way_in() {
+    let company = Company::start();
+    let (dana, job) = (
+        company.person("dana@acme.example"),
+        company.provider.token(&job()),
+    );
+
+    let as_other = with(
+        super::shell_request("x", "ls"),
+        &json!({ "subject": "00u2" }),
+    );
+    assert_eq!(company.post(&dana, "/v1/ask", &as_other).await.0, 403);
+    company
+        .post(&dana, "/v1/hooks/codex", &shell_hook("a", "ls"))
+        .await;
+    company.shell(&job, "job", "ls").await;
+
+    let chat = [
+        ("gen_ai.operation.name", "chat"),
+        ("gen_ai.conversation.id", "traced"),
+    ];
+    let spans = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": [span(1, 0, &chat)] }] }] });
+    assert_eq!(company.post(&job, "/v1/traces", &spans).await.0, 200);
+    company.kit.advance(std::time::Duration::from_secs(10));
+
+    let of = |session: &str| {
+        let mut events = company.kit.events().into_iter();
+        let event = events.find(|event| {
+            event
+                .session
+                .as_ref()
+                .is_some_and(|it| it.session_id == session)
+        })?;
+        let attribution = event.attribution?;
+        let (initiator, agent) = attribution.initiator.zip(attribution.agent)?;
+        Some((initiator.kind(), initiator.issuer, agent.agent_id))
+    };
+    eventually("the span is recorded", async || of("traced").is_some()).await;
+
+    let (kind, issuer, agent) = of("s").unwrap();
+    assert_eq!(
+        (kind, issuer.as_str(), agent.split('~').next()),
+        (PrincipalKind::Human, ISSUER, Some("codex"))
+    );
+    let (kind, issuer, _) = of("job").unwrap();
+    assert_eq!((kind, issuer.as_str()), (PrincipalKind::Service, CI));
+    assert_eq!(of("traced"), of("job"));
+    assert!(!format!("{:?}", company.kit.events()).contains("dana@"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn identities_of_one_table_share_nothing() {
+    let mut company = Company::start();
+    let (dana, lee) = (company.person("00u1"), company.person("00u2"));
+    let reset = |session| {
+        with(
+            super::shell_request(session, "git reset --hard"),
+            &json!({ "id": "same" }),
+        )
+    };
+
+    let (_, held) = company.post(&dana, "/v1/ask", &reset("dana")).await;
+    company.kit.approve(&held);
+    company.relay.restart();
+
+    let (status, _) = company
+        .post(&lee, "/v1/ask/same/outcome", &json!({ "status": "failed" }))
+        .await;
+    assert_eq!(status, 404);
+    assert_eq!(
+        company.shell(&lee, "dana", "ls").await.1["error"],
+        "rejected"
+    );
+    assert_eq!(
+        company.post(&lee, "/v1/ask", &reset("lee")).await.1["verdict"],
+        "require_approval"
+    );
+
+    // A renewed token is the same caller.
+    let renewed = company
+        .provider
+        .token(&json!({ "sub": "00u1", "groups": "data", "jti": "2" }));
+    assert_eq!(
+        company.post(&renewed, "/v1/ask", &reset("dana")).await.1["verdict"],
+        "allow"
+    );
+
+    company.kit.publish();
+    let agent = |session| company.kit.session(session)["session"]["agent_id"].clone();
+    assert!(
+        agent("dana").is_string() && agent("dana") != agent("lee"),
+        "{}",
+        company.kit.session("lee")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn contained_person_is_stopped_in_old_and_new_sessions() {
+    let company = Company::start();
+    let (dana, lee) = (company.person("dana@acme.example"), company.person("00u2"));
+    let runs = async |token: &str, session: &str| {
+        company.shell(token, session, "ls").await.1["go"] == true
+    };
+    assert!(runs(&dana, "old").await);
+
+    let contain = [
+        "contain",
+        "person",
+        "dana@acme.example",
+        "--issuer",
+        ISSUER,
+        "--reason",
+        "stolen laptop",
+    ];
+    company.kit.sign("rita", &contain);
+    assert!(!runs(&dana, "old").await && !runs(&dana, "new").await && runs(&lee, "other").await);
+    assert!(!format!("{:?}", company.kit.entries()).contains("dana@"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasure_and_query_name_the_subject_under_other_issuers() {
+    let company = Company::start();
+    company
+        .shell(&company.person("00u1"), "verified", "echo one")
+        .await;
+    let typed = with(
+        super::shell_request("typed", "echo two"),
+        &json!({ "subject": "00u1" }),
+    );
+    company.relay.call("POST", "/v1/ask", &typed).await;
+    company
+        .relay
+        .health_until(|_, health| health["content_waiting"] == 0)
+        .await;
+    company.kit.publish();
+
+    let principal = format!("{ISSUER} 00u1");
+    let query = company.kit.text(&[
+        "lineage",
+        "trace",
+        "--principal",
+        &principal,
+        "--tenant",
+        TENANT,
+    ]);
+    assert!(
+        query.contains("the same subject as 00u1 without an issuer"),
+        "{query}"
+    );
+
+    let erase = |issuer: &str| {
+        let signers = ["alice", "bob"].map(|name| company.kit.signer(name));
+        let person = [
+            "payload",
+            "erase",
+            "--issuer",
+            issuer,
+            "--subject",
+            "00u1",
+            "--tenant",
+            TENANT,
+        ];
+        let signed = [
+            "--ground",
+            "request",
+            "--signer",
+            &signers[0],
+            "--signer",
+            &signers[1],
+        ];
+        company.kit.proofline_as("admin", &[&person[..], &signed].concat())
+    };
+    let first = erase(ISSUER);
+    assert!(first.exit_code == 7 && first.stderr.contains("without an issuer"), "{first:?}");
+    eventually("nothing is left under either", async || erase("").exit_code == 0).await;
+}

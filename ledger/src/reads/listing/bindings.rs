@@ -1,0 +1,101 @@
+//! Reads what sessions are bound to.
+
+use std::collections::BTreeSet;
+
+use proofline_proto::v1;
+
+use super::page_start;
+use crate::events::collector_memory;
+use crate::storage::fact_rows::{SessionCounts, SessionTraits};
+use crate::storage::key;
+use crate::storage::row::{self, SessionRow};
+use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+
+/// The sessions that one page of [`find_issuers`] reads.
+const SESSIONS_PER_PAGE: usize = 20_000;
+
+/// Returns the initiator, agent and parent that a session is bound to.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn session_binding(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+) -> Result<v1::GetSessionBindingResponse, StoreFault> {
+    let key = key::scoped(tenant, session);
+    let Some(bound) = row::read::<SessionRow>(store, Table::Sessions, &key)? else {
+        return Ok(v1::GetSessionBindingResponse::default());
+    };
+
+    let counts = row::read::<SessionCounts>(store, Table::SessionCounts, &key)?;
+    let traits = row::read::<SessionTraits>(store, Table::SessionTraits, &key)?;
+    Ok(v1::GetSessionBindingResponse {
+        known: true,
+        initiator: bound.initiator,
+        parent_session_id: bound.parent,
+        agent_id: bound.agent_id,
+        has_calls: Some(counts.is_some_and(|counts| counts.calls > 0)),
+        project: Vec::new(),
+        purpose_id: traits.unwrap_or_default().bound_purpose().to_owned(),
+    })
+}
+
+/// Returns the digest of the project that collectors of a vantage first named for a session; empty
+/// if they have named none.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn session_project(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+    vantage: v1::Vantage,
+) -> Result<Vec<u8>, StoreFault> {
+    collector_memory::project(store, &key::scoped(tenant, session), vantage)
+}
+
+/// Lists the initiators that have one of some subjects, in one page of a tenant's sessions.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn find_issuers(
+    store: &impl Store,
+    request: &v1::FindIssuersRequest,
+) -> Result<v1::FindIssuersResponse, StoreFault> {
+    let tenant = key::text(&request.tenant_id);
+    let range = KeyRange {
+        from: &page_start(&request.tenant_id, &request.after),
+        to: &key::prefix_end(&tenant),
+    };
+    let rows = store.scan(
+        Table::Sessions,
+        range,
+        Direction::Ascending,
+        SESSIONS_PER_PAGE,
+    )?;
+
+    let mut found = BTreeSet::new();
+    for row in &rows {
+        let bound: SessionRow = row::decode(Table::Sessions, &row.key, &row.value)?;
+        found.extend(
+            bound
+                .initiator
+                .filter(|person| request.subjects.contains(&person.subject))
+                .map(|person| (person.issuer, person.subject)),
+        );
+    }
+
+    // After the tenant, a key has the length of the session's id and then the id.
+    let last = rows.get(SESSIONS_PER_PAGE - 1);
+    let last_id = last.and_then(|row| row.key.get(tenant.len() + 2..));
+    let initiator = |(issuer, subject)| v1::Principal {
+        issuer,
+        subject,
+        ..Default::default()
+    };
+    Ok(v1::FindIssuersResponse {
+        initiators: found.into_iter().map(initiator).collect(),
+        next_after: String::from_utf8_lossy(last_id.unwrap_or_default()).into_owned(),
+    })
+}
