@@ -127,6 +127,18 @@ keycloak: build ## sign in to a shared console through Keycloak
 	home="$$(PROOFLINE_CACHE=$(CACHE) .ci/keycloak.sh)" && \
 		KEYCLOAK_HOME="$$home" PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug keycloak.js
 
+.PHONY: company other-systems
+acceptance: company other-systems
+company: build ## sign in through Keycloak, work through two relays behind HAProxy, and lose one
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh company
+	home="$$(PROOFLINE_CACHE=$(CACHE) .ci/keycloak.sh)" && \
+		KEYCLOAK_HOME="$$home" client/connect/tests/fleet/run.sh $(CARGO_TARGET_DIR)/debug test_company
+
+other-systems: build ## build the programs for laptops for Windows and macOS, and run the former under Wine; needs micromamba
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh other-systems
+	PROOFLINE_CACHE=$(CACHE) client/connect/cross/build.sh $(CARGO_TARGET_DIR)/cross
+	PROOFLINE_CROSS=$(CARGO_TARGET_DIR)/cross client/connect/tests/fleet/run.sh $(CARGO_TARGET_DIR)/debug test_other_systems
+
 install-test: setup ## run the `cargo install` command of the manual, then the demo and `connect`
 	.ci/install.sh
 

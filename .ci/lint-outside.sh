@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Lints the suites that outside.sh runs and that of the coding agents, and type-checks the receiver that is shipped with them.
+# Lints the suites that outside.sh runs and those of `proofline-guard`, and type-checks the receiver that is shipped with them.
 set -euo pipefail
 cd "$(dirname "$0")/../cluster/deploy"
 ruff="$(../../.ci/python-tools.sh)/ruff"
 "$ruff" check --no-cache receivers monitoring kubernetes package
 "$ruff" format --no-cache --check receivers monitoring kubernetes package
-agents=../../client/connect/tests/agents
-"$ruff" check --no-cache "$agents"
-"$ruff" format --no-cache --check "$agents"
-"$(dirname "$ruff")/mypy" --cache-dir /dev/null --strict "$agents"
+for suite in ../../client/connect/tests/{agents,fleet}; do
+  "$ruff" check --no-cache "$suite"
+  "$ruff" format --no-cache --check "$suite"
+  "$(dirname "$ruff")/mypy" --cache-dir /dev/null --strict "$suite"
+done
 
 cd receivers
 tools="$(../../../.ci/npm-tools.sh)"

@@ -10,6 +10,7 @@
 #   .ci/setup.sh bench     also what the side-by-side benchmarks need (etcd, PostgreSQL)
 #   .ci/setup.sh browser   also Chromium
 #   .ci/setup.sh keycloak  also Chromium, Java and Maven
+#   .ci/setup.sh company   also Java, Maven and HAProxy; `other-systems` adds MinGW and Wine
 #   .ci/setup.sh package   also what packages are made with
 #   .ci/setup.sh lintian   also what checks a package against Debian's policy
 #   .ci/setup.sh go        also protoc and jq; Go itself must be installed
@@ -30,6 +31,8 @@ case "${1:-}" in
   bench) packages+=(etcd-server etcd-client postgresql) ;;
   browser) packages+=(chromium fonts-dejavu-core openssl) ;;
   keycloak) packages+=(chromium fonts-dejavu-core openssl default-jre-headless maven) ;;
+  company) packages+=(default-jre-headless haproxy maven) ;;
+  other-systems) packages+=(gcc-mingw-w64-x86-64-win32 wine wine64) ;;
   package) packages+=(binutils buildah desktop-file-utils dpkg-dev mmdebstrap systemd) ;;
   go) packages+=(jq openssl protobuf-compiler) ;;
   lintian) packages+=(lintian) ;;

@@ -10,17 +10,14 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
 use proofline_oidc::{DeviceClient, GrantError, Provider, Tokens, check_secure};
 use proofline_proto::{clock, terminal::escape};
-use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     agent::state_directory,
     file_change::{FileChange, read},
-    remote::RelayClient,
     token::Token,
 };
 
@@ -29,7 +26,6 @@ const MARGIN_S: u64 = 60;
 /// After a provider has not answered, a token that is still valid is used for this long.
 const RETRY_S: u64 = 15;
 const LOCK_POLL: Duration = Duration::from_millis(20);
-const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The file with the sign-in for one relay.
 #[derive(Clone, Debug)]
@@ -45,25 +41,6 @@ struct Login {
     refresh_token: Option<String>,
     renew_at_s: u64,
     expires_at_s: u64,
-}
-
-#[derive(Deserialize)]
-struct LoginOptions {
-    clients: Vec<DeviceClient>,
-}
-
-/// Returns the clients with which a relay lets people sign in. Earlier releases have none.
-pub(crate) async fn offered_clients(relay: &RelayClient) -> Result<Vec<DeviceClient>> {
-    let (status, body) = relay
-        .call(Method::GET, "/v1/login", Bytes::new(), RELAY_TIMEOUT)
-        .await?;
-    if status == reqwest::StatusCode::NOT_FOUND {
-        return Ok(Vec::new());
-    }
-
-    let options: LoginOptions = serde_json::from_slice(&body)
-        .with_context(|| format!("the server is not a relay: it answered {status}"))?;
-    Ok(options.clients)
 }
 
 impl LoginFile {

@@ -41,7 +41,8 @@ export function publicKeyOf(attestation) {
   }
 
   const [x, y] = [member(key, X), member(key, Y)];
-  if (!(x instanceof Uint8Array && y instanceof Uint8Array)) throw new Error(UNREADABLE);
+  if (!(x instanceof Uint8Array && y instanceof Uint8Array))
+    throw new Error(UNREADABLE);
   return concat([4], x, y);
 }
 
@@ -70,7 +71,8 @@ function decode(bytes) {
     const head = take(1)[0] ?? 0;
     const short = head & 31;
     if (short > 27) throw new Error(UNREADABLE);
-    const value = short < 24 ? short : Number(fromBigEndian(take(2 ** (short - 24))));
+    const value =
+      short < 24 ? short : Number(fromBigEndian(take(2 ** (short - 24))));
 
     const length = Math.min(value, bytes.length);
     switch (head >> 5) {

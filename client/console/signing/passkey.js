@@ -51,7 +51,10 @@ export async function createPasskey(operator) {
       },
       challenge: random(32),
       // A device that cannot do ES256 would fail without saying why.
-      pubKeyCredParams: [ES256, ...OTHER_ALGORITHMS].map((alg) => ({ type: "public-key", alg })),
+      pubKeyCredParams: [ES256, ...OTHER_ALGORITHMS].map((alg) => ({
+        type: "public-key",
+        alg,
+      })),
       authenticatorSelection: {
         residentKey: "required",
         requireResidentKey: true,
@@ -62,8 +65,11 @@ export async function createPasskey(operator) {
   });
   // Password managers return objects of their own, which have only the data.
   const made = /** @type {PublicKeyCredential | null} */ (credential);
-  const response = /** @type {AuthenticatorAttestationResponse | undefined} */ (made?.response);
-  if (!made || !response?.attestationObject) throw new Error("The device returned no passkey.");
+  const response = /** @type {AuthenticatorAttestationResponse | undefined} */ (
+    made?.response
+  );
+  if (!made || !response?.attestationObject)
+    throw new Error("The device returned no passkey.");
 
   const id = bytesOf(made.rawId);
   const point = publicKeyOf(bytesOf(response.attestationObject));
@@ -110,8 +116,12 @@ export async function signCommand(origin, command) {
       command,
     ),
   );
-  const { id, operator, authenticatorData, clientData, signature } = await sign(challenge, []);
-  if (operator === null) throw new Error("The device did not say whose passkey this is.");
+  const { id, operator, authenticatorData, clientData, signature } = await sign(
+    challenge,
+    [],
+  );
+  if (operator === null)
+    throw new Error("The device did not say whose passkey this is.");
   const assertion = encode({ 1: id, 2: authenticatorData, 3: clientData });
   return encode({
     1: origin,
@@ -136,14 +146,32 @@ async function trySigning(id, point, operator) {
   const challenge = random(32);
   const trial = await sign(challenge, [{ type: "public-key", id }]);
 
-  const key = await crypto.subtle.importKey("raw", point, { name: "ECDSA", namedCurve: "P-256" }, false, ["verify"]);
-  const signed = concat(trial.authenticatorData, await sha256(trial.clientData));
-  const isValid = await crypto.subtle.verify({ name: "ECDSA", hash: "SHA-256" }, key, trial.signature, signed);
+  const key = await crypto.subtle.importKey(
+    "raw",
+    point,
+    { name: "ECDSA", namedCurve: "P-256" },
+    false,
+    ["verify"],
+  );
+  const signed = concat(
+    trial.authenticatorData,
+    await sha256(trial.clientData),
+  );
+  const isValid = await crypto.subtle.verify(
+    { name: "ECDSA", hash: "SHA-256" },
+    key,
+    trial.signature,
+    signed,
+  );
   if (!isValid || !fromUtf8(trial.clientData).includes(base64url(challenge)))
-    throw new Error("The passkey's trial signature is not valid, so it cannot be enrolled.");
+    throw new Error(
+      "The passkey's trial signature is not valid, so it cannot be enrolled.",
+    );
 
   if (((trial.authenticatorData[FLAGS_AT] ?? 0) & USER_VERIFIED) === 0)
-    throw new Error("The device signed without a PIN or a fingerprint, so the ledger would refuse it.");
+    throw new Error(
+      "The device signed without a PIN or a fingerprint, so the ledger would refuse it.",
+    );
   if (trial.operator !== null && trial.operator !== operator)
     throw new Error("The device did not keep the operator id.");
 }
@@ -164,11 +192,16 @@ async function sign(challenge, allowCredentials) {
       },
     })
   );
-  const response = /** @type {AuthenticatorAssertionResponse | undefined} */ (credential?.response);
-  if (!credential || !response?.signature) throw new Error("The device returned no signature.");
+  const response = /** @type {AuthenticatorAssertionResponse | undefined} */ (
+    credential?.response
+  );
+  if (!credential || !response?.signature)
+    throw new Error("The device returned no signature.");
 
   // A device need not name the person when it is told which passkey to use.
-  const handle = bytesOf(response.userHandle ?? []).subarray(HANDLE_PREFIX_BYTES);
+  const handle = bytesOf(response.userHandle ?? []).subarray(
+    HANDLE_PREFIX_BYTES,
+  );
   return {
     id: bytesOf(credential.rawId),
     operator: handle.length > 0 ? fromUtf8(handle) : null,

@@ -18,7 +18,7 @@ import {
 } from "./outbox.js";
 import { Permit, type Outcome } from "./permit.js";
 import { defaultPrompt, resolve } from "./session.js";
-import {type Token, Endpoint } from "./transport.js";
+import { type Token, Endpoint } from "./transport.js";
 
 const ADDRESS = "http://127.0.0.1:7460";
 const TIMEOUT_S = 3;

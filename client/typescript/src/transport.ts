@@ -79,7 +79,10 @@ export class Endpoint {
   }
 
   equals(other: Endpoint): boolean {
-    return this.address === other.address && JSON.stringify(this.#token) === JSON.stringify(other.#token);
+    return (
+      this.address === other.address &&
+      JSON.stringify(this.#token) === JSON.stringify(other.#token)
+    );
   }
 
   /** Makes one request: a POST, or a GET if there is no body. Never rejects. */
@@ -90,7 +93,8 @@ export class Endpoint {
   ): Promise<Response> {
     let token = this.#token;
     try {
-      if (typeof token === "object") token = readFileSync(token.file, "utf8").trim();
+      if (typeof token === "object")
+        token = readFileSync(token.file, "utf8").trim();
     } catch (error) {
       const message = `the token cannot be read (${messageOf(error)})`;
       return Response.failure(UNREACHABLE, message, { retry: true });
@@ -140,7 +144,11 @@ export class Endpoint {
     return Response.failure(UNREACHABLE, message, { retry: status >= 500 });
   }
 
-  #open(method: string, path: string, token: string | undefined): ClientRequest {
+  #open(
+    method: string,
+    path: string,
+    token: string | undefined,
+  ): ClientRequest {
     const { address } = this;
     const options: RequestOptions = {
       method,

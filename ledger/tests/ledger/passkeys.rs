@@ -275,6 +275,45 @@ fn client_data_may_omit_or_extend_cross_origin() {
 }
 
 #[test]
+fn client_data_in_any_form_of_json_needs_version_4() {
+    let valid = [
+        r#"{"type":"webauthn.get","challenge":"CHALLENGE","origin":"https:\/\/sign.example.com","androidPackageName":"a.b"}"#,
+        r#"{ "challenge": "CHALLENGE", "crossOrigin": false, "origin": "https://sign.example.com", "type": "webauthn.get" }"#,
+    ];
+    let invalid = [
+        valid[1].replace("false", "true"),
+        valid[1].replace("CHALLENGE", "AAAA"),
+        valid[1].replace(".com", ".com.evil.test"),
+        valid[1].replace('{', r#"{"origin": "https://evil.test","#),
+        valid[1].replace('{', r#"{"topOrigin": "https://evil.test","#),
+        r#"["webauthn.get", "CHALLENGE", "https://sign.example.com", null, null]"#.to_owned(),
+    ];
+
+    let (mut world, _, _, phone) = enrolled();
+    let sign = |world: &mut World, client_data: &str| {
+        let device = Device {
+            client_data: client_data.to_owned(),
+            ..phone.clone()
+        };
+        device.command(world, suspend(&client_data.len().to_string()))
+    };
+    assert_eq!(
+        valid.map(|form| sign(&mut world, form)),
+        [forged(), forged()]
+    );
+
+    raise(&mut world, 4);
+    for form in valid {
+        sign(&mut world, form).unwrap();
+    }
+    for form in invalid {
+        assert_eq!(sign(&mut world, &form), forged(), "{form}");
+    }
+    replayed(&world);
+    verify_commands(&world);
+}
+
+#[test]
 fn replayed_assertion_is_refused() {
     let (mut world, _, _, phone) = enrolled();
     let command = phone.signed(&mut world, suspend("s"));

@@ -130,7 +130,7 @@ mod tests {
         };
         assert!(load(&["claude-code", "codex"]).is_ok());
         let error = load(&["claude"]).unwrap_err().to_string();
-        assert!(error.contains("claude-code, codex, gemini-cli"), "{error}");
+        assert!(error.contains("claude-code, codex, cursor"), "{error}");
         assert!(
             load(&["claude-code", "nowhere.toml"])
                 .unwrap_err()

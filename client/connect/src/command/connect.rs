@@ -19,7 +19,7 @@ use clap::Args;
 use self::output::{described, empty_report, instructions, listed, output, without_diff};
 use super::{
     Outcome, doctor,
-    login::{self, LoginArguments},
+    login::{self, LoginArguments, offered_clients},
 };
 use crate::{
     agent::{Agent, Locations, home},
@@ -27,7 +27,7 @@ use crate::{
     file_change::FileChange,
     hook::{Hook, StatusError},
     install::{Installation, RegisteredCaller},
-    login::{LoginFile, offered_clients},
+    login::LoginFile,
     relay_config::{NewCaller, RelayConfig},
     remote::{ADDRESS, RelayClient, RemoteArguments},
     report::{ConnectReport, ConnectResult, PlannedChange},

@@ -2,14 +2,16 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use proofline_oidc::DeviceClient;
 use proofline_proto::terminal::escape;
 use reqwest::Method;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
     agent::Agent,
     device,
-    login::{LoginFile, offered_clients},
+    login::LoginFile,
     remote::{RelayClient, RemoteArguments},
 };
 
@@ -26,6 +28,25 @@ pub struct LoginArguments {
     /// Reach the relay through the proxy that HTTPS_PROXY names
     #[arg(long)]
     pub use_proxy: bool,
+}
+
+#[derive(Deserialize)]
+struct LoginOptions {
+    clients: Vec<DeviceClient>,
+}
+
+/// Returns the clients with which a relay lets people sign in. Earlier releases have none.
+pub(super) async fn offered_clients(relay: &RelayClient) -> Result<Vec<DeviceClient>> {
+    let (status, body) = relay
+        .call(Method::GET, "/v1/login", Vec::new(), TIMEOUT)
+        .await?;
+    if status == reqwest::StatusCode::NOT_FOUND {
+        return Ok(Vec::new());
+    }
+
+    let options: LoginOptions = serde_json::from_slice(&body)
+        .with_context(|| format!("the server is not a relay: it answered {status}"))?;
+    Ok(options.clients)
 }
 
 /// Signs the person in, and returns what to tell them.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use proofline_proto::{
     device::{DeviceReport, Guard, PARENT_SESSION},
-    v1::{self, Dimension, event::Body},
+    v1::{self, Dimension, LineageDirection, event::Body},
 };
 use proofline_verifier::LogEntry;
 use schemars::JsonSchema;
@@ -16,7 +16,7 @@ use crate::{
     clock::{SECOND_NS, now_ns},
     connection::Connection,
     json::Decimal,
-    lineage::{self, Window, WindowBound},
+    lineage::{self, Completeness, Window, WindowBound},
 };
 
 /// A device reports daily while a guarded agent is used on it.
@@ -89,7 +89,7 @@ pub async fn devices(
     purpose: &str,
     connection: &Connection,
 ) -> Result<WithBasis<Vec<Device>>> {
-    let key = |tenant| lineage::key(tenant, Dimension::ParentSession, PARENT_SESSION);
+    let key = |tenant| lineage::key(tenant, Dimension::Session, PARENT_SESSION);
     let keys: Vec<_> = tenants.into_iter().map(key).collect();
 
     let now_ns = now_ns();
@@ -102,37 +102,31 @@ pub async fn devices(
     };
 
     let mut latest = BTreeMap::new();
-    let results = lineage::each_entry(&keys, &window, connection, |entry| {
-        if let Some(device) = Device::of(entry, now_ns) {
+    let mut basis = None;
+    for key in keys {
+        let query = window.query(vec![key], LineageDirection::Down, 1);
+        let (entries, result) = lineage::entries_of_query(query, &window, connection).await?;
+        if result.completeness() != Completeness::Complete {
+            connection.warn(&format!(
+                "warning: devices may be missing: {}",
+                result.detail()
+            ));
+        }
+        basis = Some(result.basis());
+
+        for device in entries.iter().filter_map(|entry| Device::of(entry, now_ns)) {
             let key = (
                 device.tenant_id.clone(),
                 device.person.clone(),
                 device.id.clone(),
             );
-            let known: &mut Device = latest.entry(key).or_insert_with(|| device.clone());
-            if known.index.0 < device.index.0 {
-                *known = device;
-            }
+            latest.insert(key, device);
         }
-    });
-
-    let results = results.await?;
-    if let Some(result) = results
-        .iter()
-        .find(|result| result.completeness() != lineage::Completeness::Complete)
-    {
-        connection.warn(&format!(
-            "warning: devices may be missing: {}",
-            result.detail()
-        ));
     }
 
     let value = latest.into_values().collect();
-    Ok(match results.first() {
-        Some(result) => WithBasis {
-            basis: result.basis(),
-            value,
-        },
+    Ok(match basis {
+        Some(basis) => WithBasis { basis, value },
         None => connection.reported(value),
     })
 }

@@ -28,7 +28,7 @@ def test_every_object_fits_the_schema(version):
         assert kubernetes_validate.validate(given, version, strict=True) == version
 
 
-@pytest.mark.parametrize("name", ["proofline", "billing", "console"])
+@pytest.mark.parametrize("name", ["proofline", "billing", "console", "relays"])
 def test_set_selects_its_own_pods(name):
     spec = OBJECTS["StatefulSet", name]["spec"]
     assert selects(spec["selector"]["matchLabels"], spec["template"]["metadata"]["labels"])

@@ -39,7 +39,7 @@ const DOORS: &str = "
     GetOwnRoles          *      *     *        *        * *     * *       * *
     FindSessions         -      -     -        -        t *     t *       - -
     CountKeys            -      -     -        -        t *     t *       - -
-    FindIssuers          -      -     -        -        t *     t *       - -
+    FindIssuers          -      -     -        -        t *     t *       t *
     FollowTenant         -      -     -        -        t *     t *       - -
     ListLaneEvents       -      -     *        -        - -     - -       - -
     PutPayload           -      -     *        -        - -     - -       - -

@@ -82,6 +82,11 @@ fn every_tool_is_in_its_map() {
         ("claude-code", CLAUDE_CODE),
         ("codex", CODEX),
         ("gemini-cli", GEMINI_CLI),
+        ("cursor", "Delete Grep Read Shell Task WebFetch Write"),
+        (
+            "vscode",
+            "apply_patch create_file fetch_webpage read_file run_in_terminal",
+        ),
         ("mcp-servers", ""),
     ] {
         let map = ToolMap::shipped(name).unwrap_or_else(|| panic!("{name}"));
@@ -96,7 +101,7 @@ fn every_tool_is_in_its_map() {
         assert!(!knows(&map, "", "no_such_tool"));
     }
     assert!(ToolMap::shipped("nobody").is_none());
-    assert_eq!(ToolMap::shipped_names().count(), 4);
+    assert_eq!(ToolMap::shipped_names().count(), 6);
 }
 
 #[test]

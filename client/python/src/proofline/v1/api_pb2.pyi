@@ -300,10 +300,12 @@ class AwaitApprovalsRequest(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., intent_indexes: _Optional[_Iterable[int]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class AwaitApprovalsResponse(_message.Message):
-    __slots__ = ("states",)
+    __slots__ = ("states", "request_indexes")
     STATES_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_INDEXES_FIELD_NUMBER: _ClassVar[int]
     states: _containers.RepeatedScalarFieldContainer[ApprovalState]
-    def __init__(self, states: _Optional[_Iterable[_Union[ApprovalState, str]]] = ...) -> None: ...
+    request_indexes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, states: _Optional[_Iterable[_Union[ApprovalState, str]]] = ..., request_indexes: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class GetFactsRequest(_message.Message):
     __slots__ = ("index",)
@@ -708,24 +710,34 @@ class FindEventsResponse(_message.Message):
     def __init__(self, indexes: _Optional[_Iterable[int]] = ..., apply_version: _Optional[int] = ..., whole_history: bool = ...) -> None: ...
 
 class GetSessionBindingRequest(_message.Message):
-    __slots__ = ("collector_id", "tenant_id", "session_id")
+    __slots__ = ("collector_id", "tenant_id", "session_id", "vantage")
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    VANTAGE_FIELD_NUMBER: _ClassVar[int]
     collector_id: str
     tenant_id: str
     session_id: str
-    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ...) -> None: ...
+    vantage: _event_pb2.Vantage
+    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ...) -> None: ...
 
 class GetSessionBindingResponse(_message.Message):
-    __slots__ = ("known", "initiator", "parent_session_id")
+    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id")
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     INITIATOR_FIELD_NUMBER: _ClassVar[int]
     PARENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    AGENT_ID_FIELD_NUMBER: _ClassVar[int]
+    HAS_CALLS_FIELD_NUMBER: _ClassVar[int]
+    PROJECT_FIELD_NUMBER: _ClassVar[int]
+    PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
     known: bool
     initiator: _event_pb2.Principal
     parent_session_id: str
-    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ...) -> None: ...
+    agent_id: str
+    has_calls: bool
+    project: bytes
+    purpose_id: str
+    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ...) -> None: ...
 
 class ListErasuresRequest(_message.Message):
     __slots__ = ("collector_id", "after")

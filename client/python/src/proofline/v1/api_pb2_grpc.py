@@ -131,7 +131,7 @@ class IngestServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetSessionBinding(self, request, context):
-        """Returns the initiator and parent that a session of the collector's tenant is bound to.
+        """Returns the initiator, agent and parent that a session of the collector's tenant is bound to.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -126,6 +126,24 @@ class KeyCount(_message.Message):
     last_unix_ns: int
     def __init__(self, entries: _Optional[int] = ..., recent: _Optional[int] = ..., last_index: _Optional[int] = ..., last_unix_ns: _Optional[int] = ...) -> None: ...
 
+class FindIssuersRequest(_message.Message):
+    __slots__ = ("tenant_id", "subjects", "after")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBJECTS_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    subjects: _containers.RepeatedScalarFieldContainer[str]
+    after: str
+    def __init__(self, tenant_id: _Optional[str] = ..., subjects: _Optional[_Iterable[str]] = ..., after: _Optional[str] = ...) -> None: ...
+
+class FindIssuersResponse(_message.Message):
+    __slots__ = ("initiators", "next_after")
+    INITIATORS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    initiators: _containers.RepeatedCompositeFieldContainer[_event_pb2.Principal]
+    next_after: str
+    def __init__(self, initiators: _Optional[_Iterable[_Union[_event_pb2.Principal, _Mapping]]] = ..., next_after: _Optional[str] = ...) -> None: ...
+
 class FollowTenantRequest(_message.Message):
     __slots__ = ("tenant_id", "from_index")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]

@@ -50,6 +50,11 @@ class BrowseStub(object):
                 request_serializer=proofline_dot_v1_dot_browse__pb2.CountKeysRequest.SerializeToString,
                 response_deserializer=proofline_dot_v1_dot_browse__pb2.CountKeysResponse.FromString,
                 _registered_method=True)
+        self.FindIssuers = channel.unary_unary(
+                '/proofline.v1.Browse/FindIssuers',
+                request_serializer=proofline_dot_v1_dot_browse__pb2.FindIssuersRequest.SerializeToString,
+                response_deserializer=proofline_dot_v1_dot_browse__pb2.FindIssuersResponse.FromString,
+                _registered_method=True)
         self.FollowTenant = channel.unary_stream(
                 '/proofline.v1.Browse/FollowTenant',
                 request_serializer=proofline_dot_v1_dot_browse__pb2.FollowTenantRequest.SerializeToString,
@@ -88,6 +93,13 @@ class BrowseServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FindIssuers(self, request, context):
+        """Lists the issuers under which subjects have initiated a tenant's sessions, in any log.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FollowTenant(self, request, context):
         """Streams one tenant's entries and the related deliveries in log order, as they are published.
         """
@@ -119,6 +131,11 @@ def add_BrowseServicer_to_server(servicer, server):
                     servicer.CountKeys,
                     request_deserializer=proofline_dot_v1_dot_browse__pb2.CountKeysRequest.FromString,
                     response_serializer=proofline_dot_v1_dot_browse__pb2.CountKeysResponse.SerializeToString,
+            ),
+            'FindIssuers': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindIssuers,
+                    request_deserializer=proofline_dot_v1_dot_browse__pb2.FindIssuersRequest.FromString,
+                    response_serializer=proofline_dot_v1_dot_browse__pb2.FindIssuersResponse.SerializeToString,
             ),
             'FollowTenant': grpc.unary_stream_rpc_method_handler(
                     servicer.FollowTenant,
@@ -213,6 +230,33 @@ class Browse(object):
             '/proofline.v1.Browse/CountKeys',
             proofline_dot_v1_dot_browse__pb2.CountKeysRequest.SerializeToString,
             proofline_dot_v1_dot_browse__pb2.CountKeysResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindIssuers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proofline.v1.Browse/FindIssuers',
+            proofline_dot_v1_dot_browse__pb2.FindIssuersRequest.SerializeToString,
+            proofline_dot_v1_dot_browse__pb2.FindIssuersResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -15,6 +15,7 @@ class TargetKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TARGET_KIND_CREDENTIAL: _ClassVar[TargetKind]
     TARGET_KIND_SERVER: _ClassVar[TargetKind]
     TARGET_KIND_TENANT: _ClassVar[TargetKind]
+    TARGET_KIND_PERSON: _ClassVar[TargetKind]
 
 class ContainmentAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -25,6 +26,7 @@ class ContainmentAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CONTAINMENT_ACTION_QUARANTINE_AGENT: _ClassVar[ContainmentAction]
     CONTAINMENT_ACTION_BLOCK_SERVER: _ClassVar[ContainmentAction]
     CONTAINMENT_ACTION_HALT_AGENTS: _ClassVar[ContainmentAction]
+    CONTAINMENT_ACTION_SUSPEND_PERSON: _ClassVar[ContainmentAction]
 
 class ContainmentChange(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -39,6 +41,7 @@ TARGET_KIND_AGENT_INSTANCE: TargetKind
 TARGET_KIND_CREDENTIAL: TargetKind
 TARGET_KIND_SERVER: TargetKind
 TARGET_KIND_TENANT: TargetKind
+TARGET_KIND_PERSON: TargetKind
 CONTAINMENT_ACTION_UNSPECIFIED: ContainmentAction
 CONTAINMENT_ACTION_SUSPEND_SESSION: ContainmentAction
 CONTAINMENT_ACTION_REVOKE_SESSION: ContainmentAction
@@ -46,6 +49,7 @@ CONTAINMENT_ACTION_REVOKE_CREDENTIAL: ContainmentAction
 CONTAINMENT_ACTION_QUARANTINE_AGENT: ContainmentAction
 CONTAINMENT_ACTION_BLOCK_SERVER: ContainmentAction
 CONTAINMENT_ACTION_HALT_AGENTS: ContainmentAction
+CONTAINMENT_ACTION_SUSPEND_PERSON: ContainmentAction
 CONTAINMENT_CHANGE_UNSPECIFIED: ContainmentChange
 CONTAINMENT_CHANGE_BEGAN: ContainmentChange
 CONTAINMENT_CHANGE_EXTENDED: ContainmentChange

@@ -72,6 +72,7 @@ class RejectionReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REJECTION_REASON_TOO_MANY_VALUES: _ClassVar[RejectionReason]
     REJECTION_REASON_HISTORY_OUT_OF_SCOPE: _ClassVar[RejectionReason]
     REJECTION_REASON_DUPLICATE: _ClassVar[RejectionReason]
+    REJECTION_REASON_STALE_MEMORY: _ClassVar[RejectionReason]
 
 class AgentState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -148,6 +149,7 @@ REJECTION_REASON_SESSION_TOO_DEEP: RejectionReason
 REJECTION_REASON_TOO_MANY_VALUES: RejectionReason
 REJECTION_REASON_HISTORY_OUT_OF_SCOPE: RejectionReason
 REJECTION_REASON_DUPLICATE: RejectionReason
+REJECTION_REASON_STALE_MEMORY: RejectionReason
 AGENT_STATE_UNSPECIFIED: AgentState
 AGENT_STATE_UNREGISTERED: AgentState
 AGENT_STATE_REGISTERED: AgentState

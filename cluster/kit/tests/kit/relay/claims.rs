@@ -4,7 +4,7 @@ use std::fs;
 
 use proofline_cluster::{RelaySettings, TENANT};
 use proofline_kit::{Kit, Relay, eventually, inputs::span, prelude::*};
-use proofline_proto::v1::PrincipalKind;
+use proofline_proto::v1::{PrincipalKind, event::Body};
 use serde_json::{Value, json};
 
 use super::{
@@ -125,27 +125,28 @@ async fn token_names_the_initiator_through_every_way_in() {
         .await;
     company.shell(&job, "job", "ls").await;
 
-    let chat = [
-        ("gen_ai.operation.name", "chat"),
-        ("gen_ai.conversation.id", "traced"),
-    ];
+    let chat = [("gen_ai.operation.name", "chat")];
     let spans = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": [span(1, 0, &chat)] }] }] });
     assert_eq!(company.post(&job, "/v1/traces", &spans).await.0, 200);
-    company.kit.advance(std::time::Duration::from_secs(10));
 
     let of = |session: &str| {
         let mut events = company.kit.events().into_iter();
-        let event = events.find(|event| {
-            event
+        let event = events.find(|event| match &event.body {
+            Some(Body::ModelCall(_)) => session == "traced",
+            _ => event
                 .session
                 .as_ref()
-                .is_some_and(|it| it.session_id == session)
+                .is_some_and(|it| it.session_id == session),
         })?;
         let attribution = event.attribution?;
         let (initiator, agent) = attribution.initiator.zip(attribution.agent)?;
         Some((initiator.kind(), initiator.issuer, agent.agent_id))
     };
-    eventually("the span is recorded", async || of("traced").is_some()).await;
+    eventually("the span is recorded", async || {
+        company.kit.advance(std::time::Duration::from_secs(1));
+        of("traced").is_some()
+    })
+    .await;
 
     let (kind, issuer, agent) = of("s").unwrap();
     assert_eq!(
@@ -245,14 +246,9 @@ async fn erasure_and_query_name_the_subject_under_other_issuers() {
     company.kit.publish();
 
     let principal = format!("{ISSUER} 00u1");
-    let query = company.kit.text(&[
-        "lineage",
-        "trace",
-        "--principal",
-        &principal,
-        "--tenant",
-        TENANT,
-    ]);
+    let query = company
+        .kit
+        .text(&["lineage", "--principal", &principal, "--tenant", TENANT]);
     assert!(
         query.contains("the same subject as 00u1 without an issuer"),
         "{query}"
@@ -278,9 +274,17 @@ async fn erasure_and_query_name_the_subject_under_other_issuers() {
             "--signer",
             &signers[1],
         ];
-        company.kit.proofline_as("admin", &[&person[..], &signed].concat())
+        company
+            .kit
+            .proofline_as("admin", &[&person[..], &signed].concat())
     };
     let first = erase(ISSUER);
-    assert!(first.exit_code == 7 && first.stderr.contains("without an issuer"), "{first:?}");
-    eventually("nothing is left under either", async || erase("").exit_code == 0).await;
+    assert!(
+        first.exit_code == 7 && first.stderr.contains("without an issuer"),
+        "{first:?}"
+    );
+    eventually("nothing is left under either", async || {
+        erase("").exit_code == 0
+    })
+    .await;
 }

@@ -57,7 +57,12 @@ async fn editor_calls_get_the_verdicts_of_their_effects() {
             json!({ "filePath": "/home/dana/.claude/settings.json" }),
             "deny",
         ),
-        (of_vs_code, "tool_of_a_later_release", json!({}), "deny"),
+        (
+            of_vs_code,
+            "tool_of_a_later_release",
+            json!({ "command": "make deploy" }),
+            "deny",
+        ),
         (of_cursor, "Shell", json!({ "command": "ls" }), "allow"),
         (of_cursor, "Shell", json!({ "command": push }), "deny"),
         (of_cursor, "Read", json!({ "file_path": key }), "deny"),
