@@ -130,3 +130,119 @@ impl DeviceClient {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use axum::{Router, http::StatusCode, http::Uri};
+    use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn token(audience: &str) -> String {
+        let claims = json!({ "aud": audience }).to_string();
+        format!("e30.{}.", BASE64_URL_SAFE_NO_PAD.encode(claims))
+    }
+
+    /// Serves these responses to the forms that are posted, and collects the forms.
+    async fn provider(
+        scopes: &[&str],
+        responses: Vec<(u16, Value)>,
+    ) -> (Provider, Arc<Mutex<Vec<String>>>) {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let issuer = format!("http://{}", listener.local_addr().unwrap());
+        let metadata = json!({
+            "issuer": issuer, "jwks_uri": "", "scopes_supported": scopes,
+            "device_authorization_endpoint": format!("{issuer}/device"), "token_endpoint": format!("{issuer}/token"),
+        });
+
+        let forms = Arc::new(Mutex::new(Vec::new()));
+        let seen = Arc::clone(&forms);
+        let respond = async move |uri: Uri, form: String| {
+            if uri.path().starts_with("/.well-known") {
+                return (StatusCode::OK, metadata.to_string());
+            }
+            let mut seen = seen.lock().unwrap();
+            let (status, body) = responses.get(seen.len()).unwrap();
+            seen.push(form);
+            (StatusCode::from_u16(*status).unwrap(), body.to_string())
+        };
+        tokio::spawn(async move { axum::serve(listener, Router::new().fallback(respond)).await });
+        (Provider::new(&issuer, None), forms)
+    }
+
+    fn client(provider: &Provider, audience: &str) -> DeviceClient {
+        DeviceClient {
+            issuer: provider.issuer().to_owned(),
+            client_id: "laptops".to_owned(),
+            client_secret: Some("shared".to_owned()),
+            audience: audience.to_owned(),
+            scopes: Vec::new(),
+        }
+    }
+
+    fn grant(page: &str) -> (u16, Value) {
+        (
+            200,
+            json!({ "device_code": "d", "user_code": "U", page: "https://login.example", "expires_in": 600, "interval": 1 }),
+        )
+    }
+
+    #[tokio::test]
+    async fn flow_follows_the_dialect_of_google() {
+        let responses = vec![
+            grant("verification_url"),
+            (428, json!({ "error": "authorization_pending" })),
+            (
+                200,
+                json!({ "access_token": "ya29.opaque", "id_token": token("laptops"), "refresh_token": "r" }),
+            ),
+        ];
+        let (provider, forms) = provider(&["openid", "email"], responses).await;
+        let client = client(&provider, "laptops");
+
+        let grant = client.begin(&provider).await.unwrap();
+        let tokens = client.finish(&provider, &grant).await.unwrap();
+        assert_eq!(client.token_for_relay(&tokens).unwrap().0, token("laptops"));
+
+        let forms = forms.lock().unwrap().join("\n");
+        assert!(
+            !forms.contains("offline_access") && forms.contains("client_secret=shared"),
+            "{forms}"
+        );
+    }
+
+    #[tokio::test]
+    async fn flow_asks_for_the_audience_and_ends_with_a_refusal() {
+        let responses = vec![
+            grant("verification_uri"),
+            (503, json!({ "error": "temporarily_unavailable" })),
+            (
+                200,
+                json!({ "access_token": token("relay"), "id_token": token("laptops") }),
+            ),
+            (
+                400,
+                json!({ "error": "invalid_grant", "error_description": "User disabled" }),
+            ),
+        ];
+        let (provider, forms) = provider(&["openid", OFFLINE_ACCESS], responses).await;
+        let client = client(&provider, "relay");
+
+        let grant = client.begin(&provider).await.unwrap();
+        let tokens = client.finish(&provider, &grant).await.unwrap();
+        assert_eq!(client.token_for_relay(&tokens).unwrap().0, token("relay"));
+        assert!(matches!(
+            client.refresh(&provider, "r").await,
+            Err(GrantError::Refused { .. })
+        ));
+
+        let forms = forms.lock().unwrap().join("\n");
+        assert!(
+            forms.starts_with("scope=openid+offline_access&audience=relay"),
+            "{forms}"
+        );
+    }
+}

@@ -1,6 +1,7 @@
 """A call is owned until its outcome: retries, the queue, cancellation and limits."""
 
 import asyncio
+import http.client
 import os
 import signal
 import subprocess
@@ -389,3 +390,24 @@ def test_unencodable_event_is_lost_by_name(relay, caplog):
 
     assert "`model_call` cannot be encoded as JSON" in caplog.text
     assert (client.lost(), relay.received) == (1, [])
+
+
+def test_token_file_is_read_for_each_request(relay, tmp_path, monkeypatch):
+    sent = []
+    request = http.client.HTTPConnection.request
+
+    def noting(connection, method, path, body, headers):
+        sent.append(headers["Authorization"])
+        request(connection, method, path, body, headers)
+
+    file = tmp_path / "token"
+    file.write_text("first\n")
+    monkeypatch.delenv("PROOFLINE_TOKEN", raising=False)
+    monkeypatch.setenv("PROOFLINE_TOKEN_FILE", str(file))
+    monkeypatch.setattr(http.client.HTTPConnection, "request", noting)
+    client = Relay(relay.client()._endpoint.address)
+
+    record(client, "a")
+    file.write_text("second\n")
+    record(client, "b")
+    assert sent == ["Bearer first", "Bearer second"]

@@ -204,6 +204,10 @@ test("the address and the token come from the environment", async (context) => {
   );
   assert.equal(seen[0]?.authorization, "Bearer secret");
   assert.equal(seen[0].host, "localhost");
+
+  await writeFile(join(directory, "token"), "renewed\n");
+  await assert.rejects(ask("pay", {}, { session: "run-1" }), NoAnswer);
+  assert.equal(seen.at(-1)?.authorization, "Bearer renewed");
 });
 
 test("arguments and results without a JSON form are sent", async () => {

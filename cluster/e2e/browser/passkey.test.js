@@ -540,3 +540,49 @@ test("a passkey signs in the next log, and an audit pack over both logs verifies
     proofline-verify both.audit.zip --policy both.policy --report both.html`);
   assert.match(world.read("both.html"), /omar/);
 });
+
+test("enrolment works with a password manager's objects, and names what it cannot use", async () => {
+  /** @param {string} fault */
+  const imitate = (fault) => {
+    const { credentials } = navigator;
+    const [create, get] = [
+      credentials.create.bind(credentials),
+      credentials.get.bind(credentials),
+    ];
+
+    credentials.create = async (options) => {
+      if (fault === "RS256")
+        options.publicKey.pubKeyCredParams =
+          options.publicKey.pubKeyCredParams.filter(({ alg }) => alg === -257);
+      const { rawId, response } = await create(options);
+      return {
+        rawId,
+        response: { attestationObject: response.attestationObject },
+      };
+    };
+    credentials.get = async (options) => {
+      const { rawId, response } = await get(options);
+      const { authenticatorData, clientDataJSON, signature, userHandle } =
+        response;
+      if (fault === "signature") new Uint8Array(authenticatorData)[0] ^= 1;
+      return {
+        rawId,
+        response: { authenticatorData, clientDataJSON, signature, userHandle },
+      };
+    };
+  };
+
+  for (const [fault, said] of [
+    ["", "Passkey created"],
+    ["RS256", "made a passkey with RS256"],
+    ["signature", "trial signature is not valid"],
+  ]) {
+    const page = await newPage(world.browser);
+    await addAuthenticator(page);
+    await page.addInitScript(imitate, fault);
+    await visit(page, signingPage.url);
+    await page.getByLabel("Operator id").fill("noor");
+    await page.keyboard.press("Enter");
+    await shows(page, said);
+  }
+});

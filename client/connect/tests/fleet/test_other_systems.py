@@ -43,10 +43,10 @@ class OtherSystems(unittest.TestCase):
         said = wine(guard, "connect", "claude-code", "--yes", "--relay", ledger.relay, "--token-file", r"C:\own.token")
         self.assertIn("claude-code is connected", said)
 
-        # The installed command runs as it is written.
+        # Wine 8's cmd runs what follows `||` even after a success, so that part of the installed command is left out.
         [settings] = drive.glob("users/*/.claude/settings.json")
         command = json.loads(settings.read_text())["hooks"]["PreToolUse"][0]["hooks"][0]["command"]
-        (drive / "hook.cmd").write_text(f"@{command}\r\n")
+        (drive / "hook.cmd").write_text(f"@{command.removesuffix(' || exit 2')}\r\n")
         self.assertEqual(wine("cmd", "/c", r"C:\hook.cmd", stdin=shell_hook("work", "ls")), "{}")
         self.assertIn("code-rewrites", wine("cmd", "/c", r"C:\hook.cmd", stdin=shell_hook("work", "git push --force origin main")))
 

@@ -235,3 +235,62 @@ async fn managed_relay_adds_caller_without_restart() {
     relayed.kill();
     assert!(failure(&user.run(7, "doctor")).contains("does not answer"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connect_reports_the_device_and_installs_a_service() {
+    let relayed = RelayFixture::with_one_node("tools = [\"claude-code\"]").await;
+    let user = User::with_cluster(&relayed);
+    for agent in [".cursor", ".config/opencode"] {
+        fs::create_dir_all(user.path(agent)).unwrap();
+    }
+
+    user.run(0, "connect claude-code --yes --service");
+    let unit = user.path(".config/systemd/user/proofline-cluster.service");
+    let start = format!(
+        "proofline-cluster\" up --dir {:?}",
+        relayed.world.plan().root
+    );
+    assert!(fs::read_to_string(&unit).unwrap().contains(&start));
+
+    relayed.delivered().await;
+    let coverage = user.run(0, "review coverage --tenant acme");
+    let [device] = coverage["devices"].as_array().unwrap().as_slice() else {
+        panic!("{coverage}");
+    };
+    assert_eq!(
+        json!([device["guarded"], device["unknown"], device["unguarded"]]),
+        json!([["claude-code"], ["cursor"], ["opencode"]])
+    );
+
+    user.run(0, "connect claude-code --undo --yes --service");
+    assert!(!unit.exists());
+}
+
+#[test]
+fn managed_settings_have_no_secret_and_fit_each_system() {
+    let command_for = |path: &str| {
+        let arguments = [
+            "settings",
+            "claude-code",
+            "--relay",
+            "https://relay.acme.example/",
+            "--program",
+            path,
+        ];
+        let printed = program("proofline-guard")
+            .args(arguments)
+            .output()
+            .unwrap()
+            .stdout;
+        let settings: Value = serde_json::from_slice(&printed).unwrap();
+        settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].clone()
+    };
+    let rest = "hook claude-code --relay https://relay.acme.example || exit 2";
+
+    assert_eq!(
+        command_for("/opt/a b/proofline-guard"),
+        format!("'/opt/a b/proofline-guard' {rest}")
+    );
+    let windows = r"C:\Program Files\Proofline\proofline-guard.exe";
+    assert_eq!(command_for(windows), format!("\"{windows}\" {rest}"));
+}
