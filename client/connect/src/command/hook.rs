@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use reqwest::Method;
@@ -27,6 +27,8 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(27);
 const EXIT_BLOCK: u8 = 2;
 /// The exit code of a hook that only reports: agents continue, and show the reason to the user.
 const EXIT_WARN: u8 = 1;
+/// How a relay of any release begins to refuse a request without a token.
+const NO_TOKEN: &str = "the request has no token";
 
 /// The arguments of `hook`.
 #[derive(Debug, Args)]
@@ -88,16 +90,6 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
         return print(b"{}");
     }
 
-    // Over the network the relay refuses a request without a token, and cannot know the remedy.
-    let address = &arguments.relay.relay;
-    if !relay.has_token() && !address.starts_with("unix:") && !arguments.status {
-        let login = LoginFile::of(address).map(|login| format!("{}, or ", login.remedy()));
-        return Err(anyhow!(
-            "the hook has no token: {}give --token-file",
-            login.unwrap_or_default()
-        ));
-    }
-
     let entry_point = std::env::var("CLAUDE_CODE_ENTRYPOINT").ok();
     let input = local_facts::add_to(input, entry_point.as_deref());
     let path = format!("/v1/hooks/{}", arguments.agent.name());
@@ -107,6 +99,16 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
         Method::POST
     };
     let (status, answer) = relay.call(method, &path, input, REQUEST_TIMEOUT).await?;
+
+    // The relay does not know under which address the person would have to sign in.
+    let address = &arguments.relay.relay;
+    let may_sign_in = !relay.has_token() && !arguments.status && !address.starts_with("unix:");
+    if may_sign_in && String::from_utf8_lossy(&answer).contains(NO_TOKEN) {
+        bail!(
+            "{NO_TOKEN}: {}, or give --token-file",
+            LoginFile::of(address)?.remedy()
+        );
+    }
 
     // Agents treat output that is not JSON as no decision.
     let members: Option<Map<String, Value>> = serde_json::from_slice(&answer).ok();
@@ -124,7 +126,7 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
 
     print(&answer)?;
 
-    // No call waits for this. A failure shows as a silent device.
+    // Not before a call, whose verdict must not wait. A failure shows as a silent device.
     if !is_before_call && device::is_due() {
         drop(device::report(&relay).await);
     }

@@ -63,7 +63,7 @@ def findings(agent: str) -> list[str]:
 
 def record(agent: str) -> Record:
     listed = sessions_of(agent)
-    sessions = sorted(it["session_id"] for it in listed if not it["session_id"].startswith("self-test-"))
+    sessions = sorted(it["session_id"] for it in listed if not it["session_id"].startswith(("self-test-", "device-")))
     found = Record([], 0, 0, len(sessions), any(it["contained"] != "no" for it in listed))
     for session in sessions:
         first_report: dict[str, str] = {}

@@ -55,8 +55,8 @@ impl FailOpen {
     /// Lets the call run and records that, or returns why it may not run.
     pub(super) async fn decide(&self, pending: PendingRequest) -> Result<RequestState, ApiError> {
         self.check_tool(&pending.event)?;
-        self.check_past(&pending)?;
         self.check_containment(&pending.event)?;
+        self.check_past(&pending)?;
 
         // The queue needs room for the intent and the decision.
         self.queue.check_intake(2 * pending.event.encoded_len())?;
