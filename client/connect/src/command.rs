@@ -14,12 +14,12 @@ pub struct Outcome<R> {
     /// For standard error.
     pub note: String,
     pub report: R,
-    pub ending: Ending,
+    pub status: ExitStatus,
 }
 
 /// How a command ended. The numbers are its exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum ExitStatus {
     Done = 0,
     NeedsAdministrator = 6,
     CheckFailed = 7,

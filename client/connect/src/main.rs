@@ -88,7 +88,7 @@ fn conclude<R>(outcome: &Outcome<R>) -> Result<ExitCode> {
     if !outcome.note.is_empty() {
         eprintln!("{}", outcome.note);
     }
-    Ok(ExitCode::from(outcome.ending as u8))
+    Ok(ExitCode::from(outcome.status as u8))
 }
 
 fn print(text: &str) -> Result<ExitCode> {

@@ -95,7 +95,7 @@ impl Recorder {
     ) -> Result<(Vec<String>, Durability), ApiError> {
         let mut are_recalled = true;
         for report in reports {
-            // One failure shows that the ledger is not at hand.
+            // One failure shows that the ledger is unreachable.
             let sessions = (report.session.as_str(), report.parent_session.as_str());
             are_recalled &= self
                 .sessions

@@ -2,7 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { resolve as absolute } from "node:path";
 
 import { refusalOf, type Answer } from "./answer.js";
 import { Authorization } from "./authorization.js";
@@ -322,7 +322,7 @@ function tokenOfEnvironment(): Token | undefined {
 
   // A file that cannot be read is an error at the start.
   readFileSync(file);
-  return { file: resolve(file) };
+  return { file: absolute(file) };
 }
 
 let defaultClient: Relay | undefined;

@@ -385,9 +385,9 @@ test("the page refuses what it cannot show in full, or what does not match the c
       /cannot show field 9/,
     ],
     [
-      { [CONTAIN]: { ...suspend("s")[CONTAIN], 2: 7 } },
+      { [CONTAIN]: { ...suspend("s")[CONTAIN], 2: 99 } },
       {},
-      /cannot show the value 7/,
+      /cannot show the value 99/,
     ],
     [
       {

@@ -4,7 +4,7 @@
 mod local_relay;
 
 use anyhow::{Result, bail};
-use proofline_connect::command::{Ending, Outcome, connect, doctor};
+use proofline_connect::command::{ExitStatus, Outcome, connect, doctor};
 pub(crate) use proofline_connect::command::{connect::ConnectArguments, doctor::DoctorArguments};
 use proofline_views::Document;
 
@@ -32,10 +32,10 @@ pub(super) async fn doctor(arguments: DoctorArguments) -> Result<CommandOutput> 
 }
 
 fn output(outcome: Outcome<impl Document + Send + Sync + 'static>) -> CommandOutput {
-    let exit = match outcome.ending {
-        Ending::Done => Exit::Done,
-        Ending::NeedsAdministrator => Exit::Denied,
-        Ending::CheckFailed => Exit::Degraded,
+    let exit = match outcome.status {
+        ExitStatus::Done => Exit::Done,
+        ExitStatus::NeedsAdministrator => Exit::Denied,
+        ExitStatus::CheckFailed => Exit::Degraded,
     };
     CommandOutput::new(outcome.text, outcome.report)
         .with_note(outcome.note)

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use proofline_proto::terminal::escape;
 
-use super::{Ending, Outcome};
+use super::{ExitStatus, Outcome};
 use crate::{
     agent::{Agent, Locations, own_name},
     doctor::{Check, CheckState, diagnose},
@@ -62,10 +62,10 @@ pub async fn run(arguments: DoctorArguments) -> Result<Outcome<DoctorReport>> {
     Ok(Outcome {
         text: text + NOT_CHECKED,
         note: String::new(),
-        ending: if has_failed(&checks) {
-            Ending::CheckFailed
+        status: if has_failed(&checks) {
+            ExitStatus::CheckFailed
         } else {
-            Ending::Done
+            ExitStatus::Done
         },
         report: DoctorReport { checks },
     })

@@ -165,7 +165,7 @@ fn follow_up_event(base: &v1::Event, body: Option<Body>) -> v1::Event {
     }
 }
 
-/// A call that has run must be recorded, whoever has served its session.
+/// A call that has run must be recorded, even if another relay has served its session.
 fn without_claim(memory: v1::CollectorMemory) -> v1::CollectorMemory {
     v1::CollectorMemory {
         claims_whole: false,

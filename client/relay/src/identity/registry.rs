@@ -41,13 +41,13 @@ struct Credentials {
     /// Looked up by the digest: how long that takes says nothing of the token.
     by_token: BTreeMap<[u8; 32], (Caller, TokenScope)>,
     by_user: BTreeMap<u32, Caller>,
-    by_name: BTreeMap<String, Registered>,
+    by_name: BTreeMap<String, CallerEntry>,
     by_claims: Arc<ClaimsTables>,
 }
 
 /// A table that is in force.
 #[derive(Clone, Debug)]
-struct Registered {
+struct CallerEntry {
     caller: Caller,
     keys: CallerKeys,
     claims: Option<Arc<ClaimsTable>>,
@@ -221,7 +221,7 @@ impl CallerRegistry {
 
 impl Credentials {
     /// Adds a caller with all its credentials, or with none.
-    fn add(&mut self, config: &CallerConfig, previous: Option<&Registered>) -> Result<()> {
+    fn add(&mut self, config: &CallerConfig, previous: Option<&CallerEntry>) -> Result<()> {
         ensure!(
             !self.by_name.contains_key(&config.name),
             "an earlier caller has the same name"
@@ -246,7 +246,7 @@ impl Credentials {
             None => {
                 let caller = Caller::new(config.clone());
                 let claims = ClaimsTable::of(&caller)?.map(Arc::new);
-                Registered {
+                CallerEntry {
                     caller,
                     keys,
                     claims,
@@ -254,7 +254,7 @@ impl Credentials {
             }
         };
 
-        let Registered { caller, keys, .. } = &registered;
+        let CallerEntry { caller, keys, .. } = &registered;
         self.by_token.extend(
             keys.token_digests
                 .iter()

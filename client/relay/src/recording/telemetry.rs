@@ -63,7 +63,7 @@ struct Arrival {
 
 enum TelemetryInput {
     /// A document's number on the disk, the document without its body, and its spans.
-    Spans(u64, SpooledDocument, Vec<Span>),
+    Spans(u64, Box<SpooledDocument>, Vec<Span>),
     /// A hook or a proxy requested a verdict on a call.
     AuthorizationRequest(Box<v1::Event>),
     /// Only shows that the processes are alive.
@@ -199,7 +199,7 @@ impl TelemetryReceiver {
                 caller: document.caller.clone(),
                 at_s: document.received_s,
                 from,
-                input: TelemetryInput::Spans(number, document, spans),
+                input: TelemetryInput::Spans(number, document.into(), spans),
             });
         }
 
@@ -317,7 +317,7 @@ impl TelemetryReceiver {
             body: Bytes::new(),
             ..document
         };
-        let input = TelemetryInput::Spans(number, without_body, spans);
+        let input = TelemetryInput::Spans(number, without_body.into(), spans);
         self.note(caller, from, input).await;
         Ok(refused)
     }

@@ -17,13 +17,13 @@ struct MissingResult {
 }
 
 #[derive(Debug, Default)]
-struct Awaited {
+struct ResultsByTree {
     by_tree: HashMap<String, HashMap<u64, MissingResult>>,
     next_id: u64,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MissingResults(Arc<Mutex<Awaited>>);
+pub(crate) struct MissingResults(Arc<Mutex<ResultsByTree>>);
 
 /// Keeps a result missing until it is dropped.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl MissingResults {
             .fold(TreeState::default(), |all, missing| all.join(missing.state))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Awaited> {
+    fn lock(&self) -> MutexGuard<'_, ResultsByTree> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -72,7 +72,7 @@ impl Sessions {
         Ok(is_checked)
     }
 
-    /// Learns the past of a session before an event, if the ledger is at hand.
+    /// Learns the past of a session before an event, if the ledger is reachable.
     pub(crate) async fn recall_briefly(
         &self,
         caller: &Caller,

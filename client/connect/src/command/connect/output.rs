@@ -6,7 +6,7 @@ use proofline_proto::terminal::escape_json;
 use super::ConnectArguments;
 use crate::{
     agent::{Agent, own_name},
-    command::{Ending, Outcome, doctor},
+    command::{ExitStatus, Outcome, doctor},
     file_change::FileChange,
     relay_config::NewCaller,
     report::{CheckResult, ConnectReport, ConnectResult, PlannedChange},
@@ -104,14 +104,14 @@ pub(super) fn output(
         ),
     };
 
-    let (text, ending) = match report.result {
+    let (text, status) = match report.result {
         ConnectResult::Planned => (
             format!("{}Nothing was changed.\n", listed(&report.changes)),
-            Ending::Done,
+            ExitStatus::Done,
         ),
         ConnectResult::Connected => (
             format!("{checks}\n{note}{next}\n\nWhat still gets through:\n{limits}"),
-            Ending::Done,
+            ExitStatus::Done,
         ),
         ConnectResult::CheckFailed => (
             format!(
@@ -119,18 +119,18 @@ pub(super) fn output(
                  {note}The changes were made, but a check failed. Fix it, then run `{program} \
                  doctor {agent}`.\n"
             ),
-            Ending::CheckFailed,
+            ExitStatus::CheckFailed,
         ),
         ConnectResult::NeedsAdministrator => (
             report.instructions.clone().unwrap_or_default(),
-            Ending::NeedsAdministrator,
+            ExitStatus::NeedsAdministrator,
         ),
         ConnectResult::Disconnected if report.changes.is_empty() => {
-            (format!("{agent} was not connected.\n"), Ending::Done)
+            (format!("{agent} was not connected.\n"), ExitStatus::Done)
         }
         ConnectResult::Disconnected => (
             format!("{agent} is disconnected: start it anew.\n{note}"),
-            Ending::Done,
+            ExitStatus::Done,
         ),
     };
 
@@ -142,7 +142,7 @@ pub(super) fn output(
         text,
         note,
         report,
-        ending,
+        status,
     }
 }
 

@@ -57,7 +57,7 @@ fn files() -> Result<[PathBuf; 2]> {
     Ok([UNIT, "default.target.d/proofline-cluster.conf"].map(|name| directory.join(name)))
 }
 
-/// Quotes a word of a unit's command line.
+/// Quotes an argument in a unit's command line.
 fn quoted(path: &Path) -> String {
     let escapes = [
         ("\\", r"\\"),

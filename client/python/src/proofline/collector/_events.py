@@ -138,7 +138,13 @@ def outcome_draft(
     event = copy_event(intent)
     event.action_outcome.CopyFrom(outcome)
     event.action_outcome.intent_event_id = intent.event_id
-    for name in ("event_id", "observed_unix_ns", "payloads", "provenance", "collector_memory"):
+    for name in (
+        "event_id",
+        "observed_unix_ns",
+        "payloads",
+        "provenance",
+        "collector_memory",
+    ):
         event.ClearField(name)
     event.deduplicate = False
 

@@ -17,11 +17,11 @@ async fn report(relayed: &RelayFixture, id: &str, agents: Value) -> u16 {
 async fn unguarded_agents_and_silent_devices_are_listed() {
     let relayed = RelayFixture::for_coding();
     report(&relayed, "retired", json!({ "codex": "guarded" })).await;
-    report(&relayed, "mended", json!({ "codex": "unguarded" })).await;
+    report(&relayed, "fixed", json!({ "codex": "unguarded" })).await;
     relayed.delivered().await;
 
     relayed.kit.advance(Duration::from_hours(8 * 24));
-    report(&relayed, "mended", json!({ "codex": "guarded" })).await;
+    report(&relayed, "fixed", json!({ "codex": "guarded" })).await;
     report(
         &relayed,
         "mixed",
@@ -53,7 +53,7 @@ async fn unguarded_agents_and_silent_devices_are_listed() {
     assert_eq!(
         json!(found),
         json!([
-            ["mended", false, [], []],
+            ["fixed", false, [], []],
             ["mixed", false, ["aider"], ["cursor"]],
             ["retired", true, [], []]
         ])
@@ -61,7 +61,7 @@ async fn unguarded_agents_and_silent_devices_are_listed() {
 
     let text = relayed.kit.text(&["review", "coverage"]);
     assert!(
-        text.contains("mixed") && text.contains("retired") && !text.contains("mended"),
+        text.contains("mixed") && text.contains("retired") && !text.contains("fixed"),
         "{text}"
     );
 

@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 
 use super::{PROJECT, RelayFixture, with};
 
+type HookBuilder = fn(usize, &str, &Value) -> Value;
+
 fn of_vs_code(id: usize, tool: &str, input: &Value) -> Value {
     json!({
         "timestamp": "2026-11-02T08:15:00Z", "hook_event_name": "PreToolUse", "session_id": format!("v-{id}"),
@@ -25,7 +27,7 @@ async fn editor_calls_get_the_verdicts_of_their_effects() {
     let (key, source) = ("/home/dana/.ssh/id_ed25519", format!("{PROJECT}/a.rs"));
     let push = "git push --force origin main";
 
-    let cases: [(fn(usize, &str, &Value) -> Value, _, _, _); 13] = [
+    let cases: [(HookBuilder, _, _, _); 13] = [
         (
             of_vs_code,
             "run_in_terminal",

@@ -1,8 +1,11 @@
-//! The part of a `[[caller]]` table that admits callers by the claims in their tokens.
+//! A `[[caller]]` table, and the check of the keys by which it admits callers by their claims.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use serde::{Deserialize, Deserializer, de};
-
-use super::CallerConfig;
 
 /// Claims that all tokens of an issuer and an audience may share.
 const UNRESTRICTING: [&str; 9] = [
@@ -16,6 +19,87 @@ const UNRESTRICTING: [&str; 9] = [
     "iat",
     "email_verified",
 ];
+
+/// A caller, with the agents and subjects that it may name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CallerConfig {
+    /// Its name in messages and in the log.
+    pub name: String,
+    /// The tenant of its agents.
+    pub tenant: String,
+    /// A file of mode 600 with its token. Give this, `token_sha256`, `user` or `claims`.
+    pub token_file: Option<PathBuf>,
+    /// The SHA-256 of its token, in hexadecimal. `proofline connect` writes it.
+    pub token_sha256: Option<String>,
+    /// The same of a token that can only send its telemetry.
+    pub telemetry_token_sha256: Option<String>,
+    /// Its user on this machine, by name or number, for the Unix socket.
+    pub user: Option<String>,
+    /// The agents that it may name, or `["*"]` for all. The first is the default.
+    pub agents: Vec<String>,
+    /// The people that it may name, by the identity provider's ids, or `["*"]` for all. The first
+    /// is the default. With `claims`, the token names the only one.
+    #[serde(default)]
+    pub subjects: Vec<String>,
+    /// The identity provider that issues those ids. With `claims`, the `iss` of its tokens.
+    #[serde(default)]
+    pub issuer: String,
+    /// The purposes that it may name. If given, a session without one of them gets no verdicts.
+    #[serde(default)]
+    pub purposes: Vec<String>,
+    /// The purpose of its sessions that name none, as those of hooks. Without `purposes`, it may
+    /// name no other.
+    pub purpose: Option<String>,
+    /// Admits everybody whose token from `issuer` has these claims, each as a caller of their own.
+    /// A claim has one value or a list of alternatives, and a trailing `*` is a wildcard. A name
+    /// such as `/kubernetes.io/namespace` is a path into the token.
+    pub claims: Option<BTreeMap<String, ClaimPatterns>>,
+    /// With `claims`: the `aud` that tokens must have.
+    pub audience: Option<String>,
+    /// With `claims`: the claim that identifies the subject. Default: `sub`.
+    pub subject_claim: Option<String>,
+    /// With `claims`: what the subjects are. Default: `person` with a `client_id`, else `workload`.
+    pub kind: Option<CallerKind>,
+    /// With `claims`: the issuer's public keys as a JWK set, in a file or at a URL. Default: those
+    /// that discovery finds.
+    pub keys: Option<String>,
+    /// With `claims`: the root certificates of the issuer, in place of the system's.
+    pub ca_file: Option<PathBuf>,
+    /// With `claims`: the public client with which people sign in on their machines.
+    pub client_id: Option<String>,
+    /// The secret of that client, for providers that give a public client one. Anybody who reaches
+    /// the relay can read it.
+    pub client_secret: Option<String>,
+    /// The scopes that this client requests besides `openid` and `offline_access`.
+    #[serde(default)]
+    pub scopes: Vec<String>,
+}
+
+impl CallerConfig {
+    pub(crate) fn is_workload(&self) -> bool {
+        let by_default = self.claims.is_some() && self.client_id.is_none();
+        self.kind
+            .map_or(by_default, |kind| kind == CallerKind::Workload)
+    }
+
+    pub(super) fn resolve_paths(&mut self, directory: &Path) {
+        for file in [&mut self.token_file, &mut self.ca_file]
+            .into_iter()
+            .flatten()
+        {
+            *file = directory.join(&*file);
+        }
+        resolve_keys(&mut self.keys, directory);
+    }
+}
+
+/// Keys may be at a URL, which is no path.
+pub(super) fn resolve_keys(keys: &mut Option<String>, directory: &Path) {
+    if let Some(keys) = keys.as_mut().filter(|keys| !keys.contains("://")) {
+        *keys = directory.join(&*keys).display().to_string();
+    }
+}
 
 /// What the subjects of a table are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -64,16 +148,8 @@ impl<'de> Deserialize<'de> for ClaimPatterns {
     }
 }
 
-impl CallerConfig {
-    pub(crate) fn is_workload(&self) -> bool {
-        let by_default = self.claims.is_some() && self.client_id.is_none();
-        self.kind
-            .map_or(by_default, |kind| kind == CallerKind::Workload)
-    }
-}
-
 /// Returns what is wrong with the keys that admit by claims.
-pub(super) fn error(caller: &CallerConfig) -> Option<String> {
+pub(super) fn claims_error(caller: &CallerConfig) -> Option<String> {
     let Some(claims) = &caller.claims else {
         let of_claims = [
             ("audience", caller.audience.is_some()),
@@ -132,7 +208,7 @@ mod tests {
 
     #[test]
     fn table_needs_issuer_audience_and_a_restricting_claim() {
-        let error_of = |old, new| error(&toml::from_str(&TABLE.replace(old, new)).unwrap());
+        let error_of = |old, new| claims_error(&toml::from_str(&TABLE.replace(old, new)).unwrap());
         assert_eq!(error_of("'acme/*'", "[74, true]"), None);
 
         for (old, new, said) in [
