@@ -386,7 +386,7 @@ impl TelemetryRecorder {
         }
 
         let (number, document, spans) = match input {
-            TelemetryInput::Spans(number, document, spans) => (number, document, spans),
+            TelemetryInput::Spans(number, document, spans) => (number, *document, spans),
             TelemetryInput::AuthorizationRequest(event) => {
                 for process in &from {
                     monitor.note_event(&event, *process, at_s);
