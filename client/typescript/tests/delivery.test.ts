@@ -194,7 +194,11 @@ test("queued events are delivered once, in order", async (context) => {
   for (const id of ["a", "b", "a"]) assert(!(await record(id)));
   assert(!(await relay.client.flush(0.05)));
   reply = ALLOW;
-  assert(await record("c"));
+
+  // An attempt that was refused may still be under way, and then this event
+  // is queued too.
+  await record("c");
+  assert(await relay.client.flush(30));
 
   const ids = relay.accepted.map(
     ({ body }) => (body["events"] as { id: string }[])[0]?.id,
