@@ -157,8 +157,10 @@ def test_queued_events_are_delivered_in_order(relay):
     assert not client.flush(0.05)
     assert (client.lost(), relay.client().lost()) == (2, 0)
 
+    # An attempt that failed may still be under way, and then this event is queued too.
     relay.reachable = True
-    assert record(client, "c")
+    record(client, "c")
+    assert client.flush(TIMEOUT_S)
     assert (event_ids(relay), client.lost()) == (["a", "b", "c"], 0)
 
 

@@ -295,7 +295,8 @@ fn client_data_in_any_form_of_json_needs_version_4() {
             client_data: client_data.to_owned(),
             ..phone.clone()
         };
-        device.command(world, suspend(&client_data.len().to_string()))
+        let session = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(client_data));
+        device.command(world, suspend(&session))
     };
     assert_eq!(
         valid.map(|form| sign(&mut world, form)),
