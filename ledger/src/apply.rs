@@ -72,6 +72,7 @@ impl Ledger {
     /// [`StoreFault`] when the store fails or holds damaged rows.
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let log = Log::open(store)?;
+        let (rules, tool_maps) = activation::active(store)?.unzip();
         Ok(Self {
             sessions: SessionCache::of_log(log.size().log()),
             log,
@@ -81,7 +82,8 @@ impl Ledger {
             outlet_generation: 0,
             listeners: None,
             approval_generation: 0,
-            rules: activation::active(store)?,
+            rules,
+            tool_maps: tool_maps.flatten(),
             observed: None,
             scratch: ScratchBuffers::default(),
         })

@@ -133,6 +133,7 @@ pub(crate) fn receipt_of(core: v1::EntryCore) -> Option<v1::EventReceipt> {
                 action_digest: decision.action_digest,
                 field: String::new(),
                 duplicate_of: 0,
+                token: decision.token,
             })
         }
         Body::Rejection(rejection) => Some(v1::EventReceipt {

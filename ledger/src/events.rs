@@ -14,3 +14,4 @@ pub(crate) mod facts;
 pub(crate) mod loss_reports;
 pub(crate) mod notices;
 mod quota;
+pub(crate) mod tokens;

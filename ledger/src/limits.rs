@@ -173,6 +173,10 @@ pub const RETENTION_DAYS_MIN: u32 = 1;
 pub const RETENTION_FLOOR_DAYS: u32 = 183;
 /// Longest retention of payloads, in days.
 pub const RETENTION_DAYS_MAX: u32 = 36_500;
+/// Longest lifetime of an access token, in seconds.
+pub const TOKEN_LIFETIME_MAX_S: u32 = 900;
+/// Most keys that may sign one tenant's access tokens at a time.
+pub const TOKEN_KEYS_MAX: usize = 32;
 /// Longest recorded query, in bytes.
 pub const ACCESS_QUESTION_BYTES_MAX: usize = 16 * 1_024;
 /// Bytes of the last checkpoint of a log: the genesis of the successor holds it.

@@ -41,6 +41,8 @@ pub struct Ledger {
     pub(crate) approval_generation: u64,
     /// The active rules.
     pub(crate) rules: Option<RuleSet>,
+    /// The digest of the tool maps that were activated with them.
+    pub(crate) tool_maps: Option<Hash>,
     /// The facts of each event, if collection is enabled.
     pub(crate) observed: Option<Vec<(EntryIndex, v1::Facts)>>,
     pub(crate) scratch: ScratchBuffers,

@@ -105,6 +105,8 @@ features! {
         UnreadResults,
     }
     4 => {
+        /// A decision can grant an access token, which a registered key of its collector signs.
+        AccessTokens,
         /// Nodes record timestamps and witnessed checkpoints.
         Attestations,
         /// An approver can choose a scope of later calls that an approval also covers.

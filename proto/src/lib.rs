@@ -31,6 +31,7 @@ pub mod shell;
 #[doc(hidden)]
 pub mod terminal;
 pub mod text_file;
+mod token;
 
 /// Generated code, exempt from lints.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]

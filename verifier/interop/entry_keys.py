@@ -1,8 +1,21 @@
 """Which keys an entry carries, and where an event leads. Written from docs/FORMATS.md sections 17.3 and 17.5 alone."""
+
 import protobuf
 from protobuf import NotCanonical, decode
 
-SESSION, PARENT_SESSION, AGENT, PRINCIPAL, RESOURCE, TOOL, SERVER, SYSTEM, CREDENTIAL, COLLECTOR, RULE = range(1, 12)
+(
+    SESSION,
+    PARENT_SESSION,
+    AGENT,
+    PRINCIPAL,
+    RESOURCE,
+    TOOL,
+    SERVER,
+    SYSTEM,
+    CREDENTIAL,
+    COLLECTOR,
+    RULE,
+) = range(1, 12)
 NOWHERE, UP, DOWN, BOTH = range(4)
 TARGETS = {1: SESSION, 2: AGENT, 3: AGENT, 4: CREDENTIAL, 5: SERVER, 7: PRINCIPAL}
 
@@ -87,14 +100,21 @@ class Keys:
         by = event["attribution"]
         if by:
             self.up |= self.add(AGENT, tenant, part(by["agent"], "agent_id"))
-            self.up |= self.add(CREDENTIAL, tenant, part(by["credential"], "credential_id"))
+            self.up |= self.add(
+                CREDENTIAL, tenant, part(by["credential"], "credential_id")
+            )
             hops = [end for hop in by["delegation"] for end in (hop["from"], hop["to"])]
             for one in [by["initiator"], *hops]:
                 self.up |= self.add(PRINCIPAL, tenant, principal(one))
         for finding in (entry.core["decision"] or {"findings": []})["findings"]:
             self.add(RULE, tenant, finding["rule_id"])
-        self.body(tenant, event["one_of"], event[event["one_of"]] if event["one_of"] else None)
-        self.down |= {key for key in self.carried if key[0] in (TOOL, SERVER, RESOURCE, SYSTEM)}
+        self.add(CREDENTIAL, tenant, part(entry.core["decision"], "token", "token_id"))
+        self.body(
+            tenant, event["one_of"], event[event["one_of"]] if event["one_of"] else None
+        )
+        self.down |= {
+            key for key in self.carried if key[0] in (TOOL, SERVER, RESOURCE, SYSTEM)
+        }
 
     def resource(self, tenant, of):
         if of:
@@ -124,12 +144,16 @@ class Keys:
         elif kind == "sub_agent_spawned":
             self.add(AGENT, tenant, of["child_agent_id"])
             self.down |= self.add(SESSION, tenant, of["child_session_id"])
-            self.down |= self.add(CREDENTIAL, tenant, part(of["child_credential"], "credential_id"))
+            self.down |= self.add(
+                CREDENTIAL, tenant, part(of["child_credential"], "credential_id")
+            )
         elif kind == "handed_off":
             self.add(PRINCIPAL, tenant, principal(of["to"]))
             self.down |= self.add(SESSION, tenant, of["to_session_id"])
         elif kind == "credential_issued":
-            self.down |= self.add(CREDENTIAL, tenant, part(of["credential"], "credential_id"))
+            self.down |= self.add(
+                CREDENTIAL, tenant, part(of["credential"], "credential_id")
+            )
         elif kind == "credential_used":
             self.add(CREDENTIAL, tenant, part(of["credential"], "credential_id"))
             self.resource(tenant, of["target"])
@@ -144,14 +168,34 @@ class Keys:
             self.add(PRINCIPAL, tenant, principal(of["linked"]))
         elif kind == "memory_access":
             if of["record_id"]:
-                self.add(RESOURCE, tenant, "memory:" + joined(of["store_id"], of["record_id"]))
+                self.add(
+                    RESOURCE,
+                    tenant,
+                    "memory:" + joined(of["store_id"], of["record_id"]),
+                )
             self.add(SYSTEM, tenant, of["store_id"])
 
 
 def leads(dimension, way):
     if way == UP:
-        return dimension in (SESSION, CREDENTIAL, RESOURCE, TOOL, SERVER, SYSTEM, COLLECTOR, RULE)
-    return way == DOWN and dimension in (SESSION, CREDENTIAL, PRINCIPAL, AGENT, COLLECTOR, RULE)
+        return dimension in (
+            SESSION,
+            CREDENTIAL,
+            RESOURCE,
+            TOOL,
+            SERVER,
+            SYSTEM,
+            COLLECTOR,
+            RULE,
+        )
+    return way == DOWN and dimension in (
+        SESSION,
+        CREDENTIAL,
+        PRINCIPAL,
+        AGENT,
+        COLLECTOR,
+        RULE,
+    )
 
 
 def next_nodes(keys, node, way, list_dimension):
@@ -171,7 +215,9 @@ def next_nodes(keys, node, way, list_dimension):
 def walk(question, lists, known):
     """Yields the lists that a question leads to. `lists` gives the entries of a list once it was yielded, `known` their keys."""
     ways = [UP, DOWN] if question["direction"] == BOTH else [question["direction"]]
-    starts = [(key["dimension"], key["tenant_id"], key["value"]) for key in question["starts"]]
+    starts = [
+        (key["dimension"], key["tenant_id"], key["value"]) for key in question["starts"]
+    ]
     states = [(start, way, 0) for start in starts for way in ways]
     reached, given, at = {(start, way) for start, way, _ in states}, set(), 0
     while at < len(states):
@@ -179,16 +225,24 @@ def walk(question, lists, known):
         at += 1
         if distance and (distance >= question["depth"] or not leads(node[0], way)):
             continue
-        own = [node] + ([(PARENT_SESSION, *node[1:])] if node[0] == SESSION and way == DOWN else [])
+        own = [node] + (
+            [(PARENT_SESSION, *node[1:])] if node[0] == SESSION and way == DOWN else []
+        )
         for one in own:
             if one not in given:
                 given.add(one)
                 yield one
             for index in lists[one]:
                 for key in next_nodes(known[index], node, way, one[0]):
-                    if distance >= question["depth"] or (question["kinds"] and key[0] not in question["kinds"]):
+                    if distance >= question["depth"] or (
+                        question["kinds"] and key[0] not in question["kinds"]
+                    ):
                         continue
-                    both = question["direction"] == BOTH and way == UP and key[0] == SESSION
+                    both = (
+                        question["direction"] == BOTH
+                        and way == UP
+                        and key[0] == SESSION
+                    )
                     for direction in [way, DOWN] if both else [way]:
                         if (key, direction) not in reached:
                             reached.add((key, direction))

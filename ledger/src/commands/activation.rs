@@ -6,10 +6,11 @@ use prost::Message as _;
 use crate::commands::erasure;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::spec::commands;
+use crate::crypto::hash::Hash;
 use crate::ids::EntryIndex;
 use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX, REASON_BYTES_MAX};
 use crate::model::apply_error::ApplyError;
-use crate::model::bundle::unpack_bundle;
+use crate::model::bundle::{tool_maps_digest, unpack_bundle};
 use crate::model::refusal::Refusal;
 use crate::prepare::versions;
 use crate::rules::{ENGINE, RuleSet};
@@ -28,8 +29,8 @@ commands! { |ledger, writes, context|
         raise_version(ledger, writes, request, context.index);
 }
 
-/// Loads the active rule set.
-pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> {
+/// Loads the active rule set, and the digest of the tool maps that were activated with it.
+pub(crate) fn active(store: &impl Store) -> Result<Option<(RuleSet, Option<Hash>)>, StoreFault> {
     let range = KeyRange {
         from: &[],
         to: &key::prefix_end(&[]),
@@ -48,7 +49,7 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
     };
     let rules = RuleSet::parse_activated(&row.rules).map_err(|_| damaged())?;
     if rules.digest().0.as_slice() == row.digest {
-        Ok(Some(rules))
+        Ok(Some((rules, row.bundle.as_ref().map(tool_maps_digest))))
     } else {
         Err(damaged())
     }
@@ -191,6 +192,7 @@ fn activate<S: Store>(
     };
     writes.put(Table::RuleSets, key::entry(index), &row);
     ledger.rules = Some(rules);
+    ledger.tool_maps = row.bundle.as_ref().map(tool_maps_digest);
     Ok(())
 }
 

@@ -15,8 +15,7 @@ use proofline_proto::{feature::Feature, v1};
 use v1::{ContainmentChange, TargetKind};
 
 pub(crate) use self::ancestors::{note_spawn, with_ancestors};
-use self::cover::cases;
-pub(crate) use self::cover::{Coverage, cover, cover_of_subject};
+pub(crate) use self::cover::{Coverage, cases, cover, cover_of_event, cover_of_subject};
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};

@@ -5,11 +5,12 @@ use proofline_proto::v1;
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::passkeys;
 use crate::commands::spec::commands;
+use crate::commands::token_keys;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX};
 use crate::model::apply_error::ApplyError;
 use crate::model::event::{is_identifier, is_key_name};
-use crate::model::refusal::Refusal;
+use crate::model::refusal::{Refusal, already, unknown};
 use crate::signed::is_strong_key;
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{AgentRow, CollectorRow, NodeRow, OperatorRow, ServerRow, decode};
@@ -137,6 +138,10 @@ fn revoke_collector<S: Store>(
     };
     if row.revoked_at.is_some() {
         return Err(already("collector", id, "revoked").into());
+    }
+
+    if let Some(registration) = &row.registration {
+        token_keys::revoke_all_of(writes, registration)?;
     }
 
     row.revoked_at = Some(index.0);
@@ -558,19 +563,4 @@ fn not_retired(
         .filter(|row| row.retired_at.is_none())
         .filter_map(|row| row.key)
         .collect())
-}
-
-fn unknown(what: &'static str, name: &str) -> Refusal {
-    Refusal::UnknownSubject {
-        what,
-        name: name.to_owned(),
-    }
-}
-
-fn already(what: &'static str, name: &str, state: &'static str) -> Refusal {
-    Refusal::AlreadyDone {
-        what,
-        name: name.to_owned(),
-        state,
-    }
 }

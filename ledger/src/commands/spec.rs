@@ -60,6 +60,8 @@ pub(super) enum SignerChange<'a> {
     Collector(&'a str),
     /// Of one operator. Evidence needs them only for those who signed in it.
     Passkeys(&'a str),
+    /// Relays prove their registrations, so later logs keep those entries.
+    TokenKeys,
 }
 
 impl SignerChange<'_> {
@@ -69,6 +71,7 @@ impl SignerChange<'_> {
             Self::NoSigner => None,
             Self::Operators => Some("operator".to_owned()),
             Self::Nodes => Some("node".to_owned()),
+            Self::TokenKeys => Some("token-keys".to_owned()),
             Self::Collector(id) => Some(format!("collector/{id}")),
             Self::Passkeys(operator) => Some(format!("passkeys/{operator}")),
         }

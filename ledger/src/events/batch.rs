@@ -31,6 +31,7 @@ use crate::events::facts;
 use crate::events::loss_reports;
 use crate::events::notices;
 use crate::events::quota;
+use crate::events::tokens;
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::model::apply_error::ApplyError;
 use crate::model::event::{EventRejection, ParsedEvent};
@@ -329,7 +330,9 @@ impl BatchApplier<'_> {
         // Observe and decide.
         let mut observed = facts::observe(ledger, writes, event, &agent, session)?;
         observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
-        let decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
+        let mut decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
+        decision.token =
+            tokens::grant(ledger, writes, (collector_id, event), &decision, &observed)?;
         if let Some(kept) = &mut ledger.observed {
             kept.push((ledger.log.next(), (*observed.facts).clone()));
         }
@@ -380,6 +383,7 @@ impl BatchApplier<'_> {
             verdict,
             findings,
             action_digest,
+            token,
             ..
         } = decision;
         Ok(v1::EventReceipt {
@@ -390,6 +394,7 @@ impl BatchApplier<'_> {
             action_digest,
             field: String::new(),
             duplicate_of: 0,
+            token,
         })
     }
 

@@ -39,6 +39,8 @@ const AGENT_SUSPENDED: &str = "built-in/agent-suspended";
 const CONTAINED: &str = "built-in/contained";
 const RECOVERY_UNCONFIRMED: &str = "built-in/recovery-unconfirmed";
 const LINEAGE_TOO_WIDE: &str = "built-in/lineage-too-wide";
+/// Stands for the findings beyond the limit of an entry.
+pub(super) const MORE_FINDINGS: &str = "built-in/more-findings";
 /// The findings with which the ledger denies an event by itself.
 pub(crate) const BUILT_IN_DENIALS: [&str; 6] = [
     AGENT_DECOMMISSIONED,
@@ -114,6 +116,7 @@ pub(crate) fn decide<S: Store>(
         same_call_as: first.map_or(0, |first| first.index.0),
         purpose_id: observed.inherited.purpose_id.clone(),
         credential_id: observed.inherited.credential_id.clone(),
+        token: None,
     })
 }
 
@@ -212,7 +215,7 @@ impl DecisionBuilder<'_> {
             });
             self.findings.truncate(FINDINGS_MAX);
             self.findings
-                .push(built_in("built-in/more-findings", v1::Severity::High));
+                .push(built_in(MORE_FINDINGS, v1::Severity::High));
         }
 
         self.findings

@@ -129,11 +129,8 @@ pub(crate) fn carried_by(
             } else {
                 None
             };
-            let findings = core
-                .decision
-                .as_ref()
-                .map_or(&[][..], |decision| &decision.findings);
-            carried_by_event(event, at.map_or("", |at| &at.collector_id), findings, found);
+            let collector = at.map_or("", |at| &at.collector_id);
+            carried_by_event(event, collector, core.decision.as_ref(), found);
         }
         (None, Some(body)) => other_keys(body, found),
         (None, None) => (),
@@ -144,7 +141,7 @@ pub(crate) fn carried_by(
 pub(crate) fn carried_by_event(
     event: &v1::Event,
     collector: &str,
-    findings: &[v1::Finding],
+    decision: Option<&v1::Decision>,
     mut each: impl FnMut(Dimension, &str, Value<'_>),
 ) {
     let mut found = |dimension, tenant: &str, value: Value<'_>| {
@@ -157,13 +154,16 @@ pub(crate) fn carried_by_event(
         found(dimension, &event.tenant_id, value)
     });
     found(Dimension::Collector, "", collector.into());
-    findings.iter().for_each(|finding| {
-        found(
-            Dimension::Rule,
-            &event.tenant_id,
-            finding.rule_id.as_str().into(),
-        )
-    });
+
+    let Some(decision) = decision else { return };
+    for finding in &decision.findings {
+        let rule = finding.rule_id.as_str();
+        found(Dimension::Rule, &event.tenant_id, rule.into());
+    }
+    if let Some(token) = &decision.token {
+        let id = token.token_id.as_str();
+        found(Dimension::Credential, &event.tenant_id, id.into());
+    }
 }
 
 fn collector(at: Option<&v1::BatchPosition>) -> Value<'_> {

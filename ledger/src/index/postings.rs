@@ -76,12 +76,15 @@ impl KeyPostings {
         index: EntryIndex,
         event: &v1::Event,
         collector: &str,
-        findings: &[v1::Finding],
+        decision: &v1::Decision,
     ) {
         let offset = self.enter(index);
-        carried_by_event(event, collector, findings, |dimension, tenant, value| {
-            self.post(dimension, tenant, value, offset)
-        });
+        carried_by_event(
+            event,
+            collector,
+            Some(decision),
+            |dimension, tenant, value| self.post(dimension, tenant, value, offset),
+        );
     }
 
     /// Adds the keys of the last entry that begin with apply version 3.

@@ -6,8 +6,10 @@
 
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 use proofline_proto::v1;
+use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
+use crate::crypto::hash::Hash;
 use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_FILES_MAX};
 use crate::model::refusal::Refusal;
 
@@ -58,6 +60,20 @@ pub fn pack_bundle(files: &[BundleFile]) -> Result<v1::RuleBundle, Refusal> {
             Err(Refusal::Malformed("the bundle cannot be compressed"))
         }
     }
+}
+
+/// Digests the tool maps of a bundle. It stays the same when only the rules change.
+#[must_use]
+pub fn tool_maps_digest(bundle: &v1::RuleBundle) -> Hash {
+    let maps = bundle
+        .files
+        .iter()
+        .filter(|file| !file.tool_maps.is_empty());
+    let listed = v1::RuleBundle {
+        files: maps.cloned().collect(),
+        ..Default::default()
+    };
+    Hash(Sha256::digest(listed.encode_to_vec()).into())
 }
 
 /// Inflates a whole stream, and checks it against the list of its files.

@@ -7,7 +7,9 @@ use std::{borrow::Cow, collections::BTreeSet};
 use proofline_proto::v1;
 
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::limits::{ID_BYTES_MAX, KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX};
+use crate::limits::{
+    EVENT_LIST_MAX, ID_BYTES_MAX, KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX, TOKEN_LIFETIME_MAX_S,
+};
 
 /// Returns an event's age by its collector's clock; 0 if it has no timestamp.
 pub(crate) fn age_ns(event: &v1::Event, now: UnixNanos) -> u64 {
@@ -171,7 +173,7 @@ type Check = fn(&v1::Event) -> bool;
 
 /// The checks in order, each with its field and requirement. Field names are recorded in entries,
 /// so changing a name or the order needs a new apply version.
-const PARTS: [(&str, Check); 21] = [
+const PARTS: [(&str, Check); 22] = [
     ("event_id: 16 bytes", |event| event.event_id.len() == 16),
     ("tenant_id: an id", |event| is_identifier(&event.tenant_id)),
     ("vantage: one of the contract's", |event| {
@@ -258,6 +260,10 @@ const PARTS: [(&str, Check); 21] = [
         "collector_memory: an id, and at most 16 bytes in each field",
         |event| event.collector_memory.as_ref().is_none_or(is_short_memory),
     ),
+    (
+        "token_request: of an intent, with an audience, scopes and a lifetime of 1 to 900 seconds",
+        is_well_formed_token_request,
+    ),
 ];
 
 /// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id
@@ -299,6 +305,26 @@ fn has_valid_currency(event: &v1::Event) -> bool {
 fn is_short_memory(memory: &v1::CollectorMemory) -> bool {
     let fields = [&memory.id, &memory.project, &memory.keys];
     !memory.id.is_empty() && fields.iter().all(|field| field.len() <= 16)
+}
+
+fn is_well_formed_token_request(event: &v1::Event) -> bool {
+    event.token_request.as_ref().is_none_or(|request| {
+        matches!(event.body, Some(v1::event::Body::ActionIntent(_)))
+            && is_token_access(&request.audience, &request.scopes)
+            && (1..=TOKEN_LIFETIME_MAX_S).contains(&request.lifetime_s)
+    })
+}
+
+/// Returns whether a token can have an audience and scopes. A scope has no blank, quote or
+/// backslash (RFC 6749, section 3.3).
+#[must_use]
+pub fn is_token_access(audience: &str, scopes: &[String]) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\');
+    let is_scope = |scope: &String| is_identifier(scope) && scope.bytes().all(is_plain);
+
+    is_identifier(audience)
+        && (1..=EVENT_LIST_MAX).contains(&scopes.len())
+        && scopes.iter().all(is_scope)
 }
 
 /// Returns whether a text has the form of a currency code of ISO 4217.

@@ -362,3 +362,18 @@ fn stage_name(stage: v1::IncidentStage) -> String {
         stage => stage.label().to_ascii_lowercase().replace('_', " "),
     }
 }
+
+pub(crate) fn unknown(what: &'static str, name: &str) -> Refusal {
+    Refusal::UnknownSubject {
+        what,
+        name: name.to_owned(),
+    }
+}
+
+pub(crate) fn already(what: &'static str, name: &str, state: &'static str) -> Refusal {
+    Refusal::AlreadyDone {
+        what,
+        name: name.to_owned(),
+        state,
+    }
+}

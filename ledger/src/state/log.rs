@@ -264,7 +264,7 @@ impl Log {
                 index,
                 recorded.event,
                 &recorded.statement.collector_id,
-                &recorded.decision.findings,
+                recorded.decision,
             );
             if Feature::EntryKinds.is_in(self.version) {
                 keys.add_event_kinds(index, recorded.event, recorded.decision);

@@ -42,6 +42,10 @@ pub(crate) enum Set {
     SessionCollectors = 16,
     /// One row without a member: the keys that a tenant's collectors use.
     TenantKeys = 17,
+    /// One row without a member: the keys that may sign a tenant's access tokens.
+    TokenKeys = 18,
+    /// The issuers and keys of access tokens that were ever registered, each with its tenant.
+    TokenNames = 19,
 }
 
 const _: () = assert!(
@@ -252,6 +256,16 @@ pub(crate) fn served(session: &[u8], vantage: proofline_proto::v1::Vantage) -> R
 /// The key of the keys that a tenant's collectors use.
 pub(crate) fn tenant_keys(tenant: &str) -> RowKey {
     prefix(Set::TenantKeys, &key::text(tenant))
+}
+
+/// The key of the keys that may sign a tenant's access tokens.
+pub(crate) fn token_keys(tenant: &str) -> RowKey {
+    prefix(Set::TokenKeys, &key::text(tenant))
+}
+
+/// The key of an issuer or a public key of access tokens.
+pub(crate) fn token_name(name: &[u8]) -> RowKey {
+    prefix(Set::TokenNames, blake3::hash(name).as_bytes())
 }
 
 /// The key of what approvals cover for an agent.

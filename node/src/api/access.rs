@@ -37,6 +37,8 @@ pub enum Rpc {
     ListErasures,
     /// `Ingest.FindEvents`
     FindEvents,
+    /// `Ingest.CheckToken`
+    CheckToken,
     /// `Audit.GetCheckpoint`
     GetCheckpoint,
     /// `Audit.WatchCheckpoints`
@@ -127,6 +129,8 @@ pub enum Rpc {
     PutCertificates,
     /// `Control.GetCertificates`
     GetCertificates,
+    /// `Control.ListTokenKeys`
+    ListTokenKeys,
     /// `Browse.GetOwnRoles`
     GetOwnRoles,
     /// `Browse.FindSessions`
@@ -191,7 +195,7 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 76] = [
+    pub const ALL: [Self; 78] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -201,6 +205,7 @@ impl Rpc {
         Self::GetSessionBinding,
         Self::ListErasures,
         Self::FindEvents,
+        Self::CheckToken,
         Self::GetCheckpoint,
         Self::WatchCheckpoints,
         Self::GetEntry,
@@ -246,6 +251,7 @@ impl Rpc {
         Self::ChangeMembership,
         Self::PutCertificates,
         Self::GetCertificates,
+        Self::ListTokenKeys,
         Self::GetOwnRoles,
         Self::FindSessions,
         Self::CountKeys,
@@ -284,6 +290,7 @@ impl Rpc {
             | Self::GetSessionBinding
             | Self::ListErasures
             | Self::FindEvents
+            | Self::CheckToken
             | Self::ProveOwnEntry
             | Self::PutPayloads
             | Self::PutPayload => AccessRequirement::ThatCollector,
@@ -347,6 +354,7 @@ impl Rpc {
             | Self::ListHolds
             | Self::ListOperators
             | Self::ListGrants
+            | Self::ListTokenKeys
             | Self::GetAdmissionInputs
             | Self::ProveSigners
             | Self::ListLossReports

@@ -34,6 +34,7 @@ mod status;
 mod submit;
 mod submitter;
 mod tenant_record;
+mod tokens;
 mod version;
 mod window;
 

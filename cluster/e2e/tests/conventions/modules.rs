@@ -31,7 +31,7 @@ const RELAY_LAYERS: &[&[&str]] = &[
     &["storage"],
     &["delivery"],
     &["policy"],
-    &["sessions"],
+    &["issuing", "sessions"],
     &["recording"],
     &["authorization"],
     &["tenant"],

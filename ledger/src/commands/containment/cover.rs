@@ -93,18 +93,28 @@ pub(crate) fn cover_of_subject<S: Store>(
         | TargetKind::Unspecified => {}
     }
 
-    let mut cover = CoverageLookup {
-        sessions,
-        generation: 0,
-        writes,
-    }
-    .event(&event, agent)?;
+    let mut cover = cover_of_event(sessions, writes, &event, agent)?;
     cover.add(cases(writes, subject)?);
     Ok(cover)
 }
 
+/// Finds what would cover a recorded event now. `sessions` must be a cache of this one state.
+pub(crate) fn cover_of_event<S: Store>(
+    sessions: &mut SessionCache,
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+    agent: &str,
+) -> Result<Coverage, StoreFault> {
+    CoverageLookup {
+        sessions,
+        generation: 0,
+        writes,
+    }
+    .event(event, agent)
+}
+
 /// Returns the containments that name a target itself.
-pub(super) fn cases<S: Store>(
+pub(crate) fn cases<S: Store>(
     writes: &WriteSet<'_, S>,
     target: &v1::Target,
 ) -> Result<Vec<u64>, StoreFault> {

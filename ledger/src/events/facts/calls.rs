@@ -78,6 +78,12 @@ struct CallRecord {
     /// The memories that have had an answer to that request.
     #[prost(bytes = "vec", repeated, tag = "6")]
     memories: Vec<Vec<u8>>,
+    /// The entry of the report that got its token, or else of the last that requested one.
+    #[prost(uint64, tag = "7")]
+    token_report: u64,
+    /// A digest of the id of a request for its token, if another reporter saw the call first.
+    #[prost(fixed64, optional, tag = "8")]
+    later_request: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -86,6 +92,21 @@ struct Reporter {
     vantage: i32,
     #[prost(string, tag = "2")]
     protocol: String,
+}
+
+/// What an earlier report of a call was granted.
+#[derive(Clone, Debug)]
+pub(crate) enum EarlierToken {
+    Granted(Box<GrantedCall>),
+    /// Its entry is in an earlier log, so it may have got a token.
+    Forgotten,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct GrantedCall {
+    pub(crate) grant: v1::TokenGrant,
+    pub(crate) request: v1::TokenRequest,
+    pub(crate) action_digest: Vec<u8>,
 }
 
 /// The first report of a duplicated call.
@@ -97,6 +118,8 @@ pub(crate) struct FirstReport {
     /// That decision was ALLOW and the call has not run yet, so rules that only this report matches
     /// can still stop it.
     pub(crate) can_be_stopped: bool,
+    /// The call's token, if it has one and this report requests one.
+    pub(crate) token: Option<EarlierToken>,
 }
 
 /// Whether a report is added to the calls of its session.
@@ -166,6 +189,7 @@ fn first_of_outcome<S: Store>(
         index: first,
         decision: None,
         can_be_stopped: false,
+        token: None,
     }))
 }
 
@@ -182,7 +206,8 @@ fn first_of_intent<S: Store>(
     };
     let tool = intent.tool.as_ref();
     let id = tool.map_or("", |tool| tool.call_id.as_str());
-    if id.is_empty() && intent.action_digest.len() != DIGEST_BYTES {
+    let wants_token = event.token_request.is_some();
+    if id.is_empty() && intent.action_digest.len() != DIGEST_BYTES && !wants_token {
         return Ok(None);
     }
 
@@ -208,8 +233,8 @@ fn first_of_intent<S: Store>(
         }
         Ok((key, CallsRow { calls }))
     };
-    let [id_row, content_row] =
-        keys(writes, &key::scoped(tenant, session), intent).map(|key| key.map(open).transpose());
+    let keys = keys(writes, &key::scoped(tenant, session), event, intent);
+    let [id_row, content_row] = keys.map(|key| key.map(open).transpose());
     let id_row = id_row?;
     let content_row = content_row?;
 
@@ -243,10 +268,10 @@ fn first_of_intent<S: Store>(
     let request = request_digest(event);
     let memory = event.collector_memory.as_ref().map(|memory| &memory.id);
     let is_retried = |call: &&CallRecord| {
+        let has_moved = memory.is_some_and(|memory| !call.memories.contains(memory));
         request.is_some()
-            && call.request == request
+            && ((call.request == request && has_moved) || call.later_request == request)
             && call.reporters.len() < REPORTERS_MAX
-            && memory.is_some_and(|memory| !call.memories.contains(memory))
             && call.observed_unix_ns.abs_diff(event.observed_unix_ns) <= RETRY_WINDOW_NS
     };
     let retried = content_row
@@ -256,12 +281,26 @@ fn first_of_intent<S: Store>(
     let read = |call: &CallRecord| {
         FirstReport::read(ledger, writes, EntryIndex(call.first), event, intent)
     };
-    let first = match (by_id.or_else(by_content), retried) {
+    let mut first = match (by_id.or_else(by_content), retried) {
         (Some(call), _) => read(call)?,
         // The attempt after an approval or a sign-in is a call of its own, on one relay too.
         (None, Some(call)) => read(call)?.filter(|first| first.decision.is_some()),
         (None, None) => None,
     };
+
+    if let Some(first) = first.as_mut().filter(|_| wants_token) {
+        let rows = id_row.iter().chain(&content_row);
+        let records = rows.flat_map(|(_, row)| &row.calls);
+        let reports = records.filter(|call| call.first == first.index.0);
+        if let Some(index) = reports
+            .map(|call| call.token_report)
+            .max()
+            .filter(|index| *index > 0)
+        {
+            first.token = earlier_token(ledger, writes, tenant, EntryIndex(index))?;
+        }
+    }
+    let has_token = first.as_ref().is_some_and(|first| first.token.is_some());
 
     let report = CallRecord {
         first: first
@@ -273,6 +312,12 @@ fn first_of_intent<S: Store>(
         has_id: !id.is_empty(),
         request,
         memories: memory.cloned().into_iter().collect(),
+        token_report: if wants_token && !has_token {
+            ledger.log.next().0
+        } else {
+            0
+        },
+        later_request: None,
     };
     if recording == Recording::Yes {
         for (key, mut row) in [id_row, content_row].into_iter().flatten() {
@@ -284,6 +329,29 @@ fn first_of_intent<S: Store>(
     Ok(first)
 }
 
+/// Returns the token that the report in an entry got.
+fn earlier_token<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    index: EntryIndex,
+) -> Result<Option<EarlierToken>, StoreFault> {
+    let is_remembered = intents::is_remembered(ledger, writes, tenant, index.0)?;
+    let report = intents::read(ledger, writes, index)?.filter(|_| is_remembered);
+    let Some(report) = report else {
+        return Ok(Some(EarlierToken::Forgotten));
+    };
+
+    let grant = report.decision.granted_token().cloned();
+    Ok(grant.zip(report.token_request).map(|(grant, request)| {
+        EarlierToken::Granted(Box::new(GrantedCall {
+            grant,
+            request,
+            action_digest: report.action.action_digest,
+        }))
+    }))
+}
+
 fn request_digest(event: &v1::Event) -> Option<u64> {
     event.collector_memory.as_ref()?;
     let id = &event.correlation.as_ref()?.request_id;
@@ -293,10 +361,12 @@ fn request_digest(event: &v1::Event) -> Option<u64> {
     head.copied().map(u64::from_be_bytes)
 }
 
-/// Returns a call's row keys: by id, and by content.
+/// Returns a call's row keys: by id, and by content. A retry must not get a second token, so the
+/// request id stands in for arguments that have no digest.
 fn keys<S: Store>(
     writes: &WriteSet<'_, S>,
     scope: &[u8],
+    event: &v1::Event,
     intent: &v1::ActionIntent,
 ) -> [Option<RowKey>; 2] {
     let (id, name) = intent
@@ -306,10 +376,13 @@ fn keys<S: Store>(
 
     let key = |kind: &str, name: &str| sets::calls(writes, scope, &sets::joined(kind, name));
     let has_digest = intent.action_digest.len() == DIGEST_BYTES;
-    [
-        (!id.is_empty()).then(|| key("id", id)),
-        has_digest.then(|| key(&blake3::hash(&intent.action_digest).to_hex(), name)),
-    ]
+    let by_content = if has_digest {
+        Some(key(&blake3::hash(&intent.action_digest).to_hex(), name))
+    } else {
+        let request = request_digest(event).filter(|_| event.token_request.is_some());
+        request.map(|digest| key("request", &digest.to_string()))
+    };
+    [(!id.is_empty()).then(|| key("id", id)), by_content]
 }
 
 impl CallsRow {
@@ -327,6 +400,10 @@ impl CallsRow {
         {
             Some(known) => {
                 known.has_id |= report.has_id;
+                known.token_report = known.token_report.max(report.token_report);
+                if report.token_report > 0 && report.request != known.request {
+                    known.later_request = report.request;
+                }
                 known.reporters.extend(report.reporters.iter().cloned());
                 known.memories.extend(report.memories.iter().cloned());
             }
@@ -369,7 +446,7 @@ impl FirstReport {
             // An ALLOW applies to one exact action.
             v1::Verdict::Allow => {
                 first.action_digest == again.action_digest
-                    && again.action_digest.len() == DIGEST_BYTES
+                    && (again.action_digest.len() == DIGEST_BYTES || event.token_request.is_some())
             }
             // Telemetry comes after the person has answered.
             v1::Verdict::RequireApproval if decision.awaits_confirmation() => is_telemetry(event),
@@ -384,6 +461,7 @@ impl FirstReport {
             index,
             decision: still_applies.then_some(decision),
             can_be_stopped,
+            token: None,
         }))
     }
 }

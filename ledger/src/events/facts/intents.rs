@@ -32,6 +32,7 @@ pub(super) struct IntentRecord {
 pub(super) struct StoredIntent {
     pub(super) decision: v1::Decision,
     pub(super) action: v1::ActionIntent,
+    pub(super) token_request: Option<v1::TokenRequest>,
     is_unasked: bool,
 }
 
@@ -132,6 +133,7 @@ pub(super) fn read<S: Store>(
         Some(Body::ActionIntent(action)) => Ok(Some(StoredIntent {
             decision: core.decision.unwrap_or_default(),
             action,
+            token_request: event.token_request,
             is_unasked,
         })),
         _ => Err(damaged(index)),

@@ -191,7 +191,9 @@ impl Observation<'_> {
                 | Set::SessionOutsideDevelopment
                 | Set::SessionCredential
                 | Set::SessionCollectors
-                | Set::TenantKeys => (),
+                | Set::TenantKeys
+                | Set::TokenKeys
+                | Set::TokenNames => (),
             }
         }
 

@@ -22,6 +22,10 @@ pub(super) fn are_short(event: &v1::Event) -> bool {
             .provenance
             .as_ref()
             .is_none_or(|provenance| is_short(&provenance.targets))
+        && event
+            .token_request
+            .as_ref()
+            .is_none_or(|request| is_short(&request.scopes))
         && event.body.as_ref().is_none_or(of_body)
 }
 

@@ -185,6 +185,9 @@ fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
     to.uint64(6, recorded.decision.same_call_as);
     to.bytes(7, recorded.decision.purpose_id.as_bytes());
     to.bytes(8, recorded.decision.credential_id.as_bytes());
+    if let Some(token) = &recorded.decision.token {
+        to.element(9, &token.encode_to_vec());
+    }
     to.0.len() - digested
 }
 
@@ -255,6 +258,7 @@ mod tests {
                 same_call_as: one,
                 purpose_id: session.clone(),
                 credential_id: collector.clone(),
+                token: has_session.then(|| Box::new(v1::TokenGrant { token_id: tenant.clone(), index: one, ..Default::default() })),
             };
             let at = v1::BatchPosition { collector_id: collector.clone(), lane, epoch: one, sequence: three, offset, count };
             let statement = v1::BatchStatement { collector_id: collector.clone(), lane, epoch: one, sequence: three, event_count: count, ..Default::default() };

@@ -163,7 +163,10 @@ impl NodeContext {
 
 /// Waits until this node reaches `from`, since the watcher may come from a node that was ahead. On
 /// timeout the index is reported as out of range.
-async fn wait_for_index(mut progress: watch::Receiver<Progress>, from: u64) -> Result<(), Status> {
+pub(super) async fn wait_for_index(
+    mut progress: watch::Receiver<Progress>,
+    from: u64,
+) -> Result<(), Status> {
     match tokio::time::timeout(
         HEARTBEAT,
         progress.wait_for(|seen| seen.tree_size.0 >= from),

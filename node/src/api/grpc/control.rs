@@ -14,9 +14,10 @@ use proofline_proto::{
         ListHoldsRequest, ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse,
         ListOperatorsRequest, ListOperatorsResponse, ListOutletsRequest, ListOutletsResponse,
         ListPurposesRequest, ListPurposesResponse, ListServersRequest, ListServersResponse,
-        ListToolsRequest, ListToolsResponse, ListUnresolvedRequest, ListUnresolvedResponse,
-        PutCertificatesRequest, PutCertificatesResponse, SubmitCommandRequest,
-        SubmitCommandResponse, WatchContainmentRequest, control_server::Control,
+        ListTokenKeysRequest, ListTokenKeysResponse, ListToolsRequest, ListToolsResponse,
+        ListUnresolvedRequest, ListUnresolvedResponse, PutCertificatesRequest,
+        PutCertificatesResponse, SubmitCommandRequest, SubmitCommandResponse,
+        WatchContainmentRequest, control_server::Control,
     },
 };
 use tonic::{Request, Response, Status};
@@ -390,6 +391,16 @@ impl Control for NodeContext {
             TenantScope::Everything,
         )?;
         self.kept_certificates(request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn list_token_keys(
+        &self,
+        request: Request<ListTokenKeysRequest>,
+    ) -> Result<Response<ListTokenKeysResponse>, Status> {
+        let caller = caller(&request)?;
+        self.token_keys(&caller, request.into_inner())
             .await
             .map(Response::new)
     }

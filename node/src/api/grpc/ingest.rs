@@ -12,11 +12,12 @@ use proofline_proto::{
     Reason,
     peer::{item, propose_response},
     v1::{
-        AppendRequest, AppendResponse, AwaitApprovalsRequest, AwaitApprovalsResponse, Batch, Event,
-        EventName, FindEventsRequest, FindEventsResponse, GetCollectorHeadRequest,
-        GetCollectorHeadResponse, GetSessionBindingRequest, GetSessionBindingResponse,
-        ListErasuresRequest, ListErasuresResponse, OpenLaneRequest, OpenLaneResponse,
-        ProposeRequest, ProposeResponse, event::Body, ingest_server::Ingest,
+        AppendRequest, AppendResponse, AwaitApprovalsRequest, AwaitApprovalsResponse, Batch,
+        CheckTokenRequest, CheckTokenResponse, Event, EventName, FindEventsRequest,
+        FindEventsResponse, GetCollectorHeadRequest, GetCollectorHeadResponse,
+        GetSessionBindingRequest, GetSessionBindingResponse, ListErasuresRequest,
+        ListErasuresResponse, OpenLaneRequest, OpenLaneResponse, ProposeRequest, ProposeResponse,
+        event::Body, ingest_server::Ingest,
     },
 };
 use prost::Message as _;
@@ -225,6 +226,16 @@ impl Ingest for NodeContext {
             .map(Response::new)
     }
 
+    async fn check_token(
+        &self,
+        request: Request<CheckTokenRequest>,
+    ) -> Result<Response<CheckTokenResponse>, Status> {
+        let caller = caller(&request)?;
+        self.token_status(&caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     async fn list_erasures(
         &self,
         request: Request<ListErasuresRequest>,
@@ -275,6 +286,7 @@ fn proposal_response(receipt: AppendResponse) -> Result<ProposeResponse, Status>
         sequence: receipt.sequence,
         field: event.field,
         duplicate_of: event.duplicate_of,
+        token: event.token,
     })
 }
 

@@ -105,7 +105,7 @@ impl NodeContext {
     }
 
     /// Returns the log's current size according to the leader: this node may have applied less.
-    async fn log_size(&self) -> Result<TreeSize, Status> {
+    pub(super) async fn log_size(&self) -> Result<TreeSize, Status> {
         let here = self.progress.borrow().tree_size;
         Ok(match self.route().await? {
             Route::Here => here,

@@ -242,7 +242,7 @@ class AppendResponse(_message.Message):
     def __init__(self, epoch: _Optional[int] = ..., sequence: _Optional[int] = ..., first_index: _Optional[int] = ..., events: _Optional[_Iterable[_Union[EventReceipt, _Mapping]]] = ...) -> None: ...
 
 class EventReceipt(_message.Message):
-    __slots__ = ("verdict", "session_position", "rejection", "findings", "action_digest", "field", "duplicate_of")
+    __slots__ = ("verdict", "session_position", "rejection", "findings", "action_digest", "field", "duplicate_of", "token")
     VERDICT_FIELD_NUMBER: _ClassVar[int]
     SESSION_POSITION_FIELD_NUMBER: _ClassVar[int]
     REJECTION_FIELD_NUMBER: _ClassVar[int]
@@ -250,6 +250,7 @@ class EventReceipt(_message.Message):
     ACTION_DIGEST_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_OF_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
     verdict: _event_pb2.Verdict
     session_position: int
     rejection: _entry_pb2.RejectionReason
@@ -257,7 +258,8 @@ class EventReceipt(_message.Message):
     action_digest: bytes
     field: str
     duplicate_of: int
-    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., session_position: _Optional[int] = ..., rejection: _Optional[_Union[_entry_pb2.RejectionReason, str]] = ..., findings: _Optional[_Iterable[_Union[_entry_pb2.Finding, _Mapping]]] = ..., action_digest: _Optional[bytes] = ..., field: _Optional[str] = ..., duplicate_of: _Optional[int] = ...) -> None: ...
+    token: _entry_pb2.TokenGrant
+    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., session_position: _Optional[int] = ..., rejection: _Optional[_Union[_entry_pb2.RejectionReason, str]] = ..., findings: _Optional[_Iterable[_Union[_entry_pb2.Finding, _Mapping]]] = ..., action_digest: _Optional[bytes] = ..., field: _Optional[str] = ..., duplicate_of: _Optional[int] = ..., token: _Optional[_Union[_entry_pb2.TokenGrant, _Mapping]] = ...) -> None: ...
 
 class ProposeRequest(_message.Message):
     __slots__ = ("batch",)
@@ -266,7 +268,7 @@ class ProposeRequest(_message.Message):
     def __init__(self, batch: _Optional[_Union[_entry_pb2.Batch, _Mapping]] = ...) -> None: ...
 
 class ProposeResponse(_message.Message):
-    __slots__ = ("index", "verdict", "session_position", "rejection", "findings", "action_digest", "epoch", "sequence", "field", "duplicate_of")
+    __slots__ = ("index", "verdict", "session_position", "rejection", "findings", "action_digest", "epoch", "sequence", "field", "duplicate_of", "token")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     VERDICT_FIELD_NUMBER: _ClassVar[int]
     SESSION_POSITION_FIELD_NUMBER: _ClassVar[int]
@@ -277,6 +279,7 @@ class ProposeResponse(_message.Message):
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_OF_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
     index: int
     verdict: _event_pb2.Verdict
     session_position: int
@@ -287,7 +290,46 @@ class ProposeResponse(_message.Message):
     sequence: int
     field: str
     duplicate_of: int
-    def __init__(self, index: _Optional[int] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., session_position: _Optional[int] = ..., rejection: _Optional[_Union[_entry_pb2.RejectionReason, str]] = ..., findings: _Optional[_Iterable[_Union[_entry_pb2.Finding, _Mapping]]] = ..., action_digest: _Optional[bytes] = ..., epoch: _Optional[int] = ..., sequence: _Optional[int] = ..., field: _Optional[str] = ..., duplicate_of: _Optional[int] = ...) -> None: ...
+    token: _entry_pb2.TokenGrant
+    def __init__(self, index: _Optional[int] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., session_position: _Optional[int] = ..., rejection: _Optional[_Union[_entry_pb2.RejectionReason, str]] = ..., findings: _Optional[_Iterable[_Union[_entry_pb2.Finding, _Mapping]]] = ..., action_digest: _Optional[bytes] = ..., epoch: _Optional[int] = ..., sequence: _Optional[int] = ..., field: _Optional[str] = ..., duplicate_of: _Optional[int] = ..., token: _Optional[_Union[_entry_pb2.TokenGrant, _Mapping]] = ...) -> None: ...
+
+class CheckTokenRequest(_message.Message):
+    __slots__ = ("collector_id", "index")
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    collector_id: str
+    index: int
+    def __init__(self, collector_id: _Optional[str] = ..., index: _Optional[int] = ...) -> None: ...
+
+class CheckTokenResponse(_message.Message):
+    __slots__ = ("refusal",)
+    REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    refusal: _entry_pb2.TokenRefusal
+    def __init__(self, refusal: _Optional[_Union[_entry_pb2.TokenRefusal, str]] = ...) -> None: ...
+
+class ListTokenKeysRequest(_message.Message):
+    __slots__ = ("tenant_id", "collector_id")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    collector_id: str
+    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ...) -> None: ...
+
+class ListTokenKeysResponse(_message.Message):
+    __slots__ = ("keys",)
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    keys: _containers.RepeatedCompositeFieldContainer[RegisteredTokenKey]
+    def __init__(self, keys: _Optional[_Iterable[_Union[RegisteredTokenKey, _Mapping]]] = ...) -> None: ...
+
+class RegisteredTokenKey(_message.Message):
+    __slots__ = ("registration", "index", "entry")
+    REGISTRATION_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    registration: _entry_pb2.RegisterTokenKey
+    index: int
+    entry: bytes
+    def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterTokenKey, _Mapping]] = ..., index: _Optional[int] = ..., entry: _Optional[bytes] = ...) -> None: ...
 
 class AwaitApprovalsRequest(_message.Message):
     __slots__ = ("collector_id", "intent_indexes", "wait_ms")

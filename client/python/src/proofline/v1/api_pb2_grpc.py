@@ -82,6 +82,11 @@ class IngestStub(object):
                 request_serializer=proofline_dot_v1_dot_api__pb2.FindEventsRequest.SerializeToString,
                 response_deserializer=proofline_dot_v1_dot_api__pb2.FindEventsResponse.FromString,
                 _registered_method=True)
+        self.CheckToken = channel.unary_unary(
+                '/proofline.v1.Ingest/CheckToken',
+                request_serializer=proofline_dot_v1_dot_api__pb2.CheckTokenRequest.SerializeToString,
+                response_deserializer=proofline_dot_v1_dot_api__pb2.CheckTokenResponse.FromString,
+                _registered_method=True)
 
 
 class IngestServicer(object):
@@ -152,6 +157,14 @@ class IngestServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CheckToken(self, request, context):
+        """Says whether the token that an entry of the collector grants may be handed out again, as of the leader's newest entry. Not in release
+        0.3.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_IngestServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -199,6 +212,11 @@ def add_IngestServicer_to_server(servicer, server):
                     servicer.FindEvents,
                     request_deserializer=proofline_dot_v1_dot_api__pb2.FindEventsRequest.FromString,
                     response_serializer=proofline_dot_v1_dot_api__pb2.FindEventsResponse.SerializeToString,
+            ),
+            'CheckToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckToken,
+                    request_deserializer=proofline_dot_v1_dot_api__pb2.CheckTokenRequest.FromString,
+                    response_serializer=proofline_dot_v1_dot_api__pb2.CheckTokenResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -445,6 +463,33 @@ class Ingest(object):
             '/proofline.v1.Ingest/FindEvents',
             proofline_dot_v1_dot_api__pb2.FindEventsRequest.SerializeToString,
             proofline_dot_v1_dot_api__pb2.FindEventsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proofline.v1.Ingest/CheckToken',
+            proofline_dot_v1_dot_api__pb2.CheckTokenRequest.SerializeToString,
+            proofline_dot_v1_dot_api__pb2.CheckTokenResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -1613,6 +1658,11 @@ class ControlStub(object):
                 request_serializer=proofline_dot_v1_dot_api__pb2.GetCertificatesRequest.SerializeToString,
                 response_deserializer=proofline_dot_v1_dot_api__pb2.GetCertificatesResponse.FromString,
                 _registered_method=True)
+        self.ListTokenKeys = channel.unary_unary(
+                '/proofline.v1.Control/ListTokenKeys',
+                request_serializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysRequest.SerializeToString,
+                response_deserializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysResponse.FromString,
+                _registered_method=True)
 
 
 class ControlServicer(object):
@@ -1773,6 +1823,13 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListTokenKeys(self, request, context):
+        """Lists the keys that may sign a tenant's access tokens. Not in release 0.3.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ControlServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -1890,6 +1947,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.GetCertificates,
                     request_deserializer=proofline_dot_v1_dot_api__pb2.GetCertificatesRequest.FromString,
                     response_serializer=proofline_dot_v1_dot_api__pb2.GetCertificatesResponse.SerializeToString,
+            ),
+            'ListTokenKeys': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListTokenKeys,
+                    request_deserializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysRequest.FromString,
+                    response_serializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -2514,6 +2576,33 @@ class Control(object):
             '/proofline.v1.Control/GetCertificates',
             proofline_dot_v1_dot_api__pb2.GetCertificatesRequest.SerializeToString,
             proofline_dot_v1_dot_api__pb2.GetCertificatesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTokenKeys(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proofline.v1.Control/ListTokenKeys',
+            proofline_dot_v1_dot_api__pb2.ListTokenKeysRequest.SerializeToString,
+            proofline_dot_v1_dot_api__pb2.ListTokenKeysResponse.FromString,
             options,
             channel_credentials,
             insecure,

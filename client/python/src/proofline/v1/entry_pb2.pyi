@@ -32,6 +32,17 @@ class AccessKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACCESS_KIND_TENANT_RECORD: _ClassVar[AccessKind]
     ACCESS_KIND_ATTESTATION: _ClassVar[AccessKind]
 
+class TokenRefusal(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    TOKEN_REFUSAL_UNSPECIFIED: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_NOT_ENFORCED: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_WOULD_BE_STOPPED: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_OTHER_TOOL_MAPS: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_UNKNOWN_KEY: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_EXPIRED: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_OTHER_ACCESS: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_CONTAINED: _ClassVar[TokenRefusal]
+
 class FindingKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     FINDING_KIND_UNSPECIFIED: _ClassVar[FindingKind]
@@ -73,6 +84,12 @@ class RejectionReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REJECTION_REASON_HISTORY_OUT_OF_SCOPE: _ClassVar[RejectionReason]
     REJECTION_REASON_DUPLICATE: _ClassVar[RejectionReason]
     REJECTION_REASON_STALE_MEMORY: _ClassVar[RejectionReason]
+
+class TokenAlgorithm(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    TOKEN_ALGORITHM_UNSPECIFIED: _ClassVar[TokenAlgorithm]
+    TOKEN_ALGORITHM_ES256: _ClassVar[TokenAlgorithm]
+    TOKEN_ALGORITHM_RS256: _ClassVar[TokenAlgorithm]
 
 class AgentState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -120,6 +137,14 @@ ACCESS_KIND_PAYLOAD_BATCH_READ: AccessKind
 ACCESS_KIND_PAYLOAD_SEARCH: AccessKind
 ACCESS_KIND_TENANT_RECORD: AccessKind
 ACCESS_KIND_ATTESTATION: AccessKind
+TOKEN_REFUSAL_UNSPECIFIED: TokenRefusal
+TOKEN_REFUSAL_NOT_ENFORCED: TokenRefusal
+TOKEN_REFUSAL_WOULD_BE_STOPPED: TokenRefusal
+TOKEN_REFUSAL_OTHER_TOOL_MAPS: TokenRefusal
+TOKEN_REFUSAL_UNKNOWN_KEY: TokenRefusal
+TOKEN_REFUSAL_EXPIRED: TokenRefusal
+TOKEN_REFUSAL_OTHER_ACCESS: TokenRefusal
+TOKEN_REFUSAL_CONTAINED: TokenRefusal
 FINDING_KIND_UNSPECIFIED: FindingKind
 FINDING_KIND_MATCH: FindingKind
 FINDING_KIND_RULE_ERROR: FindingKind
@@ -150,6 +175,9 @@ REJECTION_REASON_TOO_MANY_VALUES: RejectionReason
 REJECTION_REASON_HISTORY_OUT_OF_SCOPE: RejectionReason
 REJECTION_REASON_DUPLICATE: RejectionReason
 REJECTION_REASON_STALE_MEMORY: RejectionReason
+TOKEN_ALGORITHM_UNSPECIFIED: TokenAlgorithm
+TOKEN_ALGORITHM_ES256: TokenAlgorithm
+TOKEN_ALGORITHM_RS256: TokenAlgorithm
 AGENT_STATE_UNSPECIFIED: AgentState
 AGENT_STATE_UNREGISTERED: AgentState
 AGENT_STATE_REGISTERED: AgentState
@@ -449,7 +477,7 @@ class BatchPosition(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., lane: _Optional[int] = ..., epoch: _Optional[int] = ..., sequence: _Optional[int] = ..., offset: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
 
 class Decision(_message.Message):
-    __slots__ = ("verdict", "findings", "facts_digest", "rule_set_digest", "action_digest", "same_call_as", "purpose_id", "credential_id")
+    __slots__ = ("verdict", "findings", "facts_digest", "rule_set_digest", "action_digest", "same_call_as", "purpose_id", "credential_id", "token")
     VERDICT_FIELD_NUMBER: _ClassVar[int]
     FINDINGS_FIELD_NUMBER: _ClassVar[int]
     FACTS_DIGEST_FIELD_NUMBER: _ClassVar[int]
@@ -458,6 +486,7 @@ class Decision(_message.Message):
     SAME_CALL_AS_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
     CREDENTIAL_ID_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
     verdict: _event_pb2.Verdict
     findings: _containers.RepeatedCompositeFieldContainer[Finding]
     facts_digest: bytes
@@ -466,7 +495,24 @@ class Decision(_message.Message):
     same_call_as: int
     purpose_id: str
     credential_id: str
-    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ...) -> None: ...
+    token: TokenGrant
+    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ..., token: _Optional[_Union[TokenGrant, _Mapping]] = ...) -> None: ...
+
+class TokenGrant(_message.Message):
+    __slots__ = ("refusal", "token_id", "index", "issued_unix_ns", "expires_unix_ns", "purpose_id")
+    REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    ISSUED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
+    refusal: TokenRefusal
+    token_id: str
+    index: int
+    issued_unix_ns: int
+    expires_unix_ns: int
+    purpose_id: str
+    def __init__(self, refusal: _Optional[_Union[TokenRefusal, str]] = ..., token_id: _Optional[str] = ..., index: _Optional[int] = ..., issued_unix_ns: _Optional[int] = ..., expires_unix_ns: _Optional[int] = ..., purpose_id: _Optional[str] = ...) -> None: ...
 
 class Finding(_message.Message):
     __slots__ = ("rule_id", "severity", "kind", "containment_id")
@@ -655,7 +701,7 @@ class CommandSignature(_message.Message):
     def __init__(self, operator_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., passkey: _Optional[_Union[_passkey_pb2.PasskeyAssertion, _Mapping]] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("register_collector", "revoke_collector", "register_agent", "revoke_agent", "register_operator", "revoke_operator", "grant_role", "revoke_role", "register_node", "retire_node", "seal_session", "contain", "release", "register_outlet", "remove_outlet", "resume_outlet", "verify_outlet", "register_passkey", "revoke_passkey", "activate_rules", "declare_purpose", "resolve_approval", "withdraw_approval", "pin_tool", "stage_rules", "register_server", "change_agent_state", "open_incident", "advance_incident", "place_hold", "release_hold", "sign_off_review", "erase_subject", "set_retention", "erase_payloads", "raise_apply_version", "end_log", "confirm_recovery")
+    __slots__ = ("register_collector", "revoke_collector", "register_agent", "revoke_agent", "register_operator", "revoke_operator", "grant_role", "revoke_role", "register_node", "retire_node", "seal_session", "contain", "release", "register_outlet", "remove_outlet", "resume_outlet", "verify_outlet", "register_passkey", "revoke_passkey", "activate_rules", "declare_purpose", "resolve_approval", "withdraw_approval", "pin_tool", "stage_rules", "register_server", "change_agent_state", "open_incident", "advance_incident", "place_hold", "release_hold", "sign_off_review", "register_token_key", "revoke_token_key", "erase_subject", "set_retention", "erase_payloads", "raise_apply_version", "end_log", "confirm_recovery")
     REGISTER_COLLECTOR_FIELD_NUMBER: _ClassVar[int]
     REVOKE_COLLECTOR_FIELD_NUMBER: _ClassVar[int]
     REGISTER_AGENT_FIELD_NUMBER: _ClassVar[int]
@@ -688,6 +734,8 @@ class Command(_message.Message):
     PLACE_HOLD_FIELD_NUMBER: _ClassVar[int]
     RELEASE_HOLD_FIELD_NUMBER: _ClassVar[int]
     SIGN_OFF_REVIEW_FIELD_NUMBER: _ClassVar[int]
+    REGISTER_TOKEN_KEY_FIELD_NUMBER: _ClassVar[int]
+    REVOKE_TOKEN_KEY_FIELD_NUMBER: _ClassVar[int]
     ERASE_SUBJECT_FIELD_NUMBER: _ClassVar[int]
     SET_RETENTION_FIELD_NUMBER: _ClassVar[int]
     ERASE_PAYLOADS_FIELD_NUMBER: _ClassVar[int]
@@ -726,13 +774,15 @@ class Command(_message.Message):
     place_hold: PlaceHold
     release_hold: ReleaseHold
     sign_off_review: SignOffReview
+    register_token_key: RegisterTokenKey
+    revoke_token_key: RevokeTokenKey
     erase_subject: _payload_pb2.EraseSubject
     set_retention: _payload_pb2.SetRetention
     erase_payloads: _payload_pb2.ErasePayloads
     raise_apply_version: RaiseApplyVersion
     end_log: EndLog
     confirm_recovery: ConfirmRecovery
-    def __init__(self, register_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., revoke_collector: _Optional[_Union[RevokeCollector, _Mapping]] = ..., register_agent: _Optional[_Union[RegisterAgent, _Mapping]] = ..., revoke_agent: _Optional[_Union[RevokeAgent, _Mapping]] = ..., register_operator: _Optional[_Union[RegisterOperator, _Mapping]] = ..., revoke_operator: _Optional[_Union[RevokeOperator, _Mapping]] = ..., grant_role: _Optional[_Union[GrantRole, _Mapping]] = ..., revoke_role: _Optional[_Union[RevokeRole, _Mapping]] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., retire_node: _Optional[_Union[RetireNode, _Mapping]] = ..., seal_session: _Optional[_Union[SealSession, _Mapping]] = ..., contain: _Optional[_Union[_containment_pb2.Contain, _Mapping]] = ..., release: _Optional[_Union[_containment_pb2.Release, _Mapping]] = ..., register_outlet: _Optional[_Union[_outlet_pb2.RegisterOutlet, _Mapping]] = ..., remove_outlet: _Optional[_Union[_outlet_pb2.RemoveOutlet, _Mapping]] = ..., resume_outlet: _Optional[_Union[_outlet_pb2.ResumeOutlet, _Mapping]] = ..., verify_outlet: _Optional[_Union[_outlet_pb2.VerifyOutlet, _Mapping]] = ..., register_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ..., revoke_passkey: _Optional[_Union[_passkey_pb2.RevokePasskey, _Mapping]] = ..., activate_rules: _Optional[_Union[ActivateRules, _Mapping]] = ..., declare_purpose: _Optional[_Union[DeclarePurpose, _Mapping]] = ..., resolve_approval: _Optional[_Union[ResolveApproval, _Mapping]] = ..., withdraw_approval: _Optional[_Union[WithdrawApproval, _Mapping]] = ..., pin_tool: _Optional[_Union[PinTool, _Mapping]] = ..., stage_rules: _Optional[_Union[StageRules, _Mapping]] = ..., register_server: _Optional[_Union[RegisterServer, _Mapping]] = ..., change_agent_state: _Optional[_Union[ChangeAgentState, _Mapping]] = ..., open_incident: _Optional[_Union[OpenIncident, _Mapping]] = ..., advance_incident: _Optional[_Union[AdvanceIncident, _Mapping]] = ..., place_hold: _Optional[_Union[PlaceHold, _Mapping]] = ..., release_hold: _Optional[_Union[ReleaseHold, _Mapping]] = ..., sign_off_review: _Optional[_Union[SignOffReview, _Mapping]] = ..., erase_subject: _Optional[_Union[_payload_pb2.EraseSubject, _Mapping]] = ..., set_retention: _Optional[_Union[_payload_pb2.SetRetention, _Mapping]] = ..., erase_payloads: _Optional[_Union[_payload_pb2.ErasePayloads, _Mapping]] = ..., raise_apply_version: _Optional[_Union[RaiseApplyVersion, _Mapping]] = ..., end_log: _Optional[_Union[EndLog, _Mapping]] = ..., confirm_recovery: _Optional[_Union[ConfirmRecovery, _Mapping]] = ...) -> None: ...
+    def __init__(self, register_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., revoke_collector: _Optional[_Union[RevokeCollector, _Mapping]] = ..., register_agent: _Optional[_Union[RegisterAgent, _Mapping]] = ..., revoke_agent: _Optional[_Union[RevokeAgent, _Mapping]] = ..., register_operator: _Optional[_Union[RegisterOperator, _Mapping]] = ..., revoke_operator: _Optional[_Union[RevokeOperator, _Mapping]] = ..., grant_role: _Optional[_Union[GrantRole, _Mapping]] = ..., revoke_role: _Optional[_Union[RevokeRole, _Mapping]] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., retire_node: _Optional[_Union[RetireNode, _Mapping]] = ..., seal_session: _Optional[_Union[SealSession, _Mapping]] = ..., contain: _Optional[_Union[_containment_pb2.Contain, _Mapping]] = ..., release: _Optional[_Union[_containment_pb2.Release, _Mapping]] = ..., register_outlet: _Optional[_Union[_outlet_pb2.RegisterOutlet, _Mapping]] = ..., remove_outlet: _Optional[_Union[_outlet_pb2.RemoveOutlet, _Mapping]] = ..., resume_outlet: _Optional[_Union[_outlet_pb2.ResumeOutlet, _Mapping]] = ..., verify_outlet: _Optional[_Union[_outlet_pb2.VerifyOutlet, _Mapping]] = ..., register_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ..., revoke_passkey: _Optional[_Union[_passkey_pb2.RevokePasskey, _Mapping]] = ..., activate_rules: _Optional[_Union[ActivateRules, _Mapping]] = ..., declare_purpose: _Optional[_Union[DeclarePurpose, _Mapping]] = ..., resolve_approval: _Optional[_Union[ResolveApproval, _Mapping]] = ..., withdraw_approval: _Optional[_Union[WithdrawApproval, _Mapping]] = ..., pin_tool: _Optional[_Union[PinTool, _Mapping]] = ..., stage_rules: _Optional[_Union[StageRules, _Mapping]] = ..., register_server: _Optional[_Union[RegisterServer, _Mapping]] = ..., change_agent_state: _Optional[_Union[ChangeAgentState, _Mapping]] = ..., open_incident: _Optional[_Union[OpenIncident, _Mapping]] = ..., advance_incident: _Optional[_Union[AdvanceIncident, _Mapping]] = ..., place_hold: _Optional[_Union[PlaceHold, _Mapping]] = ..., release_hold: _Optional[_Union[ReleaseHold, _Mapping]] = ..., sign_off_review: _Optional[_Union[SignOffReview, _Mapping]] = ..., register_token_key: _Optional[_Union[RegisterTokenKey, _Mapping]] = ..., revoke_token_key: _Optional[_Union[RevokeTokenKey, _Mapping]] = ..., erase_subject: _Optional[_Union[_payload_pb2.EraseSubject, _Mapping]] = ..., set_retention: _Optional[_Union[_payload_pb2.SetRetention, _Mapping]] = ..., erase_payloads: _Optional[_Union[_payload_pb2.ErasePayloads, _Mapping]] = ..., raise_apply_version: _Optional[_Union[RaiseApplyVersion, _Mapping]] = ..., end_log: _Optional[_Union[EndLog, _Mapping]] = ..., confirm_recovery: _Optional[_Union[ConfirmRecovery, _Mapping]] = ...) -> None: ...
 
 class RaiseApplyVersion(_message.Message):
     __slots__ = ("to", "reason")
@@ -773,6 +823,38 @@ class RevokeCollector(_message.Message):
     collector_id: str
     reason: str
     def __init__(self, collector_id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class RegisterTokenKey(_message.Message):
+    __slots__ = ("tenant_id", "collector_id", "issuer", "key")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    ISSUER_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    collector_id: str
+    issuer: str
+    key: TokenKey
+    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., issuer: _Optional[str] = ..., key: _Optional[_Union[TokenKey, _Mapping]] = ...) -> None: ...
+
+class TokenKey(_message.Message):
+    __slots__ = ("key_id", "algorithm", "public_key")
+    KEY_ID_FIELD_NUMBER: _ClassVar[int]
+    ALGORITHM_FIELD_NUMBER: _ClassVar[int]
+    PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
+    key_id: str
+    algorithm: TokenAlgorithm
+    public_key: bytes
+    def __init__(self, key_id: _Optional[str] = ..., algorithm: _Optional[_Union[TokenAlgorithm, str]] = ..., public_key: _Optional[bytes] = ...) -> None: ...
+
+class RevokeTokenKey(_message.Message):
+    __slots__ = ("tenant_id", "key_id", "reason")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_ID_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    key_id: str
+    reason: str
+    def __init__(self, tenant_id: _Optional[str] = ..., key_id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class RegisterAgent(_message.Message):
     __slots__ = ("tenant_id", "agent_id", "name", "business_owner", "technical_owner", "revocation_paths", "deployment")

@@ -1,0 +1,140 @@
+//! Grants access tokens, in the same commit as the verdict. The collector signs them.
+//!
+//! Invariants: only an ALLOW under enforced rules grants one, and a call gets at most one, however
+//! many reports or retries it has.
+
+use proofline_proto::v1::{self, TargetKind, TokenRefusal, Verdict, event::Body};
+
+use crate::commands::{containment, token_keys};
+use crate::crypto::hash::Hash;
+use crate::events::decision::MORE_FINDINGS;
+use crate::events::facts::{Observation, calls::EarlierToken};
+use crate::model::event::is_unasked;
+use crate::model::target::target;
+use crate::state::Ledger;
+use crate::storage::store::{Store, StoreFault};
+use crate::storage::writes::WriteSet;
+
+const SECOND_NS: u64 = 1_000_000_000;
+
+/// Answers the token request of an allowed intent.
+pub(super) fn grant<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    (collector_id, event): (&str, &v1::Event),
+    decision: &v1::Decision,
+    observed: &Observation<'_>,
+) -> Result<Option<Box<v1::TokenGrant>>, StoreFault> {
+    let Some(request) = &event.token_request else {
+        return Ok(None);
+    };
+    if decision.verdict() != Verdict::Allow || is_unasked(event) {
+        return Ok(None);
+    }
+
+    let earlier = observed
+        .first
+        .as_ref()
+        .and_then(|first| first.token.as_ref());
+    let grant = if let Some(refusal) = refusal_by_rules(ledger, request, decision) {
+        refused(refusal)
+    } else if !token_keys::is_registered(writes, &event.tenant_id, collector_id, &request.key_id)? {
+        refused(TokenRefusal::UnknownKey)
+    } else if let Some(earlier) = earlier {
+        repeated(ledger, writes, event, request, earlier)?
+    } else {
+        new_grant(ledger, event, request, decision)
+    };
+    Ok(Some(Box::new(grant)))
+}
+
+fn refusal_by_rules(
+    ledger: &Ledger,
+    request: &v1::TokenRequest,
+    decision: &v1::Decision,
+) -> Option<TokenRefusal> {
+    let Some(rules) = ledger.rules.as_ref().filter(|rules| rules.enforces_any()) else {
+        return Some(TokenRefusal::NotEnforced);
+    };
+
+    // A finding that was left out may have been of an observing rule.
+    let mut findings = decision.findings.iter();
+    if findings.any(|finding| rules.would_have_stopped(finding))
+        || decision.has_built_in(MORE_FINDINGS)
+    {
+        return Some(TokenRefusal::WouldBeStopped);
+    }
+
+    let is_current = |digest: &Hash| digest.0.as_slice() == request.tool_maps_digest;
+    (!ledger.tool_maps.as_ref().is_some_and(is_current)).then_some(TokenRefusal::OtherToolMaps)
+}
+
+/// The index makes the id unique in this ledger, and the event's id across ledgers.
+fn new_grant(
+    ledger: &Ledger,
+    event: &v1::Event,
+    request: &v1::TokenRequest,
+    decision: &v1::Decision,
+) -> v1::TokenGrant {
+    let (index, now) = (ledger.log.next().0, ledger.log.now().0);
+    let random = event.event_id.last_chunk().copied().unwrap_or_default();
+    let purpose_id = match &event.attribution {
+        Some(attribution) if decision.purpose_id.is_empty() => &attribution.purpose_id,
+        _ => &decision.purpose_id,
+    };
+
+    v1::TokenGrant {
+        refusal: TokenRefusal::Unspecified.into(),
+        token_id: format!("{index}-{:016x}", u64::from_be_bytes(random)),
+        index,
+        issued_unix_ns: now,
+        expires_unix_ns: now.saturating_add(u64::from(request.lifetime_s) * SECOND_NS),
+        purpose_id: purpose_id.clone(),
+    }
+}
+
+fn repeated<S: Store>(
+    ledger: &Ledger,
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+    request: &v1::TokenRequest,
+    earlier: &EarlierToken,
+) -> Result<v1::TokenGrant, StoreFault> {
+    let EarlierToken::Granted(earlier) = earlier else {
+        return Ok(refused(TokenRefusal::Expired));
+    };
+
+    let has_same_arguments = matches!(
+        &event.body,
+        Some(Body::ActionIntent(intent)) if intent.action_digest == earlier.action_digest
+    );
+    let is_same_access =
+        request.audience == earlier.request.audience && request.scopes == earlier.request.scopes;
+
+    Ok(if !has_same_arguments || !is_same_access {
+        refused(TokenRefusal::OtherAccess)
+    } else if earlier.grant.expires_unix_ns <= ledger.log.now().0 {
+        refused(TokenRefusal::Expired)
+    } else if is_contained(writes, &event.tenant_id, &earlier.grant)? {
+        refused(TokenRefusal::Contained)
+    } else {
+        earlier.grant.clone()
+    })
+}
+
+/// Returns whether a containment names a token itself.
+pub(crate) fn is_contained<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    grant: &v1::TokenGrant,
+) -> Result<bool, StoreFault> {
+    let token = target(TargetKind::Credential, tenant, &grant.token_id);
+    Ok(!containment::cases(writes, &token)?.is_empty())
+}
+
+fn refused(refusal: TokenRefusal) -> v1::TokenGrant {
+    v1::TokenGrant {
+        refusal: refusal.into(),
+        ..Default::default()
+    }
+}

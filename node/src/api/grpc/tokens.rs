@@ -1,0 +1,74 @@
+//! Access tokens: the keys that sign them, and whether a retry may get one again.
+
+use proofline_ledger::{EntryIndex, listing};
+use proofline_proto::{
+    Reason,
+    v1::{CheckTokenRequest, CheckTokenResponse, ListTokenKeysRequest, ListTokenKeysResponse},
+};
+use tonic::Status;
+
+use super::{
+    NodeContext,
+    containment::wait_for_index,
+    status::{denied, malformed},
+};
+use crate::api::access::{Caller, Rpc, TenantScope, check_collector};
+
+impl NodeContext {
+    pub(super) async fn token_status(
+        &self,
+        caller: &Caller,
+        request: CheckTokenRequest,
+    ) -> Result<CheckTokenResponse, Status> {
+        self.active_collector(caller, &request.collector_id)?;
+
+        // A follower may not have applied a containment that its responder was told is in force.
+        let size = self.log_size().await?;
+        wait_for_index(self.progress.clone(), size.0).await?;
+
+        let index = EntryIndex(request.index);
+        let checking = self.read_applied(move |state| {
+            listing::check_token(&state.frozen(), &request.collector_id, index)
+        });
+        let refusal = checking.await?.ok_or_else(|| {
+            let message = format!("entry {index} grants this collector no token");
+            malformed(Reason::Malformed, message)
+        })?;
+
+        Ok(CheckTokenResponse {
+            refusal: refusal.into(),
+        })
+    }
+
+    pub(super) async fn token_keys(
+        &self,
+        caller: &Caller,
+        request: ListTokenKeysRequest,
+    ) -> Result<ListTokenKeysResponse, Status> {
+        let ListTokenKeysRequest {
+            tenant_id,
+            collector_id,
+        } = request;
+
+        if collector_id.is_empty() {
+            self.check_role(caller, Rpc::ListTokenKeys, TenantScope::Tenant(&tenant_id))?;
+        } else {
+            // A revoked relay must learn that its keys have left the set which it serves.
+            self.check_begun()?;
+            let collector = check_collector(&self.state.view(), caller, &collector_id)?;
+            if collector.registration.unwrap_or_default().tenant_id != tenant_id {
+                let message = format!(
+                    "collector {collector_id:?} is not registered for tenant {tenant_id:?}"
+                );
+                return Err(denied(Reason::LacksRole, message));
+            }
+        }
+
+        // A node without a leader could list a revoked key for ever.
+        self.check_current()?;
+        let listing = self.read_applied(move |state| listing::token_keys(state, &tenant_id));
+        Ok(ListTokenKeysResponse {
+            keys: listing.await?,
+        })
+    }
+}
