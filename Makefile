@@ -102,6 +102,11 @@ acceptance: mcp
 mcp: setup build ## test the MCP proxies with the official conformance suite and SDKs
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/mcp/run.sh $(CARGO_TARGET_DIR)/debug
 
+.PHONY: tokens
+acceptance: tokens
+tokens: build ## exchange access tokens at Vault for users of PostgreSQL, and send them to an MCP server; needs micromamba
+	PROOFLINE_CACHE=$(CACHE) client/relay/tests/tokens/run.sh $(CARGO_TARGET_DIR)/debug
+
 .PHONY: go
 acceptance: go
 go: build ## build the Go collector, and kill it while it appends to three nodes; needs Go

@@ -11,6 +11,10 @@ for suite in ../../client/connect/tests/{agents,fleet}; do
   "$(dirname "$ruff")/mypy" --cache-dir /dev/null --strict "$suite"
 done
 
+# Its types need its libraries, so its own script checks them.
+"$ruff" check --no-cache ../../client/relay/tests/tokens
+"$ruff" format --no-cache --check ../../client/relay/tests/tokens
+
 cd receivers
 tools="$(../../../.ci/npm-tools.sh)"
 work="$(mktemp -d)"

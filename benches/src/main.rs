@@ -26,6 +26,7 @@ mod restarts;
 mod revoke;
 mod routine;
 mod telemetry;
+mod tokens;
 mod upkeep;
 mod usage;
 mod varied;
@@ -168,6 +169,18 @@ enum Command {
         /// Number of calls
         #[arg(long, default_value_t = 500)]
         calls: u64,
+    },
+    /// Measure the latency that an access token adds to a decision
+    Tokens {
+        /// Directory for the databases
+        #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
+        data: PathBuf,
+        /// Number of calls with a token, and without
+        #[arg(long, default_value_t = 1_000)]
+        calls: u64,
+        /// Sign with RS256 instead of ES256
+        #[arg(long)]
+        rsa: bool,
     },
     /// Grow a ledger to a million entries in one session, and measure proofs and memory
     Grown {
@@ -346,6 +359,11 @@ async fn main() -> Result<()> {
                 "hooks of coding agents",
                 &hooks::measure(&BenchOptions::new(data, Duration::from_secs(5))?, calls).await?,
             );
+            Ok(())
+        }
+        Command::Tokens { data, calls, rsa } => {
+            let bench = BenchOptions::new(data, Duration::from_secs(5))?;
+            report::print_rows("decisions", &tokens::measure(&bench, calls, rsa).await?);
             Ok(())
         }
         Command::Grown { entries, data } => {

@@ -12,14 +12,15 @@ use prost::Message as _;
 use v1::entry_core::Body;
 
 pub use self::content::{ContentText, dropped};
-use crate::model::{Currency, SECOND_NS};
+use crate::model::{Currency, SECOND_NS, call};
 pub use crate::model::{Quantities, QuantityTally, grouped};
 
 /// Describes an entry's action, its target and any amount of money.
 #[must_use]
 pub fn entry(entry: &LogEntry) -> String {
     if let Some(body) = entry.event.as_ref().and_then(|event| event.body.as_ref()) {
-        return of_event(body);
+        let token = token(entry).map(|token| format!("; {token}"));
+        return of_event(body) + &token.unwrap_or_default();
     }
     match &entry.body {
         Body::Containment(change) => containment(change),
@@ -129,6 +130,24 @@ pub fn event_detail(body: &EventBody) -> String {
         EventBody::Annotation(event) => event.key.clone(),
         EventBody::LossReport(event) => lost_batches(event),
     }
+}
+
+/// Describes the access token that a call was granted, or why it got none. Returns `None` if it
+/// requested none, or was not allowed.
+#[must_use]
+pub fn token(entry: &LogEntry) -> Option<String> {
+    let refusal = entry.decision.as_ref()?.token.as_ref()?.refusal();
+    let Some((grant, request)) = call::token(entry) else {
+        return Some(format!("no token: {}", refusal.in_words()));
+    };
+
+    Some(format!(
+        "token {} for {} ({}), valid for {} s",
+        grant.token_id,
+        request.audience,
+        request.scopes.join(" "),
+        grant.expires_unix_ns.saturating_sub(grant.issued_unix_ns) / SECOND_NS
+    ))
 }
 
 /// Names the type of an entry.

@@ -6,6 +6,8 @@ use proofline_proto::v1;
 use thiserror::Error;
 use v1::event::Body;
 
+use crate::{describe, model::call};
+
 /// A link of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkName {
@@ -116,7 +118,7 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
     let links = vec![
         (LinkName::Intent, prompt(&events, decided)),
         (LinkName::PolicyDecision, policy_decision(&events, decided)),
-        (LinkName::Credential, credential(&events, decided)),
+        (LinkName::Credential, token_or_credential(&events, decided)),
         (
             LinkName::Session,
             entries
@@ -269,6 +271,20 @@ fn policy_decision(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<
             _ => None,
         })
     })
+}
+
+/// A token of the ledger is what the action used. A credential that the agent names is only its
+/// claim.
+fn token_or_credential(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink> {
+    let first = call::first_report(action.entry);
+    let mut reports = events
+        .iter()
+        .filter(|report| call::first_report(report.entry) == first);
+    let granting = reports.find(|report| call::token(report.entry).is_some());
+
+    granting
+        .and_then(|report| Some(report.found(describe::token(report.entry)?)))
+        .or_else(|| credential(events, action))
 }
 
 /// Returns where the credential of the action was issued, or else where the session showed it

@@ -49,6 +49,7 @@ mod files;
 pub mod ingest;
 pub mod privacy;
 mod renamed;
+pub mod tokens;
 
 #[doc(inline)]
 pub use proofline_proto::{
@@ -61,4 +62,4 @@ pub use files::atomic_write::{IfExists, write_file};
 pub use renamed::*;
 
 // Every item is also available at the root.
-pub use self::{admin::*, audit::*, connection::*, ingest::*, privacy::*};
+pub use self::{admin::*, audit::*, connection::*, ingest::*, privacy::*, tokens::*};

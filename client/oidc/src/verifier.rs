@@ -16,6 +16,8 @@ use crate::{claims::Claims, provider::Provider};
 pub const SPIFFE: &str = "spiffe://";
 /// Google's tokens may name their issuer without its scheme.
 const GOOGLE: &str = "https://accounts.google.com";
+/// Every access token of a relay has it. Such a token names a person, but an agent holds it.
+const ENTRY_CLAIM: &str = "proofline_entry";
 const CLOCK_SKEW_S: f64 = 60.0;
 
 /// The keys of an issuer.
@@ -122,6 +124,9 @@ impl Verifier {
                 .is_some_and(|at| at <= now_s + CLOCK_SKEW_S);
 
         let fault = match claims.time("exp") {
+            _ if claims.get(ENTRY_CLAIM).is_some() => {
+                "it is an access token of Proofline, which signs nobody in"
+            }
             _ if !self.is_named_in(&claims) => "it is of another issuer",
             _ if !claims.has_audience(audience) => "it is for another audience",
             _ if claims.text("sub").is_none() => "it has no `sub`",

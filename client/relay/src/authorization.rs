@@ -42,8 +42,9 @@ pub(crate) use self::{
 use crate::{
     delivery::circuit_breaker::UNREACHABLE_TIMEOUT,
     identity::caller::Caller,
+    issuing::TokenIssuer,
     protocol::{
-        request::AuthorizationRequest,
+        request::{AuthorizationRequest, TokenRecipient},
         response::{ApiError, AuthorizationResponse},
     },
     recording::{Recorder, event::request_id, telemetry::TelemetryReceiver},
@@ -61,6 +62,7 @@ pub(crate) struct Authorizer {
     approvals: Arc<ApprovalTracker>,
     requests: Arc<OpenRequests>,
     verdicts: Arc<VerdictResolver>,
+    issuer: Arc<TokenIssuer>,
     recorder: Arc<Recorder>,
     telemetry: Arc<TelemetryReceiver>,
     storage: TenantStorage,
@@ -82,6 +84,7 @@ impl Authorizer {
             approvals,
             requests,
             verdicts: Arc::new(verdicts),
+            issuer: Arc::clone(&tenant.issuer),
             recorder: Arc::clone(&tenant.recorder),
             telemetry: Arc::clone(&tenant.telemetry),
             storage: tenant.storage.clone(),
@@ -136,8 +139,14 @@ impl Authorizer {
 
         // A retry gets the first answer, even if the tool map has changed since.
         let earlier = self.earlier_attempt(&request, &call, &mut intent).await?;
+        let recipient = request.body.token_recipient;
+        let token_requested = self.request_token(&call, &mut intent, recipient);
+        let finish = |answer| {
+            let answer = messages::with_values(answer, &call.unreadable);
+            messages::with_token_error(answer, token_requested)
+        };
         if let RequestLookup::Completed(record) = earlier {
-            return Ok(messages::with_values(record.answer, &call.unreadable));
+            return Ok(finish(record.answer));
         }
 
         // Record the prompt first: it may be where a target of the call came from.
@@ -152,10 +161,22 @@ impl Authorizer {
         let pending = self
             .intents
             .pending_request(request, &call, intent, targets)?;
-        let answer = self.decide(pending, earlier, deadline).await?;
+        let answer = self.decide(pending, earlier, recipient, deadline).await?;
 
         self.remember_verdict(judged, &answer, caller).await;
-        Ok(messages::with_values(answer, &call.unreadable))
+        Ok(finish(answer))
+    }
+
+    /// Adds a token request to the intent, or says why it cannot. Returns `None` if no token is
+    /// due. The request's values are in the log already, so they skip the privacy filter.
+    fn request_token(
+        &self,
+        call: &ClassifiedCall,
+        intent: &mut Intent,
+        recipient: TokenRecipient,
+    ) -> Option<Result<(), String>> {
+        let request = self.issuer.request(&call.maps, &intent.event, recipient)?;
+        Some(request.map(|request| intent.event.token_request = Some(request)))
     }
 
     /// Returns the response to an earlier request, and waits for its approval if it needs one.
@@ -163,6 +184,7 @@ impl Authorizer {
         &self,
         id: &str,
         caller: &Caller,
+        recipient: TokenRecipient,
         wait: Duration,
     ) -> Result<AuthorizationResponse, ApiError> {
         let open = match self.requests.find(&request_id(caller, id))? {
@@ -187,8 +209,12 @@ impl Authorizer {
 
         let deadline = until.max(Instant::now()) + UNREACHABLE_TIMEOUT;
         let poll = || {
-            self.verdicts
-                .resolve(Arc::clone(&open), Attempt::Poll { resolved }, deadline)
+            self.verdicts.resolve(
+                Arc::clone(&open),
+                Attempt::Poll { resolved },
+                recipient,
+                deadline,
+            )
         };
         match poll().await {
             Err(problem) if problem.is_stale_memory() => poll().await,
@@ -234,6 +260,7 @@ impl Authorizer {
         &self,
         pending: PendingRequest,
         earlier: RequestLookup,
+        recipient: TokenRecipient,
         deadline: Instant,
     ) -> Result<AuthorizationResponse, ApiError> {
         let open = match earlier {
@@ -249,7 +276,9 @@ impl Authorizer {
         }
 
         let attempt = Attempt::Request(Box::new(pending));
-        self.verdicts.resolve(open, attempt, deadline).await
+        self.verdicts
+            .resolve(open, attempt, recipient, deadline)
+            .await
     }
 
     /// Remembers what a hook or a proxy was told, so that telemetry of the same call is recognized.

@@ -181,6 +181,9 @@ pub struct TenantConfig {
     /// `--profile`.
     #[serde(default)]
     pub grant_options: Vec<String>,
+    /// File of mode 600 with the key that signs access tokens. It can be replaced while the relay
+    /// runs.
+    pub token_key: Option<PathBuf>,
     /// The relay that verifies sign-ins, if this one may not.
     pub identity_team: Option<IdentityTeamConfig>,
 }
@@ -382,10 +385,14 @@ impl Config {
                 .identity_team
                 .as_mut()
                 .map(|team| &mut team.token_file);
-            [Some(&mut tenant.profile), team_token]
-                .into_iter()
-                .flatten()
-                .chain(&mut tenant.secret_patterns)
+            [
+                Some(&mut tenant.profile),
+                tenant.token_key.as_mut(),
+                team_token,
+            ]
+            .into_iter()
+            .flatten()
+            .chain(&mut tenant.secret_patterns)
         });
         let server_tokens = self
             .mcp_servers

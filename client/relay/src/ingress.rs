@@ -6,6 +6,7 @@ mod devices;
 mod grpc;
 pub(crate) mod hooks;
 pub(crate) mod http;
+mod issuers;
 pub(crate) mod mcp;
 pub(crate) mod otlp;
 

@@ -15,6 +15,7 @@
 //! | `ingress` | The ways in: HTTP, hooks, MCP, OpenTelemetry |
 //! | `tenant` | Builds one tenant's parts |
 //! | `authorization` | From a request to its verdict, and to the call's outcome |
+//! | `issuing` | Access tokens for allowed calls, and their keys |
 //! | `recording` | Events that need no verdict |
 //! | `sessions` | The context and the memory of each session |
 //! | `policy` | Copies of the log's tool maps, rules and containments |
@@ -35,6 +36,7 @@ mod delivery;
 mod identity;
 mod in_flight;
 mod ingress;
+mod issuing;
 mod policy;
 mod protocol;
 mod recording;

@@ -17,6 +17,7 @@ use crate::{
     authorization::{Authorizer, Dependencies, OutcomeRecorder},
     config::{Config, TenantConfig},
     delivery::{forwarder::Forwarder, registration::Registration, staleness::StalenessCheck},
+    issuing::TokenIssuer,
     policy::Policy,
     recording::{
         Recorder,
@@ -47,6 +48,7 @@ pub(crate) struct Tenant {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) sign_ins: SignInRecorder,
     pub(crate) telemetry: Arc<TelemetryReceiver>,
+    pub(crate) issuer: Arc<TokenIssuer>,
     pub(crate) authorizer: Authorizer,
     pub(crate) outcomes: Arc<OutcomeRecorder>,
     /// Ends with a fault if another relay has taken over.
@@ -104,6 +106,7 @@ impl Tenant {
         let sign_ins = SignInRecorder::new(&registration, &queue)?;
 
         let parts = Dependencies {
+            issuer: Arc::new(TokenIssuer::open(&registration, &store)?),
             registration,
             storage,
             policy,
@@ -124,6 +127,7 @@ impl Tenant {
             recorder: parts.recorder,
             sign_ins,
             telemetry: parts.telemetry,
+            issuer: parts.issuer,
             authorizer,
             outcomes: Arc::new(outcomes),
             forwarding: Mutex::new(Some(tokio::spawn(forward(forwarder, stop.clone())))),
@@ -137,11 +141,12 @@ impl Tenant {
     }
 
     /// Waits until the ledger has said whether the directory is current, and returns that. If it
-    /// is, also waits for the log's maps.
+    /// is, also waits for the log's maps and token keys.
     pub(crate) async fn admission(&self) -> bool {
         let is_admitted = self.queue.admission().await;
         if is_admitted {
             self.policy.maps.refreshed().await;
+            self.issuer.keyring.refreshed().await;
         }
         is_admitted
     }
@@ -220,6 +225,13 @@ impl Tenant {
             tasks.spawn("contained sessions", tenant().refresh_contained_sessions());
         }
         tasks.spawn("tool maps", tenant().follow_tool_maps());
+        if let Some(file) = self.registration.config.token_key.clone() {
+            let issuer = Arc::clone(&self.issuer);
+            tasks.spawn(
+                "token keys",
+                async move { issuer.keyring.follow(&file).await },
+            );
+        }
         tasks.spawn("loss reports", tenant().report_losses());
         tasks.spawn("erasures", Arc::clone(&self.sessions).follow_erasures());
         tasks.spawn(

@@ -1,5 +1,6 @@
 /** Authorizes the tool calls of the Vercel AI SDK. */
 
+import { running } from "./access.js";
 import { failure, type Permit } from "./permit.js";
 import { shared, type AskOptions, type Relay } from "./relay.js";
 
@@ -123,8 +124,9 @@ function serverOf(name: string, { metadata }: Executable): string | undefined {
 async function* reported(permit: Permit, start: () => unknown): AsyncGenerator {
   let result: unknown;
   try {
-    const results = await start();
-    for await (result of isStream(results) ? results : [results]) yield result;
+    const results = await running(permit.answer, start);
+    const stream = isStream(results) ? withinCall(permit, results) : [results];
+    for await (result of stream) yield result;
     await permit.report("succeeded", { result });
   } catch (error) {
     await permit.report(...failure(error));
@@ -133,6 +135,21 @@ async function* reported(permit: Permit, start: () => unknown): AsyncGenerator {
     // This counts only if the consumer stopped early: the first report wins.
     await permit.report("cancelled");
   }
+}
+
+/** A generator runs in its consumer's context, so each step needs the call's. */
+function withinCall(
+  { answer }: Permit,
+  stream: AsyncIterable<unknown>,
+): AsyncIterable<unknown> {
+  const steps = stream[Symbol.asyncIterator]();
+  const ended = { done: true, value: undefined } as const;
+  return {
+    [Symbol.asyncIterator]: () => ({
+      next: () => running(answer, () => steps.next()),
+      return: async () => running(answer, () => steps.return?.() ?? ended),
+    }),
+  };
 }
 
 /** A plain function may return a stream, too. */

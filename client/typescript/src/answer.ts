@@ -16,6 +16,10 @@ export interface Answer {
   readonly sign_in: string | undefined;
   /** Why the call was stopped and what to do instead, if the rules say so. */
   readonly explanation?: string;
+  /** The call's access token. It is not enumerable, so no log or copy has it. */
+  readonly token?: string;
+  /** Why an allowed call has no token, although a tool map gives it one. */
+  readonly token_error?: string;
 }
 
 /** The call must not run. `message` gives the reason, in a form for a model. */
@@ -70,7 +74,7 @@ const REFUSALS: Readonly<Record<string, new (answer: Answer) => NotAllowed>> = {
 
 export function answerOf(id: string, body: JsonObject): Answer {
   const why = Array.isArray(body["why"]) ? (body["why"] as JsonObject[]) : [];
-  return {
+  const answer: Answer = {
     id,
     // Only the JSON value `true` lets a call run.
     go: body["go"] === true,
@@ -82,7 +86,11 @@ export function answerOf(id: string, body: JsonObject): Answer {
     ...(typeof body["explanation"] === "string"
       ? { explanation: body["explanation"] }
       : {}),
+    ...(typeof body["token_error"] === "string"
+      ? { token_error: body["token_error"] }
+      : {}),
   };
+  return Object.defineProperty(answer, "token", { value: text(body["token"]) });
 }
 
 /** Whether the ledger has judged the call. */

@@ -3,6 +3,7 @@
  * yielded as its result.
  */
 
+import { running } from "./access.js";
 import { failure, type Permit } from "./permit.js";
 
 const ITEMS_MAX = 10_000;
@@ -52,9 +53,11 @@ export function reporting<Given extends AnyGenerator>(
   };
 
   for (const method of ["next", "return", "throw"] as const) {
-    const step = (generator[method] as (sent: unknown) => unknown).bind(
+    const original = (generator[method] as (sent: unknown) => unknown).bind(
       generator,
     );
+    const step = (sent: unknown): unknown =>
+      running(permit.answer, () => original(sent));
     const synchronous = (sent: unknown): unknown => {
       try {
         const next = step(sent) as IteratorResult<unknown>;

@@ -1,5 +1,6 @@
 /** Wraps a function, so that it runs only if the ledger allows the call. */
 
+import { running } from "./access.js";
 import { ParameterList } from "./encoding.js";
 import { isGenerator, reporting } from "./generators.js";
 import { failure } from "./permit.js";
@@ -23,6 +24,8 @@ export interface GuardOptions extends Omit<
  * Its first parameter is usually an object with the tool's arguments. Further
  * ones are previewed as `$1`, `$2` and so on.
  *
+ * Within the function, `accessToken` returns the call's access token.
+ *
  * The tool's name is required, because bundlers rename functions.
  */
 export function guarded<Given extends unknown[], Result>(
@@ -41,7 +44,7 @@ export function guarded<Given extends unknown[], Result>(
 
     let result: Result;
     try {
-      result = await call(...given);
+      result = await running(permit.answer, () => call(...given));
     } catch (error) {
       await permit.report(...failure(error));
       throw error;

@@ -3,6 +3,7 @@
  * relay.
  */
 
+export { accessToken, NoToken } from "./access.js";
 export {
   ApprovalNeeded,
   Denied,

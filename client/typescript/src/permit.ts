@@ -1,5 +1,6 @@
 /** Permission to run a call, and the report of its outcome. */
 
+import { running, tokenOf } from "./access.js";
 import type { Answer } from "./answer.js";
 
 export type Status =
@@ -35,11 +36,16 @@ export class Permit {
     readonly answer: Answer,
   ) {}
 
+  /** Returns the call's access token, or throws `NoToken`. */
+  accessToken(): string {
+    return tokenOf(this.answer);
+  }
+
   /** Runs the call, and reports its outcome. */
   async run<Result>(call: () => Result | PromiseLike<Result>): Promise<Result> {
     let result: Result;
     try {
-      result = await call();
+      result = await running(this.answer, call);
     } catch (error) {
       await this.report(...failure(error));
       throw error;

@@ -51,6 +51,8 @@ export class Relay {
   readonly questions: Question[] = [];
   readonly outcomes = new Map<string, Outcome>();
   readonly events: Event[] = [];
+  /** The access token that an allowed call of a tool gets. */
+  readonly tokens: Record<string, string> = {};
   /** While this is false, it closes each connection without a response. */
   reachable = true;
   readonly #server: Server;
@@ -142,6 +144,7 @@ export class Relay {
       go: verdict === "allow",
       verdict,
       message: `${tool}: ${verdict}`,
+      token: verdict === "allow" ? this.tokens[tool] : undefined,
     };
   }
 }

@@ -397,6 +397,16 @@ pub fn action_detail(action: &Action) -> String {
                 incident_stage(command.stage())
             )
         }
+        Action::RegisterTokenKey(command) => format!(
+            "let collector {} sign access tokens of {} as {}, with the key {}",
+            command.collector_id,
+            command.tenant_id,
+            command.issuer,
+            command.key.as_ref().map_or("", |key| &key.key_id)
+        ),
+        Action::RevokeTokenKey(command) => {
+            format!("revoke token key {}: {}", command.key_id, command.reason)
+        }
         Action::SignOffReview(command) => {
             let from = time(command.from_unix_ns);
             let to = time(command.to_unix_ns);

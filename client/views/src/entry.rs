@@ -159,7 +159,17 @@ impl DecodedEntry {
         })
     }
 
-    /// Formats the verdict and all findings.
+    /// Names the access token that a call was granted, or says that it was refused one.
+    pub fn token(&self) -> Option<String> {
+        let grant = self.core.decision.as_ref()?.token.as_ref()?;
+        Some(if grant.is_granted() {
+            format!("token {}", grant.token_id)
+        } else {
+            format!("no token: {}", grant.refusal().in_words())
+        })
+    }
+
+    /// Formats the verdict, all findings and the access token.
     pub fn decision(&self) -> String {
         let verdict = self.verdict().map(describe::decision).into_iter();
         let text = verdict
@@ -171,8 +181,12 @@ impl DecodedEntry {
             .collect::<Vec<_>>()
             .join(" ");
 
-        match self.same_call_as() {
+        let text = match self.same_call_as() {
             Some(first) => format!("{text} (the call of entry {first})"),
+            None => text,
+        };
+        match self.token() {
+            Some(token) => format!("{text}, {token}"),
             None => text,
         }
     }

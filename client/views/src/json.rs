@@ -124,6 +124,7 @@ named_messages!(
     PendingDelivery,
     RecordedDelivery,
     RegisterCollector,
+    RegisterTokenKey,
     RegisterPasskey,
     RetentionReport,
     RoleGrant,

@@ -109,6 +109,8 @@ documents! {
     "proofline.successor/v1" => admin::SuccessorReport,
     "proofline.tail-files/v1" => evidence::FileExport,
     "proofline.tenant-keys/v1" => admin::TenantKeyReport,
+    "proofline.token-key/v1" => admin::TokenKeyReport,
+    "proofline.token-keys/v1" => crate::token_key::TokenKeyList,
     "proofline.tool-map-draft/v1" => report::rules::ToolMapDraft,
     "proofline.tools/v1" => registry::ToolList,
     "proofline.unasked/v1" => review::UnexplainedAccesses,

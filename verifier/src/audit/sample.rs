@@ -10,7 +10,7 @@ use proofline_proto::v1::{self, Verdict, event::Body};
 use prost::bytes::Bytes;
 
 use super::tables::{CallCells, Table, optional, time, words};
-use crate::describe::ContentText;
+use crate::describe::{self, ContentText};
 use crate::explanation::{LinkName, explain};
 use crate::model::{Approvals, call};
 
@@ -30,6 +30,8 @@ pub(super) struct SampledAction {
     pub(super) arguments: Excerpt,
     pub(super) prompt: Option<Link>,
     pub(super) credential: String,
+    /// The id of its access token, and that in words.
+    pub(super) token: Option<(String, String)>,
     pub(super) approval: String,
     pub(super) outcome: Option<Link>,
 }
@@ -124,12 +126,21 @@ impl Sessions {
             })
         };
 
+        let token = entries
+            .iter()
+            .filter(|report| call::first_report(report) == index.0)
+            .find_map(|report| {
+                let (grant, _) = call::token(report)?;
+                Some((grant.token_id.clone(), describe::token(report)?))
+            });
+
         Some(SampledAction {
             position,
             call: CallCells::of(action),
             arguments: Excerpt::of(action, payloads),
             prompt: link(LinkName::Intent),
             credential: optional(action.credential_id()),
+            token,
             approval: optional(approvals.of_call(action).and_then(describe_approval)),
             outcome: link(LinkName::Outcome),
         })
@@ -246,7 +257,7 @@ pub(super) fn table(sample: &[SampledAction]) -> Table {
     let detail = |link: &Option<Link>| optional(link.as_ref().map(|link| &link.detail));
     let text = |link: &Option<Link>| optional(link.as_ref().map(|link| &link.content.stored));
 
-    Table::new(
+    let mut table = Table::new(
         "sample",
         sample,
         &[
@@ -270,5 +281,12 @@ pub(super) fn table(sample: &[SampledAction]) -> Table {
             ("outcome", &|row| detail(&row.outcome)),
             ("result", &|row| text(&row.outcome)),
         ],
-    )
+    );
+
+    // Only then, so that the table of a pack without tokens keeps its bytes.
+    if sample.iter().any(|action| action.token.is_some()) {
+        let ids = sample.iter().map(|action| action.token.as_ref());
+        table.add_column("token", ids.map(|token| optional(token.map(|(id, _)| id))));
+    }
+    table
 }

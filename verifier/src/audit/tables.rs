@@ -45,6 +45,13 @@ impl Table {
         }
     }
 
+    pub(super) fn add_column(&mut self, name: &'static str, cells: impl Iterator<Item = String>) {
+        self.columns.push(name);
+        for (row, cell) in self.rows.iter_mut().zip(cells) {
+            row.push(cell);
+        }
+    }
+
     pub(super) fn path(&self) -> String {
         format!("tables/{}.csv", self.name)
     }

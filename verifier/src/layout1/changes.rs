@@ -240,6 +240,8 @@ fn cells(action: &Action) -> Option<(&'static str, String, String, &str)> {
         | Action::WithdrawApproval(_)
         | Action::OpenIncident(_)
         | Action::AdvanceIncident(_)
+        | Action::RegisterTokenKey(_)
+        | Action::RevokeTokenKey(_)
         | Action::SignOffReview(_) => return None,
     })
 }

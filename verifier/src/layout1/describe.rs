@@ -111,6 +111,8 @@ pub(crate) fn change(action: &Action) -> Option<&'static str> {
         | Action::WithdrawApproval(_)
         | Action::OpenIncident(_)
         | Action::AdvanceIncident(_)
+        | Action::RegisterTokenKey(_)
+        | Action::RevokeTokenKey(_)
         | Action::SignOffReview(_) => return None,
     })
 }

@@ -87,6 +87,13 @@ pub fn has_built_in(entry: &LogEntry, id: &str) -> bool {
         .is_some_and(|decision| decision.has_built_in(id))
 }
 
+/// Returns the access token that a call was granted, and the access that it gives.
+#[must_use]
+pub fn token(entry: &LogEntry) -> Option<(&v1::TokenGrant, &v1::TokenRequest)> {
+    let grant = entry.decision.as_ref()?.granted_token()?;
+    Some((grant, entry.event.as_ref()?.token_request.as_ref()?))
+}
+
 /// Returns whether an entry only tested the rules. It is no call.
 #[must_use]
 pub fn is_self_test(entry: &LogEntry) -> bool {

@@ -9,6 +9,7 @@ pub(super) mod keys;
 pub(super) mod operator;
 pub(super) mod role;
 mod tenant_keys;
+mod token_key;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -41,6 +42,9 @@ pub(crate) enum AccessCommand {
     /// Make, encrypt and show key files
     #[command(subcommand)]
     Keys(keys::KeysCommand),
+    /// Make, register, revoke and list the keys with which relays sign access tokens
+    #[command(subcommand)]
+    TokenKey(token_key::TokenKeyCommand),
     /// Show, sign and submit command files that need a second signature
     #[command(subcommand, name = "command")]
     CommandFile(command_file::CommandFileCommand),
@@ -59,6 +63,7 @@ pub(super) async fn run(
         AccessCommand::Operator(arguments) => operator::run(arguments, &connect()?).await,
         AccessCommand::Collector(arguments) => collector::run(arguments, &connect()?).await,
         AccessCommand::Keys(arguments) => keys::run(arguments, connect),
+        AccessCommand::TokenKey(arguments) => token_key::run(arguments, connect).await,
         AccessCommand::CommandFile(arguments) => command_file::run(arguments, connect).await,
     }
 }

@@ -42,18 +42,24 @@ impl From<&DecodedEntry> for EntryRow {
     }
 }
 
-/// Formats the verdict with the most severe finding, and the number of other findings.
+/// Formats the verdict with its access token, the most severe finding, and the number of other
+/// findings.
 fn verdict_cell(entry: &DecodedEntry) -> String {
     let Some(verdict) = entry.verdict().map(describe::decision) else {
         return String::new();
     };
+    let verdict = match entry.token() {
+        Some(token) => format!("{verdict} {token}"),
+        None => verdict.to_owned(),
+    };
+
     match (
         entry.same_call_as(),
         entry.most_severe_finding(),
         entry.findings().len(),
     ) {
         (Some(first), ..) => format!("{verdict} (the call of entry {first})"),
-        (None, None, _) => verdict.to_owned(),
+        (None, None, _) => verdict,
         (None, Some(finding), 1) => format!("{verdict} {}", finding.rule_id),
         (None, Some(finding), all) => format!("{verdict} {} +{}", finding.rule_id, all - 1),
     }

@@ -81,7 +81,7 @@ class Ledger:
         self.cleanup.callback(process.terminate)
         return process
 
-    def add_relay(self, name: str, callers: str) -> tuple[int, subprocess.Popen[bytes]]:
+    def add_relay(self, name: str, callers: str, settings: str = 'tools = ["claude-code"]') -> tuple[int, subprocess.Popen[bytes]]:
         """Starts a relay with a registration of its own, and returns its port."""
         key, profile = (self.directory / f"clients/{name}.{ending}" for ending in ["signing-key.pem", "toml"])
         self.admin("access", "keys", "generate", key)
@@ -90,7 +90,7 @@ class Ledger:
         profile.write_text(first.replace('id = "relay"', f'id = "{name}"').replace("relay.signing-key.pem", key.name))
 
         port, config = free_port(), self.root / f"{name}.toml"
-        tenant = f'id = "acme"\nprofile = "{profile}"\ntools = ["claude-code"]\ncontent = "all"'
+        tenant = f'id = "acme"\nprofile = "{profile}"\n{settings}\ncontent = "all"'
         config.write_text(f'data_dir = "{name}"\nlisten.http = "127.0.0.1:{port}"\n[[tenant]]\n{tenant}\n{callers}')
         process = self.start(name, "proofline-relay", "run", "--config", config)
         wait_until(f"{name} listens", lambda: responds(f"http://127.0.0.1:{port}/v1/health"))

@@ -93,6 +93,14 @@ pub(crate) fn visit(event: &mut v1::Event, visit: Visitor<'_>) {
         .flat_map(|provenance| &mut provenance.targets);
     texts(targets.map(|target| &mut target.argument), visit);
 
+    if let Some(request) = &mut event.token_request {
+        visit(Field::Id, &mut request.audience);
+        texts(
+            [&mut request.key_id].into_iter().chain(&mut request.scopes),
+            visit,
+        );
+    }
+
     for payload in &mut event.payloads {
         texts(
             [

@@ -61,6 +61,7 @@ mod sql;
 mod tags;
 mod target;
 mod text_search;
+mod token;
 mod workspace;
 
 pub use classifier::{
@@ -78,4 +79,5 @@ pub use renamed::*;
 pub use result::ToolResult;
 pub use selection::{LOG_PREFIX, MapChoice, MapSelection, SelectionError};
 pub use target::{CallTargets, ResultTrust, Target};
+pub use token::TokenPolicy;
 pub use workspace::Workspace;

@@ -10,6 +10,7 @@ use crate::{
     name,
     program::{ProgramTable, program_name},
     spec::ToolSpec,
+    token::TokenPolicy,
 };
 
 /// What shell commands do.
@@ -215,6 +216,38 @@ impl ToolMap {
             )
         });
         prefixed.chain(patterns).chain(programs).collect()
+    }
+
+    /// Returns the access token that the map gives to a tool. A server's tool gets only what is
+    /// written under that server, so no token reaches another that has a tool of the same name.
+    #[must_use]
+    pub fn token(&self, server: &str, tool: &str) -> Option<&TokenPolicy> {
+        let (server, tool) = name::split(server, tool);
+        let tools = match server {
+            "" => &self.tool,
+            named => &self.server.get(&name::normalize(named))?.tool,
+        };
+        tools.get(tool)?.token.as_ref()
+    }
+
+    /// Returns whether any tool gets an access token.
+    #[must_use]
+    pub fn has_tokens(&self) -> bool {
+        let of_servers = self.server.values().flat_map(|server| server.tool.values());
+        let mut tools = self.tool.values().chain(of_servers);
+        tools.any(|tool| tool.token.is_some())
+    }
+
+    /// Marks the map as one that the log has.
+    pub(crate) fn logged(mut self) -> Self {
+        let of_servers = self.server.values_mut();
+        let of_servers = of_servers.flat_map(|server| server.tool.values_mut());
+        for tool in self.tool.values_mut().chain(of_servers) {
+            if let Some(token) = &mut tool.token {
+                token.is_in_log = true;
+            }
+        }
+        self
     }
 
     /// Finds a tool: the server's own, else the one of that name on whatever server.

@@ -67,6 +67,12 @@ impl MapChoice {
         })
     }
 
+    /// Returns whether the local map gives any tool an access token, which only the log can.
+    #[must_use]
+    pub fn has_local_tokens(&self) -> bool {
+        self.local.as_ref().is_some_and(|(map, _)| map.has_tokens())
+    }
+
     /// Returns a sentence for each name in the local map that no call can have.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
@@ -136,7 +142,7 @@ impl MapSelection {
                         .text
                         .parse()
                         .map_err(|cause| error(format!("{}: {cause}", file.name)))?;
-                    selection.tools = selection.tools.with(map);
+                    selection.tools = selection.tools.with(map.logged());
                 }
                 selection.sources.push(format!("{name} entry:{index}"));
             } else if let Some((local, source)) = &choice.local {

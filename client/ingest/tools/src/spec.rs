@@ -11,6 +11,7 @@ use crate::{
     enums,
     json_path::{CallValues, JsonPath, PathRoot, Template},
     shell::Dialect,
+    token::TokenPolicy,
 };
 
 /// The description of one tool.
@@ -57,6 +58,8 @@ pub(crate) struct ToolSpec {
     /// Conditions of this tool alone, by their names.
     #[serde(default)]
     pub(crate) when: BTreeMap<String, Condition>,
+    /// The access token that an allowed call gets.
+    pub(crate) token: Option<TokenPolicy>,
 }
 
 impl ToolSpec {

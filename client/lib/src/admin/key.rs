@@ -148,18 +148,7 @@ pub fn read_key_with(
     path: &Path,
     passphrase: impl FnOnce() -> Result<Zeroizing<String>, KeyFileError>,
 ) -> Result<SigningKey, KeyFileError> {
-    let unreadable = |source| KeyFileError::File {
-        path: path.to_owned(),
-        source,
-    };
-    let mode = fs::metadata(path).map_err(unreadable)?.permissions().mode() & 0o7777;
-    if mode & READABLE_BY_OTHERS != 0 {
-        return Err(KeyFileError::Exposed {
-            path: path.to_owned(),
-            mode,
-        });
-    }
-    let mut pem = Zeroizing::new(fs::read_to_string(path).map_err(unreadable)?);
+    let mut pem = read_pem(path)?;
     if is_locked(&pem) {
         pem = unlock_key(&pem, &passphrase()?)?;
     }
@@ -169,8 +158,27 @@ pub fn read_key_with(
     })
 }
 
+/// Reads a key file, unless others may read it too.
+pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
+    let unreadable = |source| KeyFileError::File {
+        path: path.to_owned(),
+        source,
+    };
+
+    let mode = fs::metadata(path).map_err(unreadable)?.permissions().mode() & 0o7777;
+    if mode & READABLE_BY_OTHERS != 0 {
+        return Err(KeyFileError::Exposed {
+            path: path.to_owned(),
+            mode,
+        });
+    }
+    Ok(Zeroizing::new(
+        fs::read_to_string(path).map_err(unreadable)?,
+    ))
+}
+
 /// Removes what an editor may have added around a key, without copying it.
-fn trim_pem(pem: &str) -> &str {
+pub(crate) fn trim_pem(pem: &str) -> &str {
     pem.trim_start_matches('\u{feff}').trim()
 }
 

@@ -191,7 +191,8 @@ fn check_receipt(
         {
             let is_as_told = receipt.rejection == 0
                 && decision.verdict == receipt.verdict
-                && decision.findings == receipt.findings;
+                && decision.findings == receipt.findings
+                && decision.token == receipt.token;
             is_as_told.then(|| decision.clone()).ok_or(wrong("verdict"))
         }
         (Body::Rejection(rejection), _) if rejection.at.as_ref() == Some(position) => {

@@ -1,5 +1,6 @@
 """Authorize tool calls, and record what an agent does, through a Proofline relay."""
 
+from ._access import NoToken, access_token
 from ._answer import Answer, ApprovalNeeded, Denied, NoAnswer, NotAllowed, SignInNeeded
 from ._guard import guarded
 from ._relay import Permit, Relay, ask, flush, lost, record
@@ -10,10 +11,12 @@ __all__ = [
     "ApprovalNeeded",
     "Denied",
     "NoAnswer",
+    "NoToken",
     "NotAllowed",
     "Permit",
     "Relay",
     "SignInNeeded",
+    "access_token",
     "ask",
     "carry",
     "flush",

@@ -55,6 +55,8 @@ class Answer:
     index: str | None = None
     sign_in: str | None = None
     explanation: str | None = None
+    token: str | None = field(default=None, repr=False)
+    token_error: str | None = None
 
     @classmethod
     def of(cls, id: str, said: Mapping[str, Any]) -> Answer:
@@ -69,6 +71,8 @@ class Answer:
             said.get("index"),
             said.get("sign_in"),
             said.get("explanation"),
+            said.get("token"),
+            said.get("token_error"),
         )
 
     def for_model(self) -> str:

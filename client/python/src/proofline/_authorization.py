@@ -224,7 +224,9 @@ def _outdated(answer: Answer, changed: list[str]) -> Answer:
         f"the value of {_listed(changed)} changed while the call waited for its "
         "approval. Retry the call to request a new approval"
     )
-    return replace(answer, go=False, verdict="require_approval", message=message)
+    return replace(
+        answer, go=False, verdict="require_approval", message=message, token=None
+    )
 
 
 def _listed(names: list[str]) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from typing import Any
 
+from ._access import running
 from ._json import encodable_result
 from ._loop import authorized, failed, in_thread
 from ._relay import Permit
@@ -47,12 +48,14 @@ def reporting(
         try:
             yield
             while True:
-                item = step(sent)
+                with running(permit.answer):
+                    item = step(sent)
                 items.add(item)
                 try:
                     step, sent = generator.send, (yield item)
                 except GeneratorExit:
-                    generator.close()
+                    with running(permit.answer):
+                        generator.close()
                     raise
                 except BaseException as thrown:
                     step, sent = generator.throw, thrown
@@ -82,12 +85,14 @@ async def reporting_async(
         step: Callable[[Any], Awaitable[Any]] = generator.asend
         sent: Any = None
         while True:
-            item = await step(sent)
+            with running(permit.answer):
+                item = await step(sent)
             items.add(item)
             try:
                 step, sent = generator.asend, (yield item)
             except GeneratorExit:
-                await generator.aclose()
+                with running(permit.answer):
+                    await generator.aclose()
                 raise
             except BaseException as thrown:
                 step, sent = generator.athrow, thrown

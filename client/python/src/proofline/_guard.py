@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
+from ._access import running
 from ._arguments import CARRIED_PREFIX, bound_arguments, carried
 from ._context import Id
 from ._encoding import Encoding
@@ -28,7 +29,8 @@ def guarded(
 ) -> Callable[[Function], Function]:
     """Request authorization for each call of a function, and report its outcome.
 
-    It also works on `async` functions and generators.
+    It also works on `async` functions and generators. Within the function,
+    `proofline.access_token` returns the call's access token.
 
     `session` is the agent's run, or a function that returns it, and so is `prompt`. By
     default they are those of the `proofline.session` around each call. `tool` is the
@@ -79,7 +81,8 @@ def guarded(
         def synchronous(*args: Any, **kwargs: Any) -> Any:
             permit = ask_now(args, kwargs)
             try:
-                result = function(*args, **kwargs)
+                with running(permit.answer):
+                    result = function(*args, **kwargs)
             except BaseException as error:
                 permit.report(**failed(error))
                 raise

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
+from ._access import running
 from ._authorization import cancellation
 from ._outbox import FLUSH_TIMEOUT_S
 from ._relay import Permit
@@ -79,7 +80,8 @@ async def reported(
 ) -> Result:
     """Await an allowed call, and report its outcome."""
     try:
-        result = await call
+        with running(permit.answer):
+            result = await call
     except BaseException as error:
         await in_thread(permit.report, **on_error(error))
         raise

@@ -13,6 +13,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from ._access import token_of
 from ._answer import Answer
 from ._authorization import Authorization, Request
 from ._context import Context, Credential, Id, parse_members
@@ -226,6 +227,10 @@ class Permit:
     answer: Answer
     _began: float = field(default_factory=time.monotonic)
     _reported: bool = False
+
+    def access_token(self) -> str:
+        """Return the call's access token. Raises NoToken."""
+        return token_of(self.answer)
 
     def report(
         self, status: str = "succeeded", result: Any = None, **outcome: Any

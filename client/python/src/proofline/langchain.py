@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from ._access import running
 from ._adapter import Authorizer, Call, calling_agent
 from ._answer import NotAllowed
 from ._arguments import with_schema_defaults
@@ -82,7 +83,7 @@ class ProoflineMiddleware(AgentMiddleware):
             return _refusal(request, refused)
 
         try:
-            with _running(request) as (observed, on_result):
+            with running(permit.answer), _running(request) as (observed, on_result):
                 result = handler(observed)
         except BaseException as error:
             permit.report(**_on_error(error))

@@ -20,11 +20,14 @@ class Relay:
     outcomes by request id, and `events` the events. A request has the caller's
     arguments in `arguments`, and the defaults of any omitted ones in `defaults`.
 
+    An allowed call gets the access token that `tokens` has for its tool.
+
     While `reachable` is false, it closes each connection without a response.
     """
 
     def __init__(self, verdicts: dict[str, str] | None = None) -> None:
         self.verdicts = dict(verdicts or {})
+        self.tokens: dict[str, str] = {}
         self.questions: list[dict[str, Any]] = []
         self.outcomes: dict[str, dict[str, Any]] = {}
         self.events: list[dict[str, Any]] = []
@@ -91,11 +94,13 @@ class Relay:
 
     def _verdict(self, id: str, tool: str) -> dict[str, Any]:
         verdict = self.verdicts.get(tool, "allow")
+        has_token = verdict == "allow" and tool in self.tokens
         return {
             "id": id,
             "go": verdict == "allow",
             "verdict": verdict,
             "message": f"{tool}: {verdict}",
+            **({"token": self.tokens[tool]} if has_token else {}),
         }
 
     def __enter__(self) -> Relay:

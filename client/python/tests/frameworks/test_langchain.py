@@ -18,7 +18,7 @@ from langgraph.prebuilt import ToolNode
 from langgraph.types import Command, interrupt
 from pydantic import BaseModel
 
-from proofline import carry, guarded, session
+from proofline import access_token, carry, guarded, session
 from proofline.langchain import ProoflineMiddleware
 
 TASK = {"messages": [("user", "Clean up.")]}
@@ -454,3 +454,24 @@ def test_allow_after_cancellation_is_reported(relay, cancel_while_waiting):
     agent = create_agent(script(("pay", {}, "call-1")), [pay], middleware=[ask])
 
     assert cancel_while_waiting(called(agent, THREAD)) == [{"status": "cancelled"}]
+
+
+@pytest.mark.parametrize(
+    "invoke",
+    [lambda *it: it[0].invoke(TASK, it[1]), lambda *it: asyncio.run(called(*it))],
+)
+def test_tool_gets_its_access_token(relay, invoke):
+    seen = []
+
+    def search(text: str) -> str:
+        """Search."""
+        seen.append(access_token())
+        return "found"
+
+    relay.tokens["search"] = "a-token"
+    model = script(("search", {"text": "old"}, "call-1"))
+    ask = ProoflineMiddleware(relay=relay.client())
+    state = invoke(create_agent(model, [search], middleware=[ask]), THREAD)
+
+    assert seen == ["a-token"]
+    assert "a-token" not in repr(state)

@@ -30,7 +30,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from proofline import session
+from proofline import access_token, session
 from proofline.openai_agents import guard_agent
 
 # The default processor exports traces to the model's provider.
@@ -521,3 +521,21 @@ def test_allowed_call_that_a_hook_stops_is_reported(relay):
 
     assert relay.client().flush(30)
     assert list(relay.outcomes.values()) == [{"status": "cancelled"}]
+
+
+def test_tool_gets_its_access_token(relay):
+    seen = []
+
+    @function_tool
+    def search(text: str) -> str:
+        seen.append(access_token())
+        return "found"
+
+    relay.tokens["search"] = "a-token"
+    model = script(("search", {"text": "old"}, "call-1"))
+    agent = Agent(name="cleaner", model=model, tools=[search])
+    guard_agent(agent, relay=relay.client())
+    asyncio.run(Runner.run(agent, "Clean up.", run_config=TALK))
+
+    assert seen == ["a-token"]
+    assert "a-token" not in repr(model.last_call.input)

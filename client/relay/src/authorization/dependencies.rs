@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     delivery::registration::Registration,
+    issuing::TokenIssuer,
     policy::Policy,
     recording::{Recorder, queue::EventQueue, telemetry::TelemetryReceiver},
     sessions::Sessions,
@@ -15,6 +16,7 @@ pub(crate) struct Dependencies {
     pub(crate) registration: Arc<Registration>,
     pub(crate) storage: TenantStorage,
     pub(crate) policy: Arc<Policy>,
+    pub(crate) issuer: Arc<TokenIssuer>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) queue: Arc<EventQueue>,
     pub(crate) recorder: Arc<Recorder>,

@@ -160,6 +160,7 @@ fn follow_up_event(base: &v1::Event, body: Option<Body>) -> v1::Event {
         payloads: Vec::new(),
         provenance: None,
         collector_memory: None,
+        token_request: None,
         body,
         ..base.clone()
     }

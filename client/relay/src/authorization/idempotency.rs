@@ -9,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 use super::pending::{PendingApproval, PendingRequest};
 use crate::{
     clock::now_s,
+    issuing::Grant,
     protocol::{
         request::OutcomeReport,
         response::{ApiError, AuthorizationResponse, ErrorCode},
@@ -37,6 +38,9 @@ pub(super) struct IdempotencyRecord {
     /// For a call that may not run: its intent as the log has it, for a report that it ran anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) stopped_intent: Option<Vec<u8>>,
+    /// For a running call: what its access token says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) grant: Option<Box<Grant>>,
 }
 
 impl IdempotencyRecord {
@@ -48,6 +52,7 @@ impl IdempotencyRecord {
             result: None,
             waits: None,
             stopped_intent: None,
+            grant: None,
         }
     }
 

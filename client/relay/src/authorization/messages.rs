@@ -31,7 +31,26 @@ fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse 
         grant: None,
         confirm: None,
         awaits_confirmation: false,
+        token: None,
+        token_error: None,
     }
+}
+
+/// Says why an allowed call lacks the token that is due, unless the response does.
+pub(super) fn with_token_error(
+    answer: AuthorizationResponse,
+    requested: Option<Result<(), String>>,
+) -> AuthorizationResponse {
+    let is_unexplained = answer.go && answer.token.is_none() && answer.token_error.is_none();
+    let error = match requested.filter(|_| is_unexplained) {
+        None => return answer,
+        Some(Err(error)) => error,
+        Some(Ok(())) if answer.verdict == Verdict::Unavailable => {
+            "the ledger gave no verdict".to_owned()
+        }
+        Some(Ok(())) => "the call under this id was allowed earlier: ask with a new id".to_owned(),
+    };
+    answer.with_token(Err(error))
 }
 
 /// Builds a response that lists the decision's findings against the call.

@@ -20,6 +20,7 @@ use crate::{
     clock::Deadline,
     config::TenantConfig,
     in_flight::InFlight,
+    issuing::Grant,
     protocol::response::{ApiError, AuthorizationResponse, Verdict},
     sessions::{missing_results::AwaitedResult, tool_call::ToolCall},
     storage::{fault::Fault, store::RelayStore},
@@ -183,6 +184,13 @@ impl RequestState {
         }
     }
 
+    pub(super) fn grant(&self) -> Option<&Grant> {
+        match self {
+            Self::Running(_, running) => running.grant.as_deref(),
+            _ => None,
+        }
+    }
+
     pub(super) fn no_verdict_yet() -> ApiError {
         ApiError::unreachable("the authorization request has no verdict yet")
     }
@@ -211,6 +219,8 @@ pub(super) struct RunningCall {
     /// What was called, for what its result shows. After a restart it is in the session's memory.
     pub(super) call: Option<Box<ToolCall>>,
     pub(super) result: AwaitedResult,
+    /// Only a running call gets its access token again.
+    pub(super) grant: Option<Box<Grant>>,
 }
 
 impl RunningCall {
@@ -226,6 +236,7 @@ impl RunningCall {
             session: session_id(intent).to_owned(),
             call,
             result,
+            grant: None,
         })
     }
 

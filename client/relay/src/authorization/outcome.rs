@@ -210,20 +210,22 @@ impl OutcomeRecorder {
         let is_final = |answer: &AuthorizationResponse| {
             !matches!(answer.verdict, Verdict::RequireApproval | Verdict::StepUp)
         };
-        let answer = record
-            .map(|record| record.answer)
+        let (answer, grant) = record.map(|record| (record.answer, record.grant)).unzip();
+        let answer = answer
             .filter(is_final)
             .unwrap_or_else(|| messages::allowed(id, permit.decided()));
 
         let tree = self.sessions.tree(caller, session_id(intent))?;
         let call = self.sessions.memory().call(&tree.key, key).await;
         let result = self.sessions.missing_results.begin(&tree, call.as_deref());
-        let running = RunningCall::new(
+        let mut running = RunningCall::new(
             Authorization::Permit(permit),
             intent,
             (None, result),
             &self.registration.config,
         );
+        running.grant = grant.flatten();
+
         self.requests
             .open(key, fingerprint, RequestState::Running(answer, running));
         Ok(())

@@ -28,8 +28,12 @@ use super::{
 };
 use crate::{
     delivery::{circuit_breaker::CircuitBreaker, registration::Registration},
+    issuing::{Grant, TokenIssuer},
     policy::Policy,
-    protocol::response::{ApiError, AuthorizationResponse},
+    protocol::{
+        request::TokenRecipient,
+        response::{ApiError, AuthorizationResponse},
+    },
     recording::queue::EventQueue,
     sessions::{
         Sessions, context::SessionTree, context_store::TreeState, memory::MemoryItem,
@@ -60,6 +64,7 @@ pub(super) struct VerdictResolver {
     registration: Arc<Registration>,
     storage: TenantStorage,
     policy: Arc<Policy>,
+    issuer: Arc<TokenIssuer>,
     sessions: Arc<Sessions>,
     queue: Arc<EventQueue>,
 }
@@ -80,6 +85,7 @@ impl VerdictResolver {
             registration: Arc::clone(&tenant.registration),
             storage: tenant.storage.clone(),
             policy: Arc::clone(&tenant.policy),
+            issuer: Arc::clone(&tenant.issuer),
             sessions: Arc::clone(&tenant.sessions),
             queue: Arc::clone(&tenant.queue),
         }
@@ -94,11 +100,15 @@ impl VerdictResolver {
         self: &Arc<Self>,
         open: Arc<OpenRequest>,
         attempt: Attempt,
+        recipient: TokenRecipient,
         deadline: Instant,
     ) -> Result<AuthorizationResponse, ApiError> {
         // In a task of its own, so that a caller that disconnects leaves nothing half done.
         let resolver = Arc::clone(self);
-        let task = tokio::spawn(async move { resolver.advance(&open, attempt, deadline).await });
+        let task =
+            tokio::spawn(
+                async move { resolver.advance(&open, attempt, recipient, deadline).await },
+            );
 
         task.await
             .unwrap_or_else(|_| Err(ApiError::unreachable("the relay is shutting down")))
@@ -108,12 +118,22 @@ impl VerdictResolver {
         &self,
         open: &OpenRequest,
         attempt: Attempt,
+        recipient: TokenRecipient,
         deadline: Instant,
     ) -> Result<AuthorizationResponse, ApiError> {
         // Attempts under one id take turns, so only one of them proposes.
         let mut state = timeout_at(deadline, open.state.lock()).await.map_err(|_| {
             ApiError::unreachable("a request with the same id is still in progress")
         })?;
+
+        if let Some(grant) = state.grant().cloned() {
+            let answer = state.answer()?;
+            drop(state);
+            return Ok(self
+                .issuer
+                .reissue(answer, &grant, recipient, deadline)
+                .await);
+        }
 
         let pending = match &*state {
             RequestState::Running(answer, _)
@@ -158,7 +178,11 @@ impl VerdictResolver {
         }
 
         *state = proposed?;
-        state.answer()
+        let answer = state.answer()?;
+        Ok(match state.grant() {
+            Some(grant) => self.issuer.issue(answer, grant, recipient),
+            None => answer,
+        })
     }
 
     /// Proposes the intent once, after the events that its verdict depends on are in the log.
@@ -175,6 +199,9 @@ impl VerdictResolver {
 
         if let Some(memory) = &mut pending.event.collector_memory {
             self.sessions.refresh_memory(memory, &tree);
+        }
+        if let Some(request) = &mut pending.event.token_request {
+            self.issuer.refresh(request);
         }
 
         // A call whose outcome could not be recorded must not run.
@@ -338,20 +365,28 @@ impl VerdictResolver {
             }
         };
 
+        let mut answer = messages::allowed(&pending.id, permit.decided());
+        let grant = Grant::of(&pending.event, permit.decided()).transpose();
+        answer.token_error = grant.as_ref().err().cloned();
+        let grant = grant.ok().flatten();
+
         // This write need not be synced: after a crash, the lane's journal has the verdict.
-        let answer = messages::allowed(&pending.id, permit.decided());
-        let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
+        let record = IdempotencyRecord {
+            grant: grant.clone(),
+            ..IdempotencyRecord::new(pending.fingerprint, answer.clone())
+        };
         self.storage
             .store
             .write_best_effort(vec![record.write(pending.key)])
             .await;
 
-        let running = RunningCall::new(
+        let mut running = RunningCall::new(
             Authorization::Permit(permit),
             &pending.event,
             (pending.call, result),
             &self.registration.config,
         );
+        running.grant = grant;
         Ok(RequestState::Running(answer, running))
     }
 

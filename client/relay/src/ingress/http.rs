@@ -16,11 +16,14 @@ use serde_json::json;
 
 use crate::{
     identity::caller::RequestOrigin,
-    ingress::{Relay, devices},
+    ingress::{Relay, devices, issuers},
     policy::containment::watch,
     protocol::{
         report_body::ReportBody,
-        request::{AuthorizationRequest, EventReport, OutcomeReport, check_value_count, read},
+        request::{
+            AuthorizationRequest, EventReport, OutcomeReport, TokenRecipient, check_value_count,
+            read,
+        },
         response::{ApiError, response as answer},
     },
     recording::Acknowledgement,
@@ -34,7 +37,7 @@ const NDJSON: &str = "application/x-ndjson";
 type RelayState = State<Arc<Relay>>;
 
 /// Returns each path with its handler.
-pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 8] {
+pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 10] {
     [
         ("/v1/ask", post(authorize)),
         ("/v1/ask/{id}", get(wait_for_approval)),
@@ -44,6 +47,11 @@ pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 8] {
         ("/v1/containments", get(containments)),
         ("/v1/login", get(login)),
         ("/v1/devices", post(devices::report)),
+        (
+            "/issuers/{tenant}/.well-known/openid-configuration",
+            get(issuers::discovery),
+        ),
+        ("/issuers/{tenant}/jwks.json", get(issuers::keys)),
     ]
 }
 
@@ -62,6 +70,7 @@ async fn authorize(
     let authorizing = async {
         let (caller, tenant) = relay.caller(&headers, origin).await?;
         let mut request: AuthorizationRequest = read(&body)?;
+        request.token_recipient = TokenRecipient::Caller;
 
         // The token is a secret: only the credential that it proves is passed on.
         let credential = match request.workload_token.take() {
@@ -102,9 +111,12 @@ async fn wait_for_approval(
 ) -> Response<Body> {
     let waiting = async {
         let (caller, tenant) = relay.caller(&headers, origin).await?;
-        let verdict = tenant
-            .authorizer
-            .wait(&id, &caller, Duration::from_secs(wait_s));
+        let verdict = tenant.authorizer.wait(
+            &id,
+            &caller,
+            TokenRecipient::Caller,
+            Duration::from_secs(wait_s),
+        );
         caller.until_revoked(verdict).await?
     };
 

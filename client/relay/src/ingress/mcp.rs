@@ -10,6 +10,7 @@ mod agentgateway;
 mod client;
 mod gate;
 mod ledger;
+mod masking;
 mod message;
 mod open_calls;
 mod outcome;

@@ -18,6 +18,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use proofline_client::{Client, Profile, read_text};
+use proofline_ledger::tool_maps_digest;
 use proofline_proto::{feature::Feature, v1};
 use proofline_tools::{MapChoice, MapSelection};
 use prost::Message;
@@ -40,7 +41,8 @@ pub(crate) struct ActiveMaps {
     /// Of the log; 0 until a node has said it.
     pub(crate) apply_version: u32,
     activated_index: u64,
-    has_bundle: bool,
+    /// Of the log's maps; empty if it has none.
+    pub(crate) bundle_digest: Vec<u8>,
 }
 
 impl Deref for ActiveMaps {
@@ -168,7 +170,7 @@ impl ToolMaps {
         logged.apply_version = logged.apply_version.max(response.apply_version);
         if index > active.activated_index {
             // A claim that the maps were removed needs a proof too.
-            let needs_proof = active.has_bundle || response.bundle.is_some();
+            let needs_proof = !active.bundle_digest.is_empty() || response.bundle.is_some();
             logged.bundle = if needs_proof {
                 client
                     .proven_bundle(&Profile::load(&config.profile)?.load_policy()?, response)
@@ -198,16 +200,20 @@ impl ToolMaps {
     }
 }
 
-/// Reads the local maps, and returns a sentence for each name in them that no call can have.
+/// Reads the local maps, and returns a sentence for each part of them that has no effect.
 pub(crate) fn local_warnings(config: &TenantConfig) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     for name in &config.tools {
+        let map = read_map(name)?;
         warnings.extend(
-            read_map(name)?
-                .warnings()
+            map.warnings()
                 .iter()
                 .map(|warning| format!("{name}: {warning}")),
         );
+
+        if map.has_local_tokens() {
+            warnings.push(format!("{name}: only a map in the log gives access tokens"));
+        }
     }
     Ok(warnings)
 }
@@ -236,11 +242,13 @@ impl ActiveMaps {
             ..
         } = *logged;
         let selection = MapSelection::new(configured, logged.bundle.as_ref(), activated_index)?;
+        let digest = logged.bundle.as_ref().map(tool_maps_digest);
+
         Ok(Self {
             selection,
             apply_version,
             activated_index,
-            has_bundle: logged.bundle.is_some(),
+            bundle_digest: digest.map_or_else(Vec::new, |digest| digest.0.to_vec()),
         })
     }
 

@@ -62,6 +62,31 @@ pub(crate) struct AuthorizationRequest {
     /// The call only tests the rules.
     #[serde(skip)]
     pub(crate) is_self_test: bool,
+    #[serde(skip)]
+    pub(crate) token_recipient: TokenRecipient,
+}
+
+/// Who gets the access token of an allowed call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TokenRecipient {
+    /// The response may reach a model, as that of a hook does.
+    #[default]
+    Nobody,
+    /// The code that runs the tool.
+    Caller,
+    /// The server behind the HTTP proxy.
+    Server,
+}
+
+impl TokenRecipient {
+    /// Returns who may get the token of a tool. `server` is empty for an agent's own.
+    pub(crate) fn of_server(server: &str) -> Self {
+        if server.is_empty() {
+            Self::Caller
+        } else {
+            Self::Server
+        }
+    }
 }
 
 fn timeout_ms() -> u64 {

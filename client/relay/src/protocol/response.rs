@@ -1,6 +1,8 @@
 //! HTTP responses: verdicts and errors. Every response to an authorization request has the member
 //! `go`.
 
+use std::fmt;
+
 use axum::{
     body::Body,
     http::{HeaderValue, Response, StatusCode, header},
@@ -44,9 +46,33 @@ pub(crate) struct AuthorizationResponse {
     /// The call may run once the agent's own user has confirmed it. Only hooks get this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) awaits_confirmation: bool,
+    /// It is added on the way out, so no stored response has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) token: Option<AccessToken>,
+    /// Why an allowed call has no token, although a tool map gives its tool one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) token_error: Option<String>,
+}
+
+/// A signed access token.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AccessToken(pub(crate) String);
+
+impl fmt::Debug for AccessToken {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("AccessToken(..)")
+    }
 }
 
 impl AuthorizationResponse {
+    pub(crate) fn with_token(self, token: Result<AccessToken, String>) -> Self {
+        Self {
+            token_error: token.as_ref().err().cloned(),
+            token: token.ok(),
+            ..self
+        }
+    }
+
     /// Says who can let a held call run, and how.
     pub(crate) fn remedy(&self) -> String {
         // An earlier release stored no command.

@@ -82,6 +82,7 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         payloads: Vec::new(),
         provenance: None,
         collector_memory: None,
+        token_request: None,
         ..event.clone()
     };
 

@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use proofline_client::{KeyFile, OwnCertificate, Profile, TenantKeys, has_address};
+use proofline_client::{
+    KeyFile, OwnCertificate, Profile, TenantKeys, TokenSigningKey, has_address,
+};
 
 use crate::{
     config::{Config, ContentLevel, TenantConfig, redactor},
@@ -15,11 +17,17 @@ use crate::{
 /// Returns the warnings and notes on a configuration. Creates nothing.
 ///
 /// # Errors
-/// When a tool map or a file of secret patterns cannot be read, or a certificate has expired.
+/// When a tool map, a token key or a file of secret patterns cannot be read, or a certificate has
+/// expired.
 pub fn check(config: &Config) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for tenant in &config.tenants {
         redactor(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
+        let token_key = tenant.token_key.as_deref().map(TokenSigningKey::read);
+        token_key
+            .transpose()
+            .with_context(|| format!("tenant {:?}", tenant.id))?;
+
         let warnings = local_warnings(tenant).with_context(|| format!("tenant {:?}", tenant.id))?;
         notes.extend(
             warnings

@@ -154,6 +154,7 @@ fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
         content,
         keys,
         tenant.registration.certificate_warning(),
+        tenant.issuer.keyring.warning(),
     ]
     .into_iter()
     .flatten()

@@ -90,6 +90,15 @@ pub struct KeyReport {
     pub public_key: String,
 }
 
+/// A new key for access tokens.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct TokenKeyReport {
+    pub file: String,
+    /// The file with its public half, as a JWK.
+    pub public_file: String,
+    pub key_id: String,
+}
+
 /// The key files of a tenant.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct TenantKeyReport {

@@ -25,6 +25,7 @@ mod scopes;
 mod self_tests;
 mod signing_in;
 mod telemetry;
+mod tokens;
 mod tool_maps;
 mod two_relays;
 

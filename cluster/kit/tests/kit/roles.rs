@@ -47,6 +47,7 @@ const DOORS: &str = "
     GetSessionBinding    -      -     *        -        - -     - -       - -
     ListErasures         -      -     *        -        - -     - -       - -
     FindEvents           -      -     *        -        - -     - -       - -
+    CheckToken           -      -     *        -        - -     - -       - -
     ProveOwnEntry        -      -     t        -        - -     - -       - -
     GetCheckpoint        *      *     *        *        * *     * *       * *
     WatchCheckpoints     *      *     *        *        * *     * *       * *
@@ -80,6 +81,7 @@ const DOORS: &str = "
     ListHolds            -      -     -        -        t *     t *       t *
     ListOperators        -      -     -        -        - *     - *       - *
     ListGrants           -      -     -        -        - *     - *       - *
+    ListTokenKeys        -      -     -        -        t *     t *       t *
     ListContainments     -      -     -        -        t *     t *       t *
     ListOutlets          -      -     -        -        t *     t *       t *
     ListDeliveries       -      -     -        -        t *     t *       t *
@@ -108,7 +110,7 @@ const DOORS: &str = "
 ";
 
 /// What is asked for only in the name of a collector.
-const OF_COLLECTORS: [&str; 13] = [
+const OF_COLLECTORS: [&str; 14] = [
     "OpenLane",
     "Append",
     "Propose",
@@ -121,6 +123,7 @@ const OF_COLLECTORS: [&str; 13] = [
     "GetSessionBinding",
     "ListErasures",
     "FindEvents",
+    "CheckToken",
     "ProveOwnEntry",
 ];
 
@@ -294,6 +297,17 @@ async fn in_the_name_of_a_collector(kit: &Kit, identity: &str) -> Vec<Called> {
             about,
             "Ok",
             ingest.get_session_binding(binding).await,
+        ),
+        called(
+            "CheckToken",
+            about,
+            "InvalidArgument MALFORMED",
+            ingest
+                .check_token(v1::CheckTokenRequest {
+                    collector_id: id(),
+                    index: 0,
+                })
+                .await,
         ),
         called(
             "FindEvents",
@@ -885,6 +899,17 @@ async fn about_the_state_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Call
             about,
             "Ok",
             control.list_grants(v1::ListGrantsRequest::default()).await,
+        ),
+        called(
+            "ListTokenKeys",
+            about,
+            "Ok",
+            control
+                .list_token_keys(v1::ListTokenKeysRequest {
+                    tenant_id: tenant.to_owned(),
+                    ..Default::default()
+                })
+                .await,
         ),
         called(
             "ListHolds",

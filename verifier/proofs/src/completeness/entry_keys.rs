@@ -152,6 +152,9 @@ impl KeyCollector {
         for finding in decision.into_iter().flat_map(|decision| &decision.findings) {
             self.add(Dimension::Rule, tenant, &finding.rule_id);
         }
+        if let Some(token) = decision.and_then(|decision| decision.token.as_ref()) {
+            self.add(Dimension::Credential, tenant, &token.token_id);
+        }
         if let Some(body) = &event.body {
             self.body(tenant, body);
         }

@@ -81,12 +81,14 @@ commands! { |registry, index|
     [2 Registrar] EraseSubject(it) "erasure ordered" => ();
     [2 Registrar] ErasePayloads(it) "erasure of payloads ordered" => ();
     [2 Registrar] SetRetention(it) "retention set" => ();
+    [2 Registrar] RegisterTokenKey(it) "token key registered", names Collector(&it.collector_id) => ();
     [2 Registrar] EndLog(it) "end of the log ordered" => ();
 
     [1 Registrar] RegisterCollector(it) "collector registered", names Collector(&it.collector_id) =>
         registry.collectors.change(it.collector_id.clone(), index, Some(it));
     [1 Registrar] RevokeCollector(it) "collector revoked", names Collector(&it.collector_id) =>
         registry.collectors.change(it.collector_id, index, None);
+    [1 Registrar] RevokeTokenKey(it) "token key revoked" => ();
     [1 Registrar] RegisterAgent(it) "agent registered", names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] RevokeAgent(it) "agent revoked", names Agent(&it.tenant_id, &it.agent_id) => ();
     // A suspended agent needs two signers, but the command does not show that state: only a replay

@@ -52,6 +52,10 @@ fn chain((action, number): (&SampledAction, u64)) -> String {
         ("Call", step(&call.action, call.at.index, &action.arguments)),
         ("Verdict", safe(&call.verdict_cell()) + &rules),
         ("Approval", safe(&action.approval)),
+        (
+            "Access",
+            safe(action.token.as_ref().map_or("", |(_, words)| words)),
+        ),
         ("Outcome", outcome),
     ];
     let links: String = links

@@ -125,6 +125,8 @@ fn subject_of(action: &Action) -> (&'static str, &'static str) {
             ("access", "operator_id")
         }
         Action::RegisterCollector(_) | Action::RevokeCollector(_) => ("access", "collector_id"),
+        Action::RegisterTokenKey(_) => ("access", "key.key_id"),
+        Action::RevokeTokenKey(_) => ("access", "key_id"),
         Action::RegisterAgent(_) | Action::RevokeAgent(_) | Action::ChangeAgentState(_) => {
             ("agents", "agent_id")
         }

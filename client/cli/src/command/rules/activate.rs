@@ -77,6 +77,11 @@ pub(super) async fn run(
         }));
     }
 
+    // Relays of earlier releases could not read such a map.
+    if !Feature::AccessTokens.is_in(active.apply_version) && bundle::gives_tokens(&maps) {
+        bail!("access tokens need apply version 4: run `proofline cluster upgrade`");
+    }
+
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
         bundle::pack(set.text(), maps)?
     } else if !maps.is_empty() {

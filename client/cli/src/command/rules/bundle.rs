@@ -65,6 +65,12 @@ fn read_file(path: &Path) -> Result<String> {
     Ok(text)
 }
 
+/// Returns whether any of the maps gives a tool an access token.
+pub(super) fn gives_tokens(maps: &[BundleFile]) -> bool {
+    let gives = |file: &BundleFile| file.text.parse().is_ok_and(|map: ToolMap| map.has_tokens());
+    maps.iter().any(gives)
+}
+
 /// Returns the `rules` and the `bundle` of an activation. Rules stay readable in the command as
 /// long as everything fits into one entry.
 pub(super) fn pack(

@@ -8,7 +8,7 @@ use std::{
 
 use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, TargetKind, Verdict, entry_core, event::Body};
-use proofline_verifier::{LogEntry, WATCH_KEY, WatchCoverage, model::call};
+use proofline_verifier::{LogEntry, WATCH_KEY, WatchCoverage, describe, model::call};
 use proofline_views::{
     action::{event_body, is_action, is_blocked},
     clock::now_ns,
@@ -402,6 +402,9 @@ impl<'a> Timeline<'a> {
                             (text(&decision.reason)) " "
                             small.muted { "(entry " (at.entry(decision.index)) ")" }
                         }
+                    }
+                    @if let Some(token) = describe::token(entry) {
+                        div { span.muted { "Access: " } (text(&token)) }
                     }
                     @if action.outcome.is_some() || action.lacks_outcome() {
                         div.result {

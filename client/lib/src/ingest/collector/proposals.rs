@@ -487,6 +487,7 @@ pub fn outcome_event(
         payloads,
         provenance: None,
         collector_memory: None,
+        token_request: None,
         ..intent
     });
 
@@ -508,6 +509,7 @@ fn receipt_of(response: v1::ProposeResponse) -> v1::AppendResponse {
         findings: response.findings,
         action_digest: response.action_digest,
         field: response.field,
+        token: response.token,
     };
     v1::AppendResponse {
         epoch: response.epoch,

@@ -144,6 +144,7 @@ def outcome_draft(
         "payloads",
         "provenance",
         "collector_memory",
+        "token_request",
     ):
         event.ClearField(name)
     event.deduplicate = False

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     identity::caller::Caller,
     protocol::{
-        request::AuthorizationRequest,
+        request::{AuthorizationRequest, TokenRecipient},
         response::{ApiError, AuthorizationResponse, Verdict},
     },
     sessions::judged_calls::VIA_HOOK,
@@ -63,6 +63,7 @@ pub(super) async fn authorize(
         workload_token: None,
         timeout_ms: AUTHORIZATION_TIMEOUT_MS,
         via: VIA_HOOK,
+        token_recipient: TokenRecipient::Nobody,
     };
     tenant
         .authorizer

@@ -250,6 +250,8 @@ fn denial_message_names_the_next_step() {
         grant: None,
         confirm: None,
         awaits_confirmation: false,
+        token: None,
+        token_error: None,
         wait: Some("/v1/ask/q?wait_s=60".to_owned()),
         sign_in: Some("https://login.acme.example".to_owned()),
     };

@@ -165,7 +165,7 @@ async fn check_request(
     })?;
 
     let open = match relay.mcp.gate.authorize(&client, &call).await {
-        Ok(open) => open,
+        Ok((open, _)) => open,
         Err(why) => return Ok(CheckResult::refused(why)),
     };
 

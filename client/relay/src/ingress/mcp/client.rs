@@ -9,7 +9,10 @@ use super::{
     ledger::LedgerHandle,
     message::{McpCall, denial_message, meta, no_verdict_message, text},
 };
+use crate::protocol::{request::TokenRecipient, response::AuthorizationResponse};
 
+/// The transport of the only proxy that can send its server an access token.
+pub(super) const STREAMABLE_HTTP: &str = "streamable-http";
 /// What Claude Code calls a call, also in its hooks.
 pub(super) const CLAUDE_CALL: &str = "claudecode/toolUseId";
 /// Where Codex names its session.
@@ -45,11 +48,18 @@ pub(super) struct ServerUpdate {
 }
 
 impl McpClient {
-    /// Requests a verdict on a call, and returns the request's id if the call is allowed.
+    /// Requests a verdict on a call, and returns the response if the call is allowed.
     ///
     /// # Errors
     /// Why it may not, for the model.
-    pub(super) async fn authorize(&self, call: &McpCall<'_>) -> Result<String, String> {
+    pub(super) async fn authorize(
+        &self,
+        call: &McpCall<'_>,
+    ) -> Result<AuthorizationResponse, String> {
+        let recipient = match self.transport {
+            STREAMABLE_HTTP => TokenRecipient::Server,
+            _ => TokenRecipient::Nobody,
+        };
         let authorizing = async {
             let mut request = self.context(&self.session_of(call.meta).await?);
             request.extend([
@@ -62,11 +72,11 @@ impl McpClient {
                 ("arguments".to_owned(), call.arguments.clone()),
                 ("timeout_ms".to_owned(), AUTHORIZATION_TIMEOUT_MS.into()),
             ]);
-            self.ledger.authorize(request.into()).await
+            self.ledger.authorize(request.into(), recipient).await
         };
 
         match authorizing.await {
-            Ok(answer) if answer.go => Ok(answer.id),
+            Ok(answer) if answer.go => Ok(answer),
             Ok(answer) => Err(denial_message(call.tool, &answer)),
             Err(message) => Err(no_verdict_message(call.tool, &message)),
         }

@@ -20,7 +20,7 @@ use super::{
     open_calls::{Awaited, OpenCall, OpenCalls},
     outcome::{CallProgress, failure, task_outcome, unreadable},
 };
-use crate::in_flight::InFlight;
+use crate::{in_flight::InFlight, protocol::response::AccessToken};
 
 /// Beyond this size the deduplication cache is cleared, and servers and tools are recorded again.
 const RECORDED_MAX: usize = 10_000;
@@ -30,8 +30,9 @@ const PROLONG_INTERVAL: Duration = Duration::from_secs(10);
 /// What to do with a client's message.
 #[derive(Debug)]
 pub(super) enum GateDecision {
-    /// Forward it unchanged. Its calls are tracked under these keys.
-    Forward(Vec<String>),
+    /// Forward it unchanged, with the access token of its only call. Its calls are tracked under
+    /// these keys.
+    Forward(Vec<String>, Option<AccessToken>),
     /// Send this response, and forward nothing.
     Respond(Value),
     /// The same for a message that is not valid MCP.
@@ -78,9 +79,19 @@ impl CallGate {
         }
 
         let mut allowed = Vec::new();
+        let mut only_token = None;
         for (id, call) in messages.iter().filter_map(JsonRpcMessage::call) {
             let why = match self.authorize(client, &call).await {
-                Ok(open) => {
+                // The token would also cover the other messages.
+                Ok((open, Some(_))) if messages.len() > 1 => {
+                    self.report(client, open, cancelled());
+                    format!(
+                        "{} needs an access token, so it cannot be sent in a batch",
+                        call.tool
+                    )
+                }
+                Ok((open, token)) => {
+                    only_token = token;
                     allowed.push((client.key(id), open));
                     continue;
                 }
@@ -124,12 +135,12 @@ impl CallGate {
         for (key, open) in allowed {
             self.track(key, open);
         }
-        GateDecision::Forward(keys)
+        GateDecision::Forward(keys, only_token)
     }
 
     /// Requests a verdict, once the relay has the results and definitions that the client has seen.
     /// A further round of an open call needs none: it has the same arguments, and uses up the state
-    /// that the server returned.
+    /// that the server returned. But once the call's access token has expired, it is a new call.
     ///
     /// # Errors
     /// Why the call may not run, for the model.
@@ -137,7 +148,7 @@ impl CallGate {
         &self,
         client: &McpClient,
         call: &McpCall<'_>,
-    ) -> Result<OpenCall, String> {
+    ) -> Result<(OpenCall, Option<AccessToken>), String> {
         let digest = client.call_digest(call);
 
         let paused = call.round.and_then(|state| {
@@ -145,26 +156,39 @@ impl CallGate {
                 .take(&Awaited::Round(digest.clone(), state.map(str::to_owned)))
         });
         if let Some(open) = paused {
-            if client
-                .ledger
-                .prolong(&open.request_id, &client.server)
-                .await
-            {
-                return Ok(OpenCall {
-                    prolonged: Instant::now(),
-                    ..open
-                });
+            let (ledger, id) = (&client.ledger, &open.request_id);
+            let token = if open.has_token {
+                ledger.token(id).await
+            } else {
+                None
+            };
+
+            if token.is_some() == open.has_token && ledger.prolong(id, &client.server).await {
+                let prolonged = Instant::now();
+                return Ok((OpenCall { prolonged, ..open }, token));
             }
             self.report(client, open, cancelled());
         }
 
         self.reports.wait(client.ledger.caller()).await;
-        Ok(OpenCall {
-            request_id: client.authorize(call).await?,
+        let answer = client.authorize(call).await?;
+        let open = OpenCall {
+            request_id: answer.id,
             digest,
             since: Instant::now(),
             prolonged: Instant::now(),
-        })
+            has_token: answer.token.is_some(),
+        };
+
+        // A standing credential of the proxy must not take the token's place.
+        if let Some(why) = answer.token_error {
+            self.report(client, open, cancelled());
+            return Err(format!(
+                "{} did not run, because it got no access token: {why}",
+                call.tool
+            ));
+        }
+        Ok((open, answer.token))
     }
 
     /// Awaits the response to a call under a key.

@@ -16,8 +16,8 @@ use super::message::text;
 use crate::{
     identity::caller::Caller,
     protocol::{
-        request::{AuthorizationRequest, EventReport, OutcomeReport},
-        response::{ApiError, AuthorizationResponse},
+        request::{AuthorizationRequest, EventReport, OutcomeReport, TokenRecipient},
+        response::{AccessToken, ApiError, AuthorizationResponse},
     },
     recording::Acknowledgement,
     tenant::Tenant,
@@ -91,10 +91,17 @@ impl LedgerHandle {
     ///
     /// # Errors
     /// Why it has no answer.
-    pub(super) async fn authorize(&self, request: Value) -> Result<AuthorizationResponse, String> {
+    pub(super) async fn authorize(
+        &self,
+        request: Value,
+        token_recipient: TokenRecipient,
+    ) -> Result<AuthorizationResponse, String> {
         match self {
             Self::InProcess(tenant, caller) => {
-                let request: AuthorizationRequest = from_json(request)?;
+                let request = AuthorizationRequest {
+                    token_recipient,
+                    ..from_json(request)?
+                };
                 authorize_action(tenant, caller, request)
                     .await
                     .map_err(error_message)
@@ -134,6 +141,19 @@ impl LedgerHandle {
                 })
             }
         }
+    }
+
+    /// Returns the access token of a running call again, if it may still have it.
+    pub(super) async fn token(&self, request_id: &str) -> Option<AccessToken> {
+        let Self::InProcess(tenant, caller) = self else {
+            return None;
+        };
+
+        let recipient = TokenRecipient::Server;
+        let asking = tenant
+            .authorizer
+            .wait(request_id, caller, recipient, Duration::ZERO);
+        asking.await.ok()?.token
     }
 
     /// Reports the outcome of a call.

@@ -302,6 +302,8 @@ mod tests {
             grant: None,
             confirm: None,
             awaits_confirmation: false,
+            token: None,
+            token_error: None,
             wait,
             sign_in,
         }

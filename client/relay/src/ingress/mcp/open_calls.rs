@@ -19,6 +19,8 @@ pub(super) struct OpenCall {
     pub(super) since: Instant,
     /// When the relay last heard of it.
     pub(super) prolonged: Instant,
+    /// Whether each of its rounds needs an access token.
+    pub(super) has_token: bool,
 }
 
 /// What a call waits for.

@@ -241,7 +241,7 @@ impl StdioProxy {
     async fn to_server(&self, mut lines: mpsc::Receiver<Vec<u8>>, mut input: ChildStdin) {
         while let Some(line) = lines.recv().await {
             let passed = match self.gate.decide(&self.mcp_client, &line).await {
-                GateDecision::Forward(_) => input.write_all(&line).await,
+                GateDecision::Forward(..) => input.write_all(&line).await,
                 GateDecision::Respond(answer) | GateDecision::Unreadable(answer) => {
                     self.write_to_client(&with_newline(&answer)).await
                 }

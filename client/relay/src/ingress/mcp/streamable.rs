@@ -24,9 +24,10 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    client::McpClient,
+    client::{McpClient, STREAMABLE_HTTP},
     gate::{CallGate, GateDecision, cancelled},
     ledger::LedgerHandle,
+    masking::TokenMask,
     message::{error, refusal_code, salvage_id},
     outcome::unreadable,
     sse::SseParser,
@@ -144,14 +145,15 @@ impl UpstreamServer {
         }
 
         if let Some(file) = &config.token_file {
-            let is_here = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
             ensure!(
-                url.scheme() == "https" || is_here,
+                is_confidential(&url),
                 "{:?}: a token requires https",
                 config.url
             );
             let token = token(file).with_context(|| file.display().to_string())?;
-            headers.insert(header::AUTHORIZATION, format!("Bearer {token}").parse()?);
+            let value =
+                bearer(&token).with_context(|| format!("{} has no token", file.display()))?;
+            headers.insert(header::AUTHORIZATION, value);
         }
 
         // An answer may take as long as its tool does, so only connecting has a bound.
@@ -163,6 +165,18 @@ impl UpstreamServer {
             .build()?;
         Ok(Self { url, http, headers })
     }
+}
+
+/// Returns whether a token may be sent to an address.
+fn is_confidential(url: &reqwest::Url) -> bool {
+    url.scheme() == "https" || matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
+}
+
+/// Builds an `Authorization` header that no log shows.
+fn bearer(token: &str) -> Option<HeaderValue> {
+    let mut value = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
+    value.set_sensitive(true);
+    Some(value)
 }
 
 /// An HTTP request from an MCP client.
@@ -257,7 +271,7 @@ async fn proxy_request(
         ));
     }
 
-    let client = client_from_headers(tenant, caller.clone(), name, "streamable-http", |header| {
+    let client = client_from_headers(tenant, caller.clone(), name, STREAMABLE_HTTP, |header| {
         request
             .headers
             .get(header)?
@@ -266,16 +280,16 @@ async fn proxy_request(
             .map(str::to_owned)
     });
     let is_message = request.method == Method::POST;
-    let calls = if is_message {
+    let (calls, token) = if is_message {
         match relay.mcp.gate.decide(&client, &request.body).await {
-            GateDecision::Forward(calls) => calls,
+            GateDecision::Forward(calls, token) => (calls, token),
             GateDecision::Respond(answer) => return Ok(response(StatusCode::OK, &answer)),
             GateDecision::Unreadable(answer) => {
                 return Ok(response(StatusCode::BAD_REQUEST, &answer));
             }
         }
     } else {
-        Vec::new()
+        (Vec::new(), None)
     };
 
     // From here on, dropping the tap gives every allowed call an outcome. Since 2026 a client
@@ -291,6 +305,7 @@ async fn proxy_request(
         client,
         calls,
         parser: BodyParser::Nothing,
+        mask: token.as_ref().map(TokenMask::new),
     };
 
     let id = salvage_id(&request.body).unwrap_or_default();
@@ -298,6 +313,15 @@ async fn proxy_request(
     let has_own_token = headers.contains_key(header::AUTHORIZATION);
     for (name, value) in &server.headers {
         headers.insert(name.clone(), value.clone());
+    }
+
+    if let Some(token) = &token {
+        let Some(value) = bearer(&token.0).filter(|_| is_confidential(&server.url)) else {
+            tap.fallback_outcome = cancelled();
+            let message = format!("the `url` of [[mcp]] {name:?} needs https for access tokens");
+            return Err(ApiError::invalid("url", message));
+        };
+        headers.insert(header::AUTHORIZATION, value);
     }
 
     // The gate has inspected only the body of a POST, so no other is forwarded.
@@ -316,7 +340,7 @@ async fn proxy_request(
     match caller.until_revoked(sending).await? {
         Ok(answer) => {
             tap.begin(&answer);
-            let Some(message) = unsupported(name, &answer, has_own_token) else {
+            let Some(message) = unsupported(name, &answer, has_own_token, token.is_some()) else {
                 return Ok(stream_response(answer, tap, &caller));
             };
 
@@ -350,12 +374,21 @@ async fn proxy_request(
 }
 
 /// Explains a response that would lead the client past the proxy.
-fn unsupported(name: &str, answer: &reqwest::Response, has_own_token: bool) -> Option<String> {
+fn unsupported(
+    name: &str,
+    answer: &reqwest::Response,
+    has_own_token: bool,
+    has_access_token: bool,
+) -> Option<String> {
     let location = answer
         .headers()
         .get(header::LOCATION)
         .and_then(|value| value.to_str().ok());
     match (answer.status(), location) {
+        (StatusCode::UNAUTHORIZED, _) if has_access_token => Some(format!(
+            "the MCP server {name:?} refuses the call's access token: check its issuer, its \
+             audience and its key set"
+        )),
         (StatusCode::UNAUTHORIZED, _) if !has_own_token => Some(format!(
             "the MCP server {name:?} refuses the request as unauthorized, and the HTTP proxy does \
              not support OAuth. Give its [[mcp]] a valid `token_file`, or put the stdio proxy \
@@ -419,6 +452,7 @@ struct ResponseTap {
     client: McpClient,
     calls: Vec<String>,
     parser: BodyParser,
+    mask: Option<TokenMask>,
     /// The outcome of the calls that the response does not answer.
     fallback_outcome: Value,
 }
@@ -509,7 +543,11 @@ fn stream_response(answer: reqwest::Response, tap: ResponseTap, caller: &Caller)
     }
 
     let stream = stream::unfold((answer, tap), |(mut answer, mut tap)| async move {
-        let chunk = answer.chunk().await.transpose();
+        let mut chunk = answer.chunk().await.transpose();
+        if let (Some(Ok(bytes)), Some(mask)) = (&mut chunk, &mut tap.mask) {
+            *bytes = mask.apply(bytes);
+        }
+
         match &chunk {
             Some(Ok(bytes)) => tap.feed(bytes),
             ended => tap.finish(ended.is_none()),

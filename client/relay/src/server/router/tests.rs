@@ -16,7 +16,7 @@ use crate::{
             AuthorizationRequest, EventReport, OutcomeReport, Payload, ReportedStatus,
             SignInRequest, read,
         },
-        response::{AuthorizationResponse, Finding, Verdict},
+        response::{AccessToken, AuthorizationResponse, Finding, Verdict},
     },
 };
 
@@ -91,11 +91,13 @@ async fn every_route_is_documented_and_responds() {
         {
             let found = status(
                 &method.to_uppercase().parse().unwrap(),
-                &path.replace("{id}", "q-1"),
+                &path.replace("{id}", "q-1").replace("{tenant}", "acme"),
             )
             .await;
             let expected = if path == "/v1/health" || path == "/v1/login" {
                 StatusCode::OK
+            } else if path.starts_with("/issuers/") {
+                StatusCode::NOT_FOUND
             } else {
                 StatusCode::UNAUTHORIZED
             };
@@ -152,8 +154,10 @@ fn every_field_and_enum_value_is_documented() {
         sign_in: text.clone(),
         approval: Some(String::new()),
         grant: text.clone(),
-        confirm: text,
+        confirm: text.clone(),
         awaits_confirmation: false,
+        token: text.clone().map(AccessToken),
+        token_error: text,
     };
     assert_eq!(
         keys(&serde_json::to_value(answer).unwrap()),

@@ -409,6 +409,13 @@ impl Ingest for FakeLedger {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn check_token(
+        &self,
+        _: Request<v1::CheckTokenRequest>,
+    ) -> Result<Response<v1::CheckTokenResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn get_session_binding(
         &self,
         _: Request<v1::GetSessionBindingRequest>,

@@ -95,14 +95,14 @@ async fn only_tool_calls_are_gated_denials_answered() {
     ];
     for message in others {
         assert!(
-            matches!(decide(&gate, &by, &message).await, GateDecision::Forward(calls) if calls.is_empty()),
+            matches!(decide(&gate, &by, &message).await, GateDecision::Forward(calls, _) if calls.is_empty()),
             "{message}"
         );
     }
     assert!(told.lock().unwrap().is_empty());
 
     assert!(
-        matches!(decide(&gate, &by, &call(2, "search")).await, GateDecision::Forward(calls) if calls.len() == 1)
+        matches!(decide(&gate, &by, &call(2, "search")).await, GateDecision::Forward(calls, _) if calls.len() == 1)
     );
     let GateDecision::Respond(answer) = decide(&gate, &by, &call(3, "drop")).await else {
         panic!("it went through")
@@ -162,7 +162,7 @@ async fn each_call_has_one_outcome() {
     for (id, tool) in [(1, "read"), (2, "write"), (3, "wait"), (4, "hang")] {
         assert!(matches!(
             decide(&gate, &by, &call(id, tool)).await,
-            GateDecision::Forward(_)
+            GateDecision::Forward(..)
         ));
     }
     let answer = json!({ "jsonrpc": "2.0", "id": 1, "result": { "content": [], "structuredContent": { "rows": 3 } } }).to_string();
@@ -177,7 +177,7 @@ async fn each_call_has_one_outcome() {
     let cancelled = json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 3 } });
     assert!(matches!(
         decide(&gate, &by, &cancelled).await,
-        GateDecision::Forward(_)
+        GateDecision::Forward(..)
     ));
     gate.close(&by).await;
 
@@ -208,7 +208,7 @@ async fn each_call_has_one_outcome() {
 async fn batch_is_all_or_nothing() {
     let (gate, by, told) = relay(INSIDE).await;
     assert!(
-        matches!(decide(&gate, &by, &json!([call(1, "read"), call(2, "write")])).await, GateDecision::Forward(calls) if calls.len() == 2)
+        matches!(decide(&gate, &by, &json!([call(1, "read"), call(2, "write")])).await, GateDecision::Forward(calls, _) if calls.len() == 2)
     );
     let ping = json!({ "jsonrpc": "2.0", "id": 5, "method": "ping" });
     let GateDecision::Respond(answers) = decide(
@@ -302,7 +302,7 @@ async fn calls_are_blocked_without_a_usable_relay() {
         );
         assert!(matches!(
             decide(&gate, &by, &json!({ "id": 2, "method": "ping" })).await,
-            GateDecision::Forward(_)
+            GateDecision::Forward(..)
         ));
     }
     assert!(told.lock().unwrap().is_empty());
