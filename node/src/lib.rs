@@ -27,6 +27,7 @@ pub mod net;
 pub mod outlets;
 pub mod payloads;
 pub mod raft;
+pub mod raft_types;
 pub mod schedule;
 pub mod server;
 pub mod storage;

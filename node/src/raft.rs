@@ -15,4 +15,3 @@ pub mod proposer;
 pub(crate) mod published;
 pub mod replica;
 pub mod transport;
-pub(crate) mod types;

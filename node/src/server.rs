@@ -51,7 +51,6 @@ use crate::{
     net::certificates::Certificates,
     raft::{
         clock_guard::{ClockStatus, WallClock},
-        elections::{LeaderLiveness, LeaderSilence},
         handover, inbox,
         leadership::Leadership,
         log::RaftEntryReader,
@@ -206,7 +205,6 @@ struct StartupInputs {
 struct Node {
     config: Config,
     context: NodeContext,
-    raft_leads: LeaderLiveness,
     log: RaftEntryReader,
     outbox: inbox::InboxReceiver,
     cosigning: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -239,7 +237,6 @@ impl Node {
     ) -> Self {
         let RunningRaft {
             raft,
-            raft_leads,
             directories,
             state,
             log,
@@ -256,18 +253,11 @@ impl Node {
         let (published_sender, published) = watch::channel(None);
         let (clock_sender, clock) = watch::channel(ClockStatus::default());
         let (probe_sender, neighbours) = watch::channel(ProbeRound::default());
-        let silence = LeaderSilence::default();
         let (confirmed_sender, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
         let (index_update_sender, index_updates) = watch::channel(());
 
-        let peers = Peers::new(
-            config.node_id,
-            raft.clone(),
-            secure.transport.clone(),
-            directories.clone(),
-            silence.clone(),
-        )
-        .with_addresses(config.address_book());
+        let peers = Peers::new(config.node_id, raft.clone(), secure.transport.clone())
+            .with_addresses(config.address_book());
         let cosigner = cosigner(&config, &state, &progress, &confirmed, signed, &failures);
         let (cosigner, cosigning) = cosigner.start();
         let (checker, check_requests) = CommitmentChecker::new(progress.clone());
@@ -337,12 +327,10 @@ impl Node {
             leadership: leadership_sender,
             clock: clock_sender,
             rounds: probe_sender,
-            silence,
         };
         Self {
             config,
             context,
-            raft_leads,
             log,
             outbox,
             cosigning,
@@ -369,7 +357,6 @@ impl Node {
         let Self {
             config,
             context,
-            raft_leads,
             log,
             outbox,
             cosigning,
@@ -393,8 +380,7 @@ impl Node {
             reporter.report(Failure::TaskEnded { name })
         });
 
-        let is_handing_over =
-            leadership_channels.start(&config, &context, raft_leads, &tasks, &core);
+        let is_handing_over = leadership_channels.start(&context, &tasks, &core);
         let gates = ProposalGates {
             leadership: context.leadership.clone(),
             clock: context.clock.clone(),
@@ -469,13 +455,7 @@ impl Node {
         };
 
         if ended.is_none() {
-            handover::hand_over(
-                &context.raft,
-                &context.peers,
-                context.leadership.clone(),
-                &is_handing_over,
-            )
-            .await;
+            handover::hand_over(&context.raft, context.leadership.clone(), &is_handing_over).await;
         }
         clients.cancel();
         if let Some(failure) = &ended {

@@ -18,6 +18,7 @@ mod faults;
 mod invariants;
 mod journal;
 mod knobs;
+mod link;
 mod machine;
 mod network;
 mod node;

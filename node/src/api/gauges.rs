@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver as _;
 use prometheus_client::{
     metrics::{
         counter::ConstCounter,
@@ -121,7 +122,7 @@ fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
         .iter()
         .filter(|voter| **voter == own || round.responses.contains_key(voter))
         .count();
-    let term = node.raft.metrics().borrow().current_term;
+    let term = node.raft.metrics().borrow_watched().current_term;
 
     add(
         gauges,

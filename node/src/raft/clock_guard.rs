@@ -189,7 +189,6 @@ pub async fn guard(
 /// can lead.
 pub async fn step_down_on_skew(
     raft: Raft,
-    aside: watch::Sender<bool>,
     mut reading: watch::Receiver<ClockStatus>,
     shutdown: CancellationToken,
 ) {
@@ -220,7 +219,7 @@ pub async fn step_down_on_skew(
         // Without heartbeats the others elect one of themselves; until they do, this node refuses
         // every write.
         raft.runtime_config().heartbeat(!disagrees);
-        aside.send_replace(disagrees);
+        raft.runtime_config().elect(!disagrees);
     }
 }
 

@@ -1,88 +1,49 @@
 //! A leader that is stopped on purpose hands over first, so that appends do not wait for an
 //! election timeout.
 //!
-//! It stops proposing, waits until a voter has its whole log, and tells that voter to start an
-//! election. That is an ordinary election, so safety does not depend on this. The other followers
-//! still honour the leader's lease. So the leader's vote and the successor's must be a majority:
-//! with more than three voters nothing is handed over.
+//! It stops proposing, waits until a voter has its whole log, and has Raft transfer the leadership
+//! there. The successor starts an ordinary election, so safety does not depend on this.
 
-use openraft::RaftMetrics;
-use proofline_proto::peer::TakeOverRequest;
-use tokio::sync::watch;
-use tonic::Status;
+use std::sync::{Arc, OnceLock};
 
-use crate::raft::{
-    leadership::Leadership,
-    peer_client::Peers,
-    replica::{Member, Raft, RaftTimeouts},
-    transport::convert,
+use openraft::{RaftMetrics, async_runtime::WatchReceiver as _};
+use tokio::{sync::watch, time::timeout};
+
+use crate::{
+    raft::{
+        leadership::Leadership,
+        replica::{Machine, Raft, RaftTimeouts},
+    },
+    raft_types::{TypeConfig, Vote},
 };
 
-const VOTERS_MAX: usize = 3;
+/// The vote under which this node has begun to hand over.
+#[derive(Clone, Debug, Default)]
+struct GivenUp(Arc<OnceLock<Vote>>);
+
+/// Returns the vote whose lease this node has given up. A successor of a release up to 0.3.0 does not
+/// name it in its request for a vote.
+pub(crate) fn given_up_vote(raft: &Raft<impl Machine>) -> Option<Vote> {
+    raft.extension::<GivenUp>().0.get().copied()
+}
 
 /// Returns once another node leads, or that has failed. Meanwhile `is_handing_over` is set.
 pub(crate) async fn hand_over(
     raft: &Raft,
-    peers: &Peers,
     mut leadership: watch::Receiver<Leadership>,
     is_handing_over: &watch::Sender<bool>,
 ) {
-    let voters = peers.voters();
-    if *leadership.borrow() != Leadership::Here || !(2..=VOTERS_MAX).contains(&voters.len()) {
+    let candidates: Vec<_> = raft
+        .voter_ids()
+        .filter(|voter| voter != raft.node_id())
+        .collect();
+    if *leadership.borrow() != Leadership::Here || candidates.is_empty() {
         return;
     }
 
-    let timeouts = RaftTimeouts::of(raft);
-    // A new leader honours its own lease too, and would refuse its successor's request for a vote.
-    if let Ok(Some(elected)) = raft
-        .with_raft_state(|state| state.vote_last_modified())
-        .await
-    {
-        tokio::time::sleep_until(elected + timeouts.lease()).await;
-    }
     is_handing_over.send_replace(true);
-    let handing_over = async {
-        leadership
-            .wait_for(|seen| *seen != Leadership::Here)
-            .await
-            .ok()?;
-        // Raft answers after the writes that are queued, so the metrics then show the last one.
-        raft.with_raft_state(|_| ()).await.ok()?;
-        let mut candidates: Vec<_> = voters
-            .into_iter()
-            .filter(|voter| *voter != peers.node_id())
-            .collect();
-        while !candidates.is_empty() {
-            let (successor, vote) = {
-                let mut metrics = raft.metrics();
-                let seen = metrics
-                    .wait_for(|seen| caught_up(seen, &candidates).is_some())
-                    .await
-                    .ok()?;
-                (caught_up(&seen, &candidates)?, seen.vote)
-            };
-            match peers
-                .take_over(
-                    successor,
-                    TakeOverRequest {
-                        vote: Some(convert::vote(vote)),
-                    },
-                )
-                .await
-            {
-                Ok(()) => {
-                    return leadership
-                        .wait_for(|seen| matches!(seen, Leadership::Other(_)))
-                        .await
-                        .ok()
-                        .map(|_| successor);
-                }
-                Err(_) => candidates.retain(|voter| *voter != successor),
-            }
-        }
-        None
-    };
-    match tokio::time::timeout(timeouts.handover(), handing_over).await {
+    let transferring = transfer(raft, &mut leadership, candidates);
+    match timeout(RaftTimeouts::of(raft).handover(), transferring).await {
         Ok(Some(successor)) => tracing::info!(successor, "handed over the leadership"),
         Ok(None) | Err(_) => {
             tracing::info!("no voter took over the leadership: the others will elect a leader")
@@ -91,24 +52,56 @@ pub(crate) async fn hand_over(
     is_handing_over.send_replace(false);
 }
 
-fn caught_up(seen: &RaftMetrics<u64, Member>, candidates: &[u64]) -> Option<u64> {
-    let matched = |voter: &u64| Some(seen.replication.as_ref()?.get(voter).copied()??.index);
-    candidates
-        .iter()
-        .copied()
-        .find(|voter| matched(voter) == seen.last_log_index)
+/// Tries each candidate for one heartbeat, and returns the next leader.
+async fn transfer(
+    raft: &Raft,
+    leadership: &mut watch::Receiver<Leadership>,
+    mut candidates: Vec<u64>,
+) -> Option<u64> {
+    leadership
+        .wait_for(|seen| *seen != Leadership::Here)
+        .await
+        .ok()?;
+    // Raft answers after the writes that are queued, so the metrics then show the last one.
+    let vote = raft.with_raft_state(|state| *state.vote_ref()).await.ok()?;
+    if vote.leader_id.node_id == *raft.node_id() {
+        raft.extension::<GivenUp>().0.get_or_init(|| vote);
+    }
+
+    let transferring = async {
+        while !candidates.is_empty() {
+            let mut metrics = raft.metrics();
+            let ready = metrics.wait_until(|seen| successor(seen, &candidates).is_some());
+            let successor = successor(&ready.await.ok()?, &candidates)?;
+
+            raft.trigger().transfer_leader(successor).await.ok()?;
+            tokio::time::sleep(RaftTimeouts::of(raft).heartbeat()).await;
+            candidates.retain(|voter| *voter != successor);
+        }
+        std::future::pending().await
+    };
+    let succeeded = async {
+        loop {
+            if let Leadership::Other(leader) = *leadership.borrow_and_update() {
+                return Some(leader);
+            }
+            leadership.changed().await.ok()?;
+        }
+    };
+
+    tokio::select! {
+        leader = succeeded => leader,
+        stopped = transferring => stopped,
+    }
 }
 
-/// Starts an election, if the request is from the leader that this node follows.
-pub(crate) async fn take_over(raft: &Raft, request: TakeOverRequest) -> Result<(), Status> {
-    let own = raft.metrics().borrow().vote;
-    if request.vote != Some(convert::vote(own)) || !own.committed {
-        return Err(Status::failed_precondition(
-            "this node follows another leader",
-        ));
-    }
-    raft.trigger()
-        .elect()
-        .await
-        .map_err(|error| Status::unavailable(error.to_string()))
+/// Of the candidates with the whole log, returns the one that answered last.
+fn successor(seen: &RaftMetrics<TypeConfig>, candidates: &[u64]) -> Option<u64> {
+    let matched = |voter: &u64| Some(seen.replication.as_ref()?.get(voter).copied()??.index);
+    let answered = |voter: &u64| Some(seen.heartbeat.as_ref()?.get(voter).copied()??.into_inner());
+
+    let candidates = candidates.iter().copied();
+    candidates
+        .filter(|voter| matched(voter) == seen.last_log_index)
+        .max_by_key(answered)
 }

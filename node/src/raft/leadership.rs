@@ -1,19 +1,17 @@
 //! Whether this node may serve as the leader now.
 //!
-//! openraft restores a restarted leader in its old term without an election, and its commit index
-//! may then lag what was acknowledged. So leadership counts only once an empty entry that this
-//! process proposed was applied here.
+//! A new leader's state may lag what was acknowledged. So leadership counts only once the empty
+//! entry of its term was applied here. A restarted leader must win a new term.
 
 use std::time::Duration;
 
-use proofline_proto::peer::Group as GroupMessage;
-use prost::Message as _;
-use tokio::sync::watch;
+use openraft::{Instant as _, RaftMetrics, async_runtime::WatchReceiver as _};
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use crate::raft::{
-    elections::LeaderSilence,
-    replica::{Group, Raft, RaftTimeouts},
+use crate::{
+    raft::replica::{Machine, Raft, RaftTimeouts},
+    raft_types::{TypeConfig, leader_id},
 };
 
 /// What this node knows of the leader.
@@ -32,78 +30,91 @@ pub enum Leadership {
     NoQuorum,
 }
 
-/// Follows Raft's metrics until shutdown, and commits the barrier entry after each election of this
-/// node. While this node `is_handing_over`, it does not serve.
+/// Follows Raft's metrics until shutdown. While this node `is_handing_over`, it does not serve.
 pub async fn follow(
-    raft: Raft,
-    node_id: u64,
-    (silence, mut is_handing_over): (LeaderSilence, watch::Receiver<bool>),
+    raft: Raft<impl Machine>,
+    mut is_handing_over: watch::Receiver<bool>,
     leadership: watch::Sender<Leadership>,
     shutdown: CancellationToken,
 ) {
     let mut metrics = raft.metrics();
-    let mut silence = silence.watch();
-    let quorum_timeout = RaftTimeouts::of(&raft).quorum();
-    // The term in which this node's barrier entry was applied.
-    let mut served_term = None;
+    let started = Instant::now();
 
     loop {
-        let (leader, term, since_quorum_ack) = {
-            let latest = metrics.borrow_and_update();
-            (
-                latest.current_leader,
-                latest.current_term,
-                latest.millis_since_quorum_ack.map(Duration::from_millis),
-            )
+        let (state, holds_for) = match judge(&raft, &metrics.borrow_and_update(), started) {
+            (Leadership::Other(leader), holds_for) => (Leadership::Other(leader), holds_for),
+            _ if *is_handing_over.borrow_and_update() => (Leadership::NoLeader, None),
+            judged => judged,
         };
-
-        let state = match leader {
-            None => Leadership::NoLeader,
-            Some(leader) if leader != node_id && *silence.borrow_and_update() => {
-                Leadership::NoLeader
-            }
-            Some(leader) if leader != node_id => Leadership::Other(leader),
-            Some(_) if *is_handing_over.borrow_and_update() => Leadership::NoLeader,
-            Some(_)
-                if served_term == Some(term)
-                    && since_quorum_ack
-                        .is_some_and(|since_quorum_ack| since_quorum_ack > quorum_timeout) =>
-            {
-                Leadership::NoQuorum
-            }
-            Some(_) if served_term == Some(term) => Leadership::Here,
-            Some(_) => Leadership::Elected,
-        };
-
-        if matches!(state, Leadership::NoLeader | Leadership::Other(_)) {
-            served_term = None;
-        }
         leadership.send_if_modified(|published| std::mem::replace(published, state) != state);
-
-        if state == Leadership::Elected {
-            let mut lost = raft.metrics();
-            let written = tokio::select! {
-                () = shutdown.cancelled() => return,
-                written = raft.client_write(empty()) => written.is_ok(),
-                // Raft may never complete a write that it proposed before it lost leadership.
-                _ = lost.wait_for(|seen| seen.current_leader != Some(node_id) || seen.current_term != term) => false,
-            };
-
-            if written {
-                served_term = Some(term);
-                continue;
-            }
-        }
 
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = metrics.changed() => if changed.is_err() { return },
-            changed = silence.changed() => if changed.is_err() { return },
             Ok(()) = is_handing_over.changed() => (),
+            () = tokio::time::sleep(holds_for.unwrap_or_default()), if holds_for.is_some() => (),
         }
     }
 }
 
-fn empty() -> Group {
-    Group::new(GroupMessage::default().encode_to_vec().into())
+/// Returns the leadership, and how long it holds if nothing is heard. Raft itself keeps a leader
+/// until another vote is granted.
+fn judge(
+    raft: &Raft<impl Machine>,
+    seen: &RaftMetrics<TypeConfig>,
+    started: Instant,
+) -> (Leadership, Option<Duration>) {
+    let Some(leader) = seen.current_leader else {
+        return (Leadership::NoLeader, None);
+    };
+
+    let own = leader_id(seen.current_term, seen.id);
+    let (state, lapsed, holds_for) = if leader != seen.id {
+        let silence = seen
+            .last_leader_contact
+            .map_or(started.elapsed(), |at| at.elapsed());
+        let holds_for = leader_timeout(raft).saturating_sub(silence);
+        (Leadership::Other(leader), Leadership::NoLeader, holds_for)
+    } else if seen.last_applied.is_some_and(|at| at.leader_id == own) {
+        let holds_for = RaftTimeouts::of(raft)
+            .quorum()
+            .saturating_sub(quorum_silence(seen));
+        (Leadership::Here, Leadership::NoQuorum, holds_for)
+    } else {
+        return (Leadership::Elected, None);
+    };
+
+    if holds_for.is_zero() {
+        (lapsed, None)
+    } else {
+        (state, Some(holds_for))
+    }
+}
+
+/// Returns how long a leader must be silent before this node may campaign: its lease, and its
+/// shortest election timeout.
+pub(crate) fn leader_timeout(raft: &Raft<impl Machine>) -> Duration {
+    let config = raft.config();
+    Duration::from_millis(config.election_timeout_max + config.election_timeout_min)
+}
+
+/// Waits until a majority has answered this leader lately. Raft refuses proposals beyond its lease,
+/// which a slow disk can outlast.
+pub(crate) async fn wait_for_lease(raft: &Raft<impl Machine>) {
+    let silence_max = Duration::from_millis(raft.config().election_timeout_min);
+    let mut metrics = raft.metrics();
+
+    while quorum_silence(&metrics.borrow_and_update()) > silence_max {
+        if metrics.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn quorum_silence(seen: &RaftMetrics<TypeConfig>) -> Duration {
+    let sets = seen.membership_config.membership().get_joint_config();
+    let is_sole_voter = sets.iter().flatten().all(|voter| *voter == seen.id);
+
+    let acknowledged = seen.last_quorum_acked.filter(|_| !is_sole_voter);
+    acknowledged.map_or(Duration::ZERO, |at| at.elapsed())
 }

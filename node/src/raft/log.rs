@@ -20,30 +20,33 @@ mod records;
 mod unsynced;
 mod writer;
 
-use std::{fmt::Debug, ops::RangeBounds, sync::Arc, thread::JoinHandle};
+use std::{collections::BTreeMap, fmt::Debug, io, ops::RangeBounds, sync::Arc, thread::JoinHandle};
 
 use arc_swap::ArcSwap;
 use openraft::{
-    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError,
-    Vote,
-    storage::{LogFlushed, RaftLogStorage},
+    LogIdOptionExt as _, LogState, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
-use tokio::sync::watch;
 
 use self::{
     cache::{EntryCache, EntryCacheWriter, payload_bytes},
     handle::{RaftLogCommand, WriterHandle},
     mark::HighWaterFile,
     records::RecordDb,
+    unsynced::UnsyncedEntries,
     writer::{LogBounds, RaftLogWriter},
 };
 pub use self::{
     error::{RaftLogError, RecordDamage},
     extent::LogExtent,
-    unsynced::UnsyncedIndex,
     writer::FlushState,
 };
-use crate::{failure::FailureReporter, raft::types::TypeConfig, storage::data_dir::DataDir};
+use crate::{
+    failure::FailureReporter,
+    member::Member,
+    raft_types::{Entry, LogId, TypeConfig, Vote, founding_entry},
+    storage::data_dir::DataDir,
+};
 
 /// Payload bytes that one append to a follower carries at most, unless a single entry is larger.
 const APPEND_BYTES_MAX: usize = 4 << 20;
@@ -55,10 +58,8 @@ pub struct RaftLog {
     writer: WriterHandle,
     recent: EntryCacheWriter,
     // Keeps the directory locked as long as this writes to it.
-    dir: DataDir,
-    committed: Option<LogId<u64>>,
-    unsynced: UnsyncedIndex,
-    vote: watch::Sender<Option<Vote<u64>>>,
+    _dir: DataDir,
+    committed: Option<LogId>,
 }
 
 /// What a directory contains of a Raft log, before it is opened.
@@ -77,6 +78,7 @@ pub enum RaftLogPresence {
 pub struct RaftEntryReader {
     records: Arc<RecordDb>,
     recent: EntryCache,
+    unsynced: UnsyncedEntries,
     bounds: Arc<ArcSwap<LogBounds>>,
 }
 
@@ -118,34 +120,33 @@ impl RaftLog {
         let reader = RaftEntryReader {
             records: Arc::clone(&thread.records),
             recent: recent.clone(),
+            unsynced: writer.unsynced.clone(),
             bounds: Arc::clone(&thread.bounds),
         };
         let recent = EntryCacheWriter::new(recent);
-        let unsynced = writer.unsynced();
-        let vote = watch::Sender::new(reader.bounds().vote);
         Ok((
             Self {
                 reader,
                 writer,
                 recent,
-                dir: dir.clone(),
+                _dir: dir.clone(),
                 committed,
-                unsynced,
-                vote,
             },
             thread.start()?,
         ))
     }
 
-    /// Returns the sync barrier that a commit must pass before it is sent to another node.
-    pub fn unsynced(&self) -> UnsyncedIndex {
-        self.unsynced.clone()
-    }
+    /// Writes the first entry of a new cluster, unless this node has a log or a vote already.
+    ///
+    /// # Errors
+    /// [`RaftLogError`] when the disk failed.
+    pub async fn found(&mut self, members: BTreeMap<u64, Member>) -> Result<(), RaftLogError> {
+        if self.reader.end() > 0 || self.reader.bounds().vote.is_some() {
+            return Ok(());
+        }
 
-    /// Returns the newest vote. It changes before any entry does that was written under an older
-    /// one.
-    pub fn vote(&self) -> watch::Receiver<Option<Vote<u64>>> {
-        self.vote.subscribe()
+        self.add(vec![founding_entry(members)], IOFlushed::noop())?;
+        self.writer.synced().await
     }
 
     /// Returns a reader.
@@ -156,7 +157,7 @@ impl RaftLog {
 
     /// Returns how far the log is known to be committed.
     #[must_use]
-    pub fn committed(&self) -> Option<LogId<u64>> {
+    pub fn committed(&self) -> Option<LogId> {
         self.committed
     }
 
@@ -168,7 +169,7 @@ impl RaftLog {
     ///
     /// # Errors
     /// [`RaftLogError::StateBehind`] when the state ends before the log begins.
-    pub async fn follow_state(&mut self, applied: Option<LogId<u64>>) -> Result<(), RaftLogError> {
+    pub async fn follow_state(&mut self, applied: Option<LogId>) -> Result<(), RaftLogError> {
         let bounds = self.reader.bounds();
         if let Some(purged) = bounds
             .purged
@@ -182,37 +183,32 @@ impl RaftLog {
         }
     }
 
-    async fn add(&mut self, entries: Vec<Entry<TypeConfig>>) -> Result<(), RaftLogError> {
-        self.writer.synced().await?;
-        let bounds = self.reader.bounds();
-        let may_go_ahead =
-            UnsyncedIndex::is_allowed(&entries, bounds.vote, self.dir.identity().node_id);
-        match entries
-            .first()
-            .filter(|entry| may_go_ahead && entry.log_id.index == bounds.next())
-        {
-            Some(entry) => self.writer.append_ahead(entry.clone())?,
-            None => {
-                self.writer
-                    .run(RaftLogCommand::Append(entries.clone()))
-                    .await?
+    fn add(
+        &mut self,
+        entries: Vec<Entry>,
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), RaftLogError> {
+        for (expected, entry) in (self.reader.end()..).zip(&entries) {
+            let got = entry.log_id.index;
+            if got != expected {
+                return Err(RaftLogError::OutOfOrder { expected, got });
             }
         }
-        // The cache always keeps its newest entry, so no reader queries the database for one that
-        // is not synced yet.
-        entries
-            .into_iter()
-            .for_each(|entry| self.recent.push(entry));
+
+        self.writer.append(&entries, callback)?;
+        for entry in entries {
+            self.recent.push(entry);
+        }
         Ok(())
     }
 
-    async fn truncate_since(&mut self, since: LogId<u64>) -> Result<(), RaftLogError> {
+    async fn truncate_since(&mut self, since: u64) -> Result<(), RaftLogError> {
         self.writer.synced().await?;
-        self.recent.truncate(since.index);
+        self.recent.truncate(since);
         self.writer.run(RaftLogCommand::Truncate(since)).await
     }
 
-    async fn purge_through(&mut self, upto: LogId<u64>) -> Result<(), RaftLogError> {
+    async fn purge_through(&mut self, upto: LogId) -> Result<(), RaftLogError> {
         self.writer.synced().await?;
         // A purge may contradict the log, and remove its end too. Purges are rare.
         self.recent.clear();
@@ -225,6 +221,11 @@ impl RaftEntryReader {
         **self.bounds.load()
     }
 
+    /// Returns the index after the last entry, synced or not.
+    fn end(&self) -> u64 {
+        self.unsynced.end().unwrap_or_else(|| self.bounds().next())
+    }
+
     /// Returns how large the log is now.
     #[must_use]
     pub fn extent(&self) -> LogExtent {
@@ -232,7 +233,7 @@ impl RaftEntryReader {
     }
 
     /// Returns whether the log holds `log_id`, or ended with it when it was purged.
-    fn holds(&self, log_id: &LogId<u64>) -> Result<bool, RaftLogError> {
+    fn holds(&self, log_id: &LogId) -> Result<bool, RaftLogError> {
         if self.bounds().purged == Some(*log_id) {
             return Ok(true);
         }
@@ -242,20 +243,10 @@ impl RaftEntryReader {
     }
 
     /// Returns the entries in `from..to`, up to `bytes_max`, but at least one if there is one.
-    async fn read(
-        &self,
-        from: u64,
-        to: u64,
-        bytes_max: usize,
-    ) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
+    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, RaftLogError> {
         let bounds = self.bounds();
         let from = from.max(bounds.purged.map_or(0, |at| at.index.saturating_add(1)));
-        // A leader's newest entry may be only in the cache.
-        let to = to.min(
-            bounds
-                .next()
-                .saturating_add(self.recent.entry(bounds.next()).is_some().into()),
-        );
+        let to = to.min(self.end());
 
         let mut batch = EntryBatch {
             entries: Vec::new(),
@@ -283,7 +274,7 @@ impl RaftEntryReader {
         from: u64,
         to: u64,
         removals: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
+    ) -> Result<Vec<Entry>, RaftLogError> {
         for index in from..to {
             let taken = match self.entry(index)? {
                 Some(entry) => batch.take(entry),
@@ -300,9 +291,12 @@ impl RaftEntryReader {
         Ok(batch.entries)
     }
 
-    fn entry(&self, index: u64) -> Result<Option<Entry<TypeConfig>>, RaftLogError> {
+    fn entry(&self, index: u64) -> Result<Option<Entry>, RaftLogError> {
         if let Some(entry) = self.recent.entry(index) {
             return Ok(Some(Entry::clone(&entry)));
+        }
+        if let Some(entry) = self.unsynced.entry(index) {
+            return Ok(Some(entry));
         }
         let Some(bytes) = self.records.record(index)? else {
             return Ok(None);
@@ -315,14 +309,14 @@ impl RaftEntryReader {
 
 /// A size-limited batch of entries being read.
 struct EntryBatch {
-    entries: Vec<Entry<TypeConfig>>,
+    entries: Vec<Entry>,
     bytes: usize,
     bytes_max: usize,
 }
 
 impl EntryBatch {
     /// Adds `entry` unless the limit is reached; returns whether it did.
-    fn take(&mut self, entry: Entry<TypeConfig>) -> bool {
+    fn take(&mut self, entry: Entry) -> bool {
         if self.is_full() {
             return false;
         }
@@ -337,59 +331,39 @@ impl EntryBatch {
 }
 
 impl RaftLogReader<TypeConfig> for RaftEntryReader {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
+    where
+        R: RangeBounds<u64> + Clone + Debug + Send,
+    {
         let (from, to) = half_open(&range);
         self.read(from, to, usize::MAX)
             .await
-            .map_err(|error| read_error(&error))
+            .map_err(io::Error::other)
     }
 
-    /// Returns nothing when the entry `start` was purged: a replication task may still request it,
-    /// after losing leadership or during the purge, and entries after a gap must not be sent.
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        let entries = self
-            .read(start, end, APPEND_BYTES_MAX)
-            .await
-            .map_err(|error| read_error(&error))?;
+    /// Returns nothing when the entry `start` was purged, because entries after a gap must not be
+    /// sent.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let reading = self.read(start, end, APPEND_BYTES_MAX);
+        let entries = reading.await.map_err(io::Error::other)?;
+
         let is_whole = entries
             .first()
             .is_some_and(|first| first.log_id.index == start);
         Ok(if is_whole { entries } else { Vec::new() })
     }
-}
 
-impl RaftLogReader<TypeConfig> for RaftLog {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        self.reader.try_get_log_entries(range).await
-    }
-
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        self.reader.limited_get_log_entries(start, end).await
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.bounds().vote)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = RaftEntryReader;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
-        self.writer
-            .synced()
-            .await
-            .map_err(|error| read_error(&error))?;
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        self.writer.synced().await.map_err(io::Error::other)?;
+
         let LogBounds { purged, last, .. } = self.reader.bounds();
         Ok(LogState {
             last_purged_log_id: purged,
@@ -401,76 +375,44 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.reader()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        self.vote.send_replace(Some(*vote));
-        let saved = self.writer.run(RaftLogCommand::SaveVote(*vote)).await;
-        saved.map_err(|error| StorageIOError::write_vote(AnyError::new(&error)).into())
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let saving = self.writer.run(RaftLogCommand::SaveVote(*vote));
+        saving.await.map_err(io::Error::other)
     }
 
-    /// Returns the saved vote; this node's own committed vote is downgraded to a candidacy.
-    ///
-    /// Raft calls this once, at startup. With the committed vote it would continue as leader of the
-    /// same term without an election, and serve linearizable reads from a state that has not caught
-    /// up with what was acknowledged before the restart. As a candidate it must first win a new
-    /// term and commit an entry in it. That also keeps it from reusing the id of an entry that it
-    /// replicated before syncing and then lost.
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        let vote = self.reader.bounds().vote;
-        Ok(vote.map(
-            |vote| match vote.leader_id.node_id == self.dir.identity().node_id {
-                true => Vote::new(vote.leader_id.term, vote.leader_id.node_id),
-                false => vote,
-            },
-        ))
-    }
+    /// Raft calls this before each apply. Other nodes may be a majority without this one, so it
+    /// waits for this node's disk: the state is then never ahead of the log, and a leader whose disk
+    /// hangs falls silent and is replaced.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        let syncing = self.writer.unsynced.synced_before(committed.next_index());
+        syncing.await.map_err(io::Error::other)?;
 
-    async fn save_committed(
-        &mut self,
-        committed: Option<LogId<u64>>,
-    ) -> Result<(), StorageError<u64>> {
-        self.unsynced
-            .wait_for(committed)
-            .await
-            .map_err(|error| write_error(&error))?;
         self.committed = committed;
-        let Some(committed) = committed else {
-            return Ok(());
-        };
-        self.writer
-            .queue_committed(committed)
-            .map_err(|error| write_error(&error))
+        let queued = committed.map_or(Ok(()), |committed| self.writer.queue_committed(committed));
+        queued.map_err(io::Error::other)
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<u64>>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        I: IntoIterator<Item = Entry> + Send,
+        I::IntoIter: Send,
     {
-        self.add(entries.into_iter().collect())
-            .await
-            .map_err(|error| write_error(&error))?;
-        callback.log_io_completed(Ok(()));
-        Ok(())
+        self.add(entries.into_iter().collect(), callback)
+            .map_err(io::Error::other)
     }
 
-    async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.truncate_since(since)
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.truncate_since(last.next_index())
             .await
-            .map_err(|error| write_error(&error))
+            .map_err(io::Error::other)
     }
 
-    async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.purge_through(upto)
-            .await
-            .map_err(|error| write_error(&error))
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        self.purge_through(upto).await.map_err(io::Error::other)
     }
 }
 
@@ -487,14 +429,6 @@ fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {
         Unbounded => u64::MAX,
     };
     (from, to)
-}
-
-fn read_error(error: &RaftLogError) -> StorageError<u64> {
-    StorageIOError::read_logs(AnyError::new(error)).into()
-}
-
-fn write_error(error: &RaftLogError) -> StorageError<u64> {
-    StorageIOError::write_logs(AnyError::new(error)).into()
 }
 
 impl Debug for RaftEntryReader {

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use openraft::raft::VoteRequest;
+use openraft::{Instant as _, async_runtime::WatchReceiver as _};
 use proofline_proto::peer::{
     CheckCommitmentRequest, CosignRequest, CosignResponse, GetStatusRequest, GetStatusResponse,
     HeldPayload, ListPayloadsRequest, ListPayloadsResponse, Opinion, OutletProblem, PayloadPlace,
@@ -27,11 +27,10 @@ use crate::{
         tls::{self, Transport},
     },
     raft::{
-        elections::{LeaderSilence, PreVoteClient},
+        leadership::leader_timeout,
         replica::{Member, Raft, RaftTimeouts},
-        transport::{MESSAGE_BYTES_MAX, convert},
+        transport::MESSAGE_BYTES_MAX,
     },
-    storage::directories::DirectoryIds,
 };
 
 /// A cached connection and its member.
@@ -60,29 +59,18 @@ pub struct Peers {
     node_id: u64,
     raft: Raft,
     transport: Transport,
-    directories: DirectoryIds,
-    silence: LeaderSilence,
     addresses: AddressBook,
     channels: Arc<ArcSwap<BTreeMap<u64, CachedChannel>>>,
 }
 
 impl Peers {
-    /// Creates the client for the node `node_id`. Membership comes from `raft`; `silence` tells
-    /// whether the leader is silent.
+    /// Creates the client for the node `node_id`. Membership comes from `raft`.
     #[must_use]
-    pub fn new(
-        node_id: u64,
-        raft: Raft,
-        transport: Transport,
-        directories: DirectoryIds,
-        silence: LeaderSilence,
-    ) -> Self {
+    pub fn new(node_id: u64, raft: Raft, transport: Transport) -> Self {
         Self {
             node_id,
             raft,
             transport,
-            directories,
-            silence,
             addresses: AddressBook::default(),
             channels: Arc::default(),
         }
@@ -109,7 +97,7 @@ impl Peers {
     pub fn voters(&self) -> Vec<u64> {
         self.raft
             .metrics()
-            .borrow()
+            .borrow_watched()
             .membership_config
             .membership()
             .voter_ids()
@@ -121,7 +109,7 @@ impl Peers {
     pub fn members(&self) -> BTreeMap<u64, Member> {
         self.raft
             .metrics()
-            .borrow()
+            .borrow_watched()
             .membership_config
             .nodes()
             .map(|(id, member)| (*id, self.addresses.locate(*id, member)))
@@ -154,18 +142,6 @@ impl Peers {
             .propose_stream(requests)
             .await?
             .into_inner())
-    }
-
-    /// Asks a voter to start an election.
-    pub(crate) async fn take_over(
-        &self,
-        voter: u64,
-        request: peer::TakeOverRequest,
-    ) -> Result<(), Status> {
-        self.client(voter)?
-            .take_over(self.directories.request(voter, request))
-            .await
-            .map(drop)
     }
 
     /// Tells a member that its system clock is right.
@@ -433,7 +409,7 @@ impl Peers {
     #[must_use]
     pub fn membership_of(&self, name: &str) -> PeerMembership {
         let metrics = self.raft.metrics();
-        let seen = metrics.borrow();
+        let seen = metrics.borrow_watched();
         let members = seen.membership_config.membership();
         if members.nodes().next().is_none() {
             return PeerMembership::MembershipUnknown;
@@ -441,7 +417,10 @@ impl Peers {
         if members.nodes().any(|(_, member)| member.name == name) {
             return PeerMembership::Member;
         }
-        let is_led = !*self.silence.watch().borrow()
+        let is_heard = seen
+            .last_leader_contact
+            .is_some_and(|at| at.elapsed() < leader_timeout(&self.raft));
+        let is_led = (is_heard || seen.current_leader == Some(self.node_id))
             && seen
                 .current_leader
                 .is_some_and(|leader| members.nodes().any(|(id, _)| *id == leader));
@@ -486,21 +465,5 @@ impl Peers {
             lines
         });
         Ok(channel)
-    }
-}
-
-impl PreVoteClient for Peers {
-    async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
-        let vote_request = peer::VoteRequest {
-            only_asks: true,
-            ..convert::vote_request(&request)
-        };
-        let Ok(mut client) = self.client(voter) else {
-            return false;
-        };
-        client
-            .request_vote(self.directories.request(voter, vote_request))
-            .await
-            .is_ok_and(|answer| answer.get_ref().granted)
     }
 }

@@ -3,23 +3,25 @@
 
 use std::sync::Arc;
 
-use openraft::{error::ClientWriteError, raft::ClientWriteResponse};
+use openraft::{
+    errors::ClientWriteError, impls::ProgressResponder, raft::ClientWriteResult,
+    type_config::alias::OneshotReceiverOf,
+};
 use proofline_ledger::PreparedGroup;
 use proofline_proto::peer::Group as GroupMessage;
 use prost::Message as _;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::raft::{
     clock_guard::{ClockStatus, ClockVerdict, WallClock},
     inbox::{AppliedSubmission, InboxReceiver, SubmissionError, SubmissionGroup, SubmissionReply},
-    leadership::Leadership,
-    replica::{Group, LogIndex, Member, Raft, TypeConfig},
+    leadership::{Leadership, wait_for_lease},
+    replica::{Group, LogIndex, Machine, Raft, TypeConfig},
 };
 
 /// Receives the result of a Raft write.
-type WriteReceiver =
-    oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, Member>>>;
+type WriteReceiver = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
 
 /// The conditions that the proposer checks before it proposes.
 #[derive(Clone, Debug)]
@@ -56,9 +58,9 @@ const IN_FLIGHT_MAX: usize = 2;
 
 /// Proposes groups until shutdown, in the order in which they were gathered.
 pub async fn propose(
-    raft: Raft,
+    raft: Raft<impl Machine>,
     mut inbox: InboxReceiver,
-    gates: ProposalGates,
+    mut gates: ProposalGates,
     shutdown: CancellationToken,
 ) {
     let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
@@ -78,14 +80,20 @@ pub async fn propose(
             break;
         };
 
+        tokio::select! {
+            biased;
+            () = wait_for_lease(&raft) => (),
+            _ = gates.leadership.wait_for(|seen| *seen != Leadership::Here) => (),
+        }
         if let Some(error) = gates.closed() {
             resolve_all(gathered.replies, error);
             continue;
         }
 
         let (group, replies) = timestamped_group(gathered, &gates.wall);
-        match raft.client_write_ff(group).await {
-            Ok(written) => {
+        let (responder, written) = ProgressResponder::complete_only();
+        match raft.client_write_ff(group, Some(responder)).await {
+            Ok(()) => {
                 let leadership = gates.leadership.clone();
                 responders.spawn(async move {
                     respond(written, replies, leadership).await;
@@ -142,14 +150,11 @@ async fn respond(
                 reply.resolve(Ok(AppliedSubmission { log_index, outcome }));
             }
         }
-        // Raft returns this before it appends, but also when it loses leadership with the entry in
-        // flight.
-        Ok(Err(
-            ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_),
-        ))
-        | Err(_) => {
-            resolve_all(replies, SubmissionError::FateUnknown);
+        // Raft returns this only before it appends.
+        Ok(Err(ClientWriteError::ForwardToLeader(_))) => {
+            resolve_all(replies, SubmissionError::NotLeader)
         }
+        Ok(Err(_)) | Err(_) => resolve_all(replies, SubmissionError::FateUnknown),
     }
 }
 

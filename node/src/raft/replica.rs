@@ -1,7 +1,6 @@
 //! The replicated state machine as Raft sees it: application of committed entries, snapshots.
 //!
-//! openraft's types stay in this module, in `raft_types`, in [`journal`](crate::raft::log) (the
-//! Raft log) and in [`peer`](crate::raft::transport). `proofline-ledger` interprets groups; nothing
+//! `proofline-ledger` interprets groups; nothing
 //! here looks into one, except to check its signatures early.
 
 mod applier;
@@ -14,6 +13,8 @@ mod progress;
 mod recent_facts;
 mod recovery;
 mod state_machine;
+
+use openraft::{storage::RaftStateMachine, type_config::alias::SnapshotOf};
 
 pub(crate) use self::history::StateComparison;
 pub(crate) use self::prepare::start_preparing;
@@ -28,14 +29,25 @@ pub use self::{
     recovery::{RecoveryError, recover},
     state_machine::{SnapshotBuilder, StateMachine},
 };
+use crate::storage::state::SnapshotFiles;
 pub use crate::{
     member::Member,
-    raft::types::{Group, Outcomes, Raft, TypeConfig},
+    raft_types::{Group, Outcomes, TypeConfig},
 };
 
-/// Resolves when Raft's task has ended. Unlike the other metrics, these change only with the leader
-/// or the members.
+/// A running Raft node.
+pub type Raft<M = StateMachine> = openraft::Raft<TypeConfig, M>;
+
+/// A snapshot, as Raft hands it around.
+pub type Snapshot = SnapshotOf<TypeConfig, SnapshotFiles>;
+
+/// The node's state machine, or the simulation's.
+pub trait Machine: RaftStateMachine<TypeConfig, SnapshotData = SnapshotFiles> {}
+
+impl<M: RaftStateMachine<TypeConfig, SnapshotData = SnapshotFiles>> Machine for M {}
+
+/// Resolves when Raft's task has ended. It watches the vote, which rarely changes.
 pub fn stopped(raft: &Raft) -> impl Future<Output = ()> + use<> {
-    let mut seen = raft.server_metrics();
-    async move { while seen.changed().await.is_ok() {} }
+    let mut votes = raft.watch_vote_progress();
+    async move { while votes.changed().await.is_ok() {} }
 }

@@ -8,7 +8,6 @@
 
 mod append_stream;
 pub mod convert;
-mod gate;
 mod inbound;
 mod network;
 mod reachability;
@@ -16,20 +15,22 @@ mod transfer;
 mod validation;
 
 use openraft::{
-    AnyError,
-    error::{Fatal, NetworkError, RaftError, Unreachable},
+    errors::{Fatal, NetworkError, RaftError, Unreachable},
+    raft::TransferLeaderError,
 };
 use thiserror::Error;
 use tonic::Status;
+
+use crate::raft_types::TypeConfig;
 
 pub(crate) use self::reachability::root_cause;
 pub(crate) use self::transfer::{
     header as transfer_header, receive as receive_files, sender::stream_files,
 };
 pub use self::{
-    gate::GatedNetwork,
-    inbound::{append_entries, arrivals, install_snapshot, request_vote},
-    network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork, send_heartbeats},
+    append_stream::pipeline,
+    inbound::{append_entries, arrivals, install_snapshot, request_vote, take_over},
+    network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork},
     transfer::TransferError,
     validation::InvalidLog,
 };
@@ -46,22 +47,25 @@ pub enum PeerError {
     /// The message has entries that its sender did not have as the leader.
     #[error("{0}; a deposed leader of release 0.2.0 or older sends this: upgrade that node")]
     InvalidLog(#[from] InvalidLog),
+    /// This node follows another leader than the one that hands over, or lacks part of its log.
+    #[error("this node cannot take over: {0}")]
+    NotTakenOver(Box<TransferLeaderError<TypeConfig>>),
     /// Raft has stopped on this node.
     #[error("Raft has stopped: {0}")]
-    Stopped(Box<Fatal<u64>>),
+    Stopped(Box<Fatal<TypeConfig>>),
     /// A snapshot transfer failed.
     #[error(transparent)]
     Transfer(#[from] TransferError),
 }
 
-impl From<Fatal<u64>> for PeerError {
-    fn from(fatal: Fatal<u64>) -> Self {
+impl From<Fatal<TypeConfig>> for PeerError {
+    fn from(fatal: Fatal<TypeConfig>) -> Self {
         Self::Stopped(Box::new(fatal))
     }
 }
 
-impl From<RaftError<u64>> for PeerError {
-    fn from(error: RaftError<u64>) -> Self {
+impl From<RaftError<TypeConfig>> for PeerError {
+    fn from(error: RaftError<TypeConfig>) -> Self {
         match error {
             RaftError::Fatal(fatal) => fatal.into(),
             RaftError::APIError(never) => match never {},
@@ -70,11 +74,11 @@ impl From<RaftError<u64>> for PeerError {
 }
 
 /// The node did not respond, or returned an error. Raft retries after a backoff.
-fn unreachable(status: &Status) -> Unreachable {
-    Unreachable::from(AnyError::error(status))
+fn unreachable(status: &Status) -> Unreachable<TypeConfig> {
+    Unreachable::from_string(root_cause(status))
 }
 
 /// A message that this build does not understand, or cannot write.
-fn unusable(error: &PeerError) -> NetworkError {
+fn unusable(error: &PeerError) -> NetworkError<TypeConfig> {
     NetworkError::new(error)
 }

@@ -2,15 +2,10 @@
 
 use std::path::Path;
 
-use openraft::error::{InitializeError, RaftError};
-
 use super::NodeError;
 use crate::{
     config::{Config, MemberEntry},
-    raft::{
-        log::{RaftLog, RaftLogError, RaftLogPresence},
-        replica::{Member, Raft},
-    },
+    raft::log::{RaftLog, RaftLogError, RaftLogPresence},
     storage::{
         data_dir::{DataDir, DataDirError, NodeIdentity},
         directories::DirectoryIds,
@@ -123,25 +118,19 @@ pub(super) fn identity(config: &Config) -> NodeIdentity {
 }
 
 /// Bootstraps the cluster, if `init --bootstrap` requested it and no other node has done so.
+/// Returns whether it was requested.
 pub(super) async fn bootstrap_cluster(
-    raft: &Raft,
+    log: &mut RaftLog,
     root: &Path,
     members: &[MemberEntry],
-) -> Result<(), NodeError> {
+) -> Result<bool, NodeError> {
     let marker = root.join(BOOTSTRAP);
     if !marker.exists() {
-        return Ok(());
+        return Ok(false);
     }
 
-    let members: std::collections::BTreeMap<u64, Member> = members
-        .iter()
-        .map(|member| (member.node_id, member.into()))
-        .collect();
-    match raft.initialize(members).await {
-        // Every founder bootstraps with the same members; later ones find it done.
-        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => (),
-        Err(error) => return Err(NodeError::Raft(error.to_string())),
-    }
+    let members = members.iter().map(|member| (member.node_id, member.into()));
+    log.found(members.collect()).await?;
 
     // A crash before this point leaves the marker, and the next start finds the work done.
     let failed = |source| DataDirError::File {
@@ -150,5 +139,5 @@ pub(super) async fn bootstrap_cluster(
     };
     std::fs::remove_file(&marker).map_err(failed)?;
     durable::sync_directory(root).map_err(failed)?;
-    Ok(())
+    Ok(true)
 }

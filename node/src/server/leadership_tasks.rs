@@ -5,11 +5,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::Config,
     context::NodeContext,
     raft::{
         clock_guard::{self, ClockStatus},
-        elections::{self, LeaderLiveness, LeaderSilence},
+        elections,
         leadership::{self, Leadership},
         peer_monitor::{self, ProbeRound},
     },
@@ -20,7 +19,6 @@ pub(super) struct LeadershipChannels {
     pub(super) leadership: watch::Sender<Leadership>,
     pub(super) clock: watch::Sender<ClockStatus>,
     pub(super) rounds: watch::Sender<ProbeRound>,
-    pub(super) silence: LeaderSilence,
 }
 
 impl LeadershipChannels {
@@ -28,9 +26,7 @@ impl LeadershipChannels {
     /// Returns the flag for a handover.
     pub(super) fn start(
         self,
-        config: &Config,
         context: &NodeContext,
-        raft_leads: LeaderLiveness,
         tasks: &Supervisor,
         core: &CancellationToken,
     ) -> watch::Sender<bool> {
@@ -38,7 +34,6 @@ impl LeadershipChannels {
             leadership,
             clock,
             rounds,
-            silence,
         } = self;
 
         let (handover, is_handing_over) = watch::channel(false);
@@ -46,8 +41,7 @@ impl LeadershipChannels {
             "leadership",
             leadership::follow(
                 context.raft.clone(),
-                config.node_id,
-                (silence.clone(), is_handing_over),
+                is_handing_over,
                 leadership,
                 core.clone(),
             ),
@@ -76,36 +70,17 @@ impl LeadershipChannels {
         );
 
         // A node with a skewed clock neither leads nor campaigns.
-        let (step_down_sender, is_stepping_down) = watch::channel(false);
         tasks.spawn_graceful(
             "clock skew",
             clock_guard::step_down_on_skew(
                 context.raft.clone(),
-                step_down_sender,
                 context.clock.clone(),
                 core.clone(),
             ),
         );
         tasks.spawn_graceful(
-            "leader liveness",
-            raft_leads.poll_raft(
-                context.raft.clone(),
-                config.node_id,
-                is_stepping_down.clone(),
-                core.clone(),
-            ),
-        );
-        tasks.spawn_graceful(
-            "election timer",
-            elections::run_election_timer(
-                context.raft.clone(),
-                context.peers.clone(),
-                config.election_slice(),
-                elections::random_jitter,
-                is_stepping_down,
-                silence,
-                core.clone(),
-            ),
+            "elections",
+            elections::campaign_after_yielding(context.raft.clone(), core.clone()),
         );
 
         handover

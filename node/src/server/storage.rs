@@ -19,10 +19,9 @@ use crate::{
     member::Member,
     payloads::{PayloadWriter, Payloads, Vault, VaultError},
     raft::{
-        elections::LeaderLiveness,
         log::{RaftEntryReader, RaftLog, RaftLogError, RaftLogPresence},
         replica::{ApplyFeed, Progress, Raft, StateMachine, TallyHandle, raft_config, recover},
-        transport::{GatedNetwork, PeerNetwork},
+        transport::PeerNetwork,
     },
     storage::{
         data_dir::{DataDir, DataDirError},
@@ -168,12 +167,13 @@ impl Storage {
             dir,
             directories,
             state,
-            journal,
+            mut journal,
             machine,
             signed,
             payloads,
             threads,
         } = self;
+        let is_founder = bootstrap_cluster(&mut journal, dir.root(), &config.members).await?;
 
         // Raft takes the journal and the state machine, so get their handles first.
         let progress = machine.progress();
@@ -188,18 +188,12 @@ impl Storage {
             config.snapshot_entries,
         )
         .map_err(|error| NodeError::Raft(error.to_string()))?;
-        let raft_leads = LeaderLiveness::new(config.raft_timeouts);
         let network = PeerNetwork::new(
             secure.transport.clone(),
-            raft_leads.clone(),
+            config.raft_timeouts,
             directories.clone(),
         )
         .with_addresses(config.address_book());
-        let network = GatedNetwork {
-            network,
-            unsynced: journal.unsynced(),
-            vote: journal.vote(),
-        };
 
         let raft = Raft::new(
             config.node_id,
@@ -210,11 +204,13 @@ impl Storage {
         )
         .await
         .map_err(|error| NodeError::Raft(error.to_string()))?;
-        bootstrap_cluster(&raft, dir.root(), &config.members).await?;
+        if is_founder {
+            // The watchdog reports a Raft that has stopped.
+            drop(raft.trigger().elect(true).await);
+        }
 
         Ok(RunningRaft {
             raft,
-            raft_leads,
             directories,
             state,
             log,
@@ -256,7 +252,6 @@ fn open_payloads(
 /// Raft over its storage.
 pub(super) struct RunningRaft {
     pub(super) raft: Raft,
-    pub(super) raft_leads: LeaderLiveness,
     pub(super) directories: DirectoryIds,
     pub(super) state: StateStore,
     pub(super) log: RaftEntryReader,

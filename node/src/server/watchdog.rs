@@ -1,6 +1,7 @@
 //! Watchdogs for fatal failures that no request reports: Raft stopping, and corruption found by any
 //! reader of the state.
 
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -17,7 +18,7 @@ pub(super) async fn raft(raft: Raft, failures: FailureReporter, shutdown: Cancel
         return;
     }
 
-    let reason = match &raft.metrics().borrow().running_state {
+    let reason = match &raft.metrics().borrow_watched().running_state {
         Err(fatal) => fatal.to_string(),
         // Raft ended without an error: its task panicked on a broken invariant.
         Ok(()) => "its task ended unexpectedly".to_owned(),

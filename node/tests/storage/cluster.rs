@@ -12,10 +12,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 use openraft::{
-    RaftNetwork as _, RaftNetworkFactory as _, ServerState, Snapshot, Vote, network::RPCOption,
+    RaftNetworkFactory as _, RaftNetworkV2 as _, ReadPolicy, ServerState,
+    async_runtime::WatchReceiver as _,
+    network::RPCOption,
+    raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest},
     storage::RaftLogStorage as _,
 };
 use proofline_ledger::RecentKeys;
@@ -23,15 +28,14 @@ use proofline_node::{
     failure,
     net::tls::{ConnectionLimiter, Security, Transport, incoming},
     raft::{
-        elections::{self, LeaderLiveness, LeaderSilence},
         log::RaftLog,
-        peer_client::Peers,
         replica::{
             self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, RaftTimeouts,
-            SnapshotEntries, StateAt, StateMachine, raft_config,
+            SnapshotEntries, StateAt, StateMachine, TypeConfig, raft_config,
         },
-        transport::{self, MESSAGE_BYTES_MAX, PeerNetwork},
+        transport::{self, MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork},
     },
+    raft_types::Vote,
     storage::{data_dir::DataDir, directories::DirectoryIds, state::StateStore},
 };
 use proofline_proto::peer::peer_server::{Peer, PeerServer};
@@ -43,7 +47,6 @@ use tokio::{
     sync::{broadcast, watch},
     task::{self, JoinHandle},
 };
-use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::world::{ORIGIN, dir, entry, log_id};
@@ -61,8 +64,6 @@ pub(crate) struct Node {
     appends: Arc<AppendCounters>,
     threads: Vec<std::thread::JoinHandle<()>>,
     server: Option<JoinHandle<()>>,
-    leads: LeaderLiveness,
-    election_tasks: Vec<JoinHandle<()>>,
     // After `store`: a database that is still open when its directory goes flushes in vain for
     // seconds, on the one thread that flushes for every database of this process.
     root: Option<TempDir>,
@@ -77,6 +78,7 @@ impl Drop for Node {
 
 struct TestPeerService {
     raft: Raft,
+    store: StateStore,
     origin: Arc<str>,
     snapshots: SnapshotHandling,
     appends: Arc<AppendCounters>,
@@ -176,7 +178,7 @@ impl Peer for TestPeerService {
         if self.snapshots == SnapshotHandling::Held {
             std::future::pending::<()>().await;
         }
-        transport::install_snapshot(&self.raft, request.into_inner())
+        transport::install_snapshot(&self.raft, &self.store, request.into_inner())
             .await
             .map(Response::new)
             .map_err(status)
@@ -184,9 +186,10 @@ impl Peer for TestPeerService {
 
     async fn take_over(
         &self,
-        _: Request<message::TakeOverRequest>,
+        request: Request<message::TakeOverRequest>,
     ) -> Result<Response<message::TakeOverResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
+        let response = transport::take_over(&self.raft, request.into_inner()).await;
+        response.map(Response::new).map_err(status)
     }
 
     async fn propose(
@@ -365,49 +368,13 @@ impl Node {
         let mut config = raft_config(ORIGIN, slice, SnapshotEntries::DEFAULT).unwrap();
         config.max_in_snapshot_log_to_keep = 0;
         config.purge_batch_size = 1;
-        let leads = LeaderLiveness::default();
-        let raft = Raft::new(
-            id,
-            Arc::new(config),
-            proofline_node::raft::transport::GatedNetwork {
-                network: PeerNetwork::new(
-                    Transport::Plaintext,
-                    leads.clone(),
-                    DirectoryIds::default(),
-                ),
-                unsynced: journal.unsynced(),
-                vote: journal.vote(),
-            },
-            journal,
-            machine,
-        )
-        .await
-        .unwrap();
-        let (_, stands_aside) = watch::channel(false);
-        let never = CancellationToken::new;
-        let electors = Peers::new(
-            id,
-            raft.clone(),
-            Transport::Plaintext,
-            DirectoryIds::default(),
-            LeaderSilence::default(),
-        );
-        let asking = leads
-            .clone()
-            .poll_raft(raft.clone(), id, stands_aside.clone(), never());
-        let standing = elections::run_election_timer(
-            raft.clone(),
-            electors,
-            slice,
-            elections::random_jitter,
-            stands_aside,
-            LeaderSilence::default(),
-            never(),
-        );
-        let standing = vec![tokio::spawn(asking), tokio::spawn(standing)];
+        let raft = Raft::new(id, Arc::new(config), network(), journal, machine)
+            .await
+            .unwrap();
         let appends = Arc::<AppendCounters>::default();
         let service = PeerServer::new(TestPeerService {
             raft: raft.clone(),
+            store: store.clone(),
             origin: Arc::from(ORIGIN),
             snapshots,
             appends: Arc::clone(&appends),
@@ -433,8 +400,6 @@ impl Node {
             appends,
             threads,
             server: Some(server),
-            leads,
-            election_tasks: standing,
             root: Some(root),
             id,
         }
@@ -448,7 +413,6 @@ impl Node {
 
     /// Ends everything that holds the databases but the handle to the state.
     async fn end(&mut self) {
-        self.election_tasks.iter().for_each(JoinHandle::abort);
         // It may have ended by itself.
         drop(self.raft.shutdown().await);
         if let Some(server) = self.server.take() {
@@ -510,7 +474,14 @@ pub(crate) async fn leader<'a>(nodes: &[&'a Node]) -> &'a Node {
     leader
         .raft
         .wait(TIMEOUT)
-        .state(ServerState::Leader, "leading")
+        .metrics(
+            |seen| {
+                seen.last_applied
+                    .is_some_and(|at| at.leader_id == seen.vote.leader_id)
+                    && seen.state == ServerState::Leader
+            },
+            "leading",
+        )
         .await
         .unwrap();
     leader
@@ -536,31 +507,29 @@ async fn three_nodes_agree_on_writes() {
     }
 }
 
-async fn connection_to(node: &Node) -> impl openraft::RaftNetwork<replica::TypeConfig> {
+fn network() -> PeerNetwork {
     PeerNetwork::new(
         Transport::Plaintext,
-        LeaderLiveness::default(),
+        RaftTimeouts::DEFAULT,
         DirectoryIds::default(),
     )
-    .new_client(node.id, &node.member)
-    .await
 }
 
-/// Appends the entry `index` as the leader of term 1.
-async fn append(
-    over: &mut impl openraft::RaftNetwork<replica::TypeConfig>,
-    index: u64,
-) -> AppendEntriesResponse<u64> {
-    let prev_log_id = index.checked_sub(1).map(|before| log_id(1, before));
-    let request = AppendEntriesRequest {
+/// Streams an append for each index, as the leader of term 1.
+async fn append<'a>(
+    over: &'a mut PeerConnection,
+    indexes: impl IntoIterator<Item = u64>,
+) -> BoxStream<'a, AppendResult<TypeConfig>> {
+    let request = |index: u64| AppendEntriesRequest {
         vote: Vote::new_committed(1, 1),
-        prev_log_id,
+        prev_log_id: index.checked_sub(1).map(|before| log_id(1, before)),
         entries: vec![entry(1, index)],
         leader_commit: None,
     };
-    over.append_entries(request, RPCOption::new(TIMEOUT.unwrap()))
-        .await
-        .unwrap()
+    let requests: Vec<_> = indexes.into_iter().map(request).collect();
+
+    let opening = over.stream_append(stream::iter(requests), RPCOption::new(TIMEOUT.unwrap()));
+    opening.await.unwrap().map(Result::unwrap).boxed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -570,13 +539,13 @@ async fn appends_share_one_stream_if_supported() {
         node.appends
             .knows_no_streams
             .store(knows_no_streams, Ordering::SeqCst);
-        let mut connection = connection_to(&node).await;
-        for index in 0..5 {
-            assert_eq!(
-                append(&mut connection, index).await,
-                AppendEntriesResponse::Success
-            );
-        }
+        let mut connection = network().new_client(node.id, &node.member).await;
+
+        let results: Vec<_> = append(&mut connection, 0..5).await.collect().await;
+        assert_eq!(
+            results,
+            [0, 1, 2, 3, 4].map(|index| Ok(Some(log_id(1, index))))
+        );
         assert_eq!(node.appends.begun(), begun);
     }
 }
@@ -584,14 +553,41 @@ async fn appends_share_one_stream_if_supported() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn abandoned_append_response_is_not_reused() {
     let node = Node::start(2).await;
-    let mut connection = connection_to(&node).await;
-    append(&mut connection, 0).await;
-    // Raft gives up after its timeout. This append would succeed, and the next one must not.
-    while append(&mut connection, 1).now_or_never().is_some() {}
-    assert_eq!(
-        append(&mut connection, 7).await,
-        AppendEntriesResponse::Conflict
+    let mut connection = network().new_client(node.id, &node.member).await;
+
+    // The appends that are left in flight succeed, and the next one must not.
+    append(&mut connection, 0..4).await.next().await;
+    let result = append(&mut connection, [7]).await.next().await;
+    assert!(
+        matches!(result, Some(Err(AppendError::Conflict { .. }))),
+        "{result:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pre_vote_ignores_the_term_and_changes_nothing() {
+    let node = Node::start(2).await;
+    let mut connection = network().new_client(node.id, &node.member).await;
+    let option = || RPCOption::new(TIMEOUT.unwrap());
+    let request = |term, candidate| VoteRequest::new(Vote::new(term, candidate), None);
+
+    assert!(
+        connection
+            .vote(request(9, 3), option())
+            .await
+            .unwrap()
+            .vote_granted
+    );
+    for term in [2, 20] {
+        let response = connection
+            .pre_vote(request(term, 1), option())
+            .await
+            .unwrap();
+        assert_eq!(
+            (response.vote_granted, response.vote),
+            (true, Vote::new(9, 3))
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -613,7 +609,7 @@ async fn silent_leader_is_replaced() {
     let [left, right] = nodes.as_slice() else {
         panic!("two are left")
     };
-    let another = |seen: &openraft::RaftMetrics<u64, Member>| {
+    let another = |seen: &openraft::RaftMetrics<TypeConfig>| {
         seen.current_leader.is_some_and(|now| now != leading)
     };
     let led_by = left
@@ -691,38 +687,27 @@ async fn heartbeats_continue_during_snapshot_transfer() {
     leader(&[&from]).await;
     from.write(1).await;
     from.raft.trigger().snapshot().await.unwrap();
-    let snapshot = from
-        .raft
-        .wait(TIMEOUT)
-        .metrics(|seen| seen.snapshot.is_some(), "a snapshot")
+    let purging = from.raft.wait(TIMEOUT);
+    purging
+        .metrics(|seen| seen.purged.is_some(), "purged")
         .await
-        .map(|_| from.store.snapshot());
-    let snapshot = snapshot.unwrap().unwrap();
-    let snapshot = Snapshot {
-        meta: snapshot.meta.clone(),
-        snapshot: Box::new(snapshot.files.clone()),
-    };
+        .unwrap();
 
     let to = Node::start_with(2, tempfile::tempdir().unwrap(), SnapshotHandling::Held).await;
-    let mut connection = PeerNetwork::new(
-        Transport::Plaintext,
-        from.leads.clone(),
-        DirectoryIds::default(),
-    )
-    .new_client(2, &to.member)
-    .await;
-    let vote = Vote::new_committed(7, 1);
-    let sending = connection.full_snapshot(
-        vote,
-        snapshot,
-        std::future::pending(),
-        RPCOption::new(TIMEOUT.unwrap()),
-    );
-    let heard = to.raft.wait(TIMEOUT);
-    tokio::select! {
-        sent = sending => panic!("it is never taken: {sent:?}"),
-        heard = heard.metrics(|seen| seen.vote == vote, "the leader") => drop(heard.unwrap()),
+    from.raft
+        .add_learner(2, to.member.clone(), false)
+        .await
+        .unwrap();
+
+    let mut heard = None;
+    for _ in 0..6 {
+        let waiting = to.raft.wait(TIMEOUT);
+        let seen = waiting
+            .metrics(|seen| seen.last_leader_contact > heard, "the leader")
+            .await;
+        heard = seen.unwrap().last_leader_contact;
     }
+    assert!(to.last_applied().is_none(), "the snapshot is never taken");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -731,7 +716,7 @@ async fn restarted_leader_needs_new_term_for_reads() {
     initialize(&node, &[&node]).await;
     leader(&[&node]).await;
     node.write(10).await;
-    let before = node.raft.metrics().borrow().current_term;
+    let before = node.raft.metrics().borrow_watched().current_term;
     let applied = node.store.view().position().unwrap().applied;
     let root = node.stop().await;
 
@@ -741,10 +726,14 @@ async fn restarted_leader_needs_new_term_for_reads() {
         .state(ServerState::Leader, "leading again")
         .await
         .unwrap();
-    let read = node.raft.ensure_linearizable().await.unwrap();
-    assert!(node.raft.metrics().borrow().current_term > before);
+    let read = node
+        .raft
+        .ensure_linearizable(ReadPolicy::ReadIndex)
+        .await
+        .unwrap();
+    assert!(node.raft.metrics().borrow_watched().current_term > before);
     assert!(
-        read > applied,
+        Some(*read.log_id()) > applied,
         "the read waits for an entry of the new term"
     );
 }

@@ -5,10 +5,14 @@ use std::{
     os::unix::fs::FileExt as _,
 };
 
-use openraft::{Vote, storage::RaftLogStorage as _};
+use openraft::{
+    RaftLogReader as _,
+    storage::{RaftLogStorage as _, RaftLogStorageExt as _},
+};
 use proofline_node::{
     exit::ExitCode,
-    raft::log::RaftLogError,
+    raft::log::{RaftLog, RaftLogError},
+    raft_types::Vote,
     storage::data_dir::{DataDir, DataDirError, NodeIdentity},
 };
 
@@ -59,10 +63,9 @@ async fn undamaged_journal_reopens_unchanged() {
 
 #[tokio::test]
 async fn entries_round_trip_through_the_disk() {
-    use openraft::RaftLogReader as _;
     let world = with_ten_entries().await;
     let found = world
-        .run(async |journal| journal.try_get_log_entries(3..6).await.unwrap())
+        .run(async |journal| journal.reader().try_get_log_entries(3..6).await.unwrap())
         .await;
     assert_eq!(found, vec![entry(1, 3), entry(1, 4), entry(1, 5)]);
 }
@@ -200,7 +203,7 @@ async fn journal_of_another_node_is_refused() {
 async fn truncated_journal_reopens() {
     let world = with_ten_entries().await;
     world
-        .run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap())
+        .run(async |journal| journal.truncate_after(Some(log_id(1, 5))).await.unwrap())
         .await;
     assert_eq!(
         world.run(async |journal| last(journal).await).await,
@@ -214,7 +217,7 @@ async fn crash_during_truncation_keeps_the_longer_log() {
     let database = world.root.path().join("copy");
     copy_directory(&world.dir().raft_log(), &database);
     world
-        .run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap())
+        .run(async |journal| journal.truncate_after(Some(log_id(1, 5))).await.unwrap())
         .await;
     fs::remove_dir_all(world.dir().raft_log()).unwrap();
     fs::rename(&database, world.dir().raft_log()).unwrap();
@@ -229,7 +232,7 @@ async fn entries_after_truncation_extend_the_chain() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| {
-            journal.truncate(log_id(1, 6)).await.unwrap();
+            journal.truncate_after(Some(log_id(1, 5))).await.unwrap();
             append(journal, 2, 6..8).await;
         })
         .await;
@@ -308,21 +311,19 @@ async fn vote_for_another_node_survives_a_restart() {
         .run(async |journal| journal.save_vote(&Vote::new_committed(7, 3)).await.unwrap())
         .await;
     let vote = world
-        .run(async |journal| journal.read_vote().await.unwrap())
+        .run(async |journal| journal.reader().read_vote().await.unwrap())
         .await;
     assert_eq!(vote, Some(Vote::new_committed(7, 3)));
 }
 
 #[tokio::test]
-async fn leader_restarts_as_candidate_in_same_term() {
-    let world = World::new();
-    world
-        .run(async |journal| journal.save_vote(&Vote::new_committed(7, 1)).await.unwrap())
-        .await;
-    let vote = world
-        .run(async |journal| journal.read_vote().await.unwrap())
-        .await;
-    assert_eq!(vote, Some(Vote::new(7, 1)));
+async fn out_of_order_entry_is_refused_not_fatal() {
+    let appending = async |journal: &mut RaftLog| {
+        let error = journal.blocking_append([entry(1, 5)]).await.unwrap_err();
+        assert!(error.to_string().contains("the next one is 0"), "{error}");
+        journal.blocking_append([entry(1, 0)]).await.unwrap();
+    };
+    World::new().run(appending).await;
 }
 
 #[tokio::test]
@@ -383,7 +384,6 @@ async fn committed_log_id_survives_an_orderly_restart() {
 
 #[tokio::test]
 async fn append_with_a_gap_is_refused() {
-    use openraft::storage::RaftLogStorageExt as _;
     let world = with_ten_entries().await;
     world
         .run(async |journal| {

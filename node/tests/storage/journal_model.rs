@@ -1,8 +1,11 @@
 //! Random histories of a Raft log, with a crash after every step: what is recovered is what was
 //! acknowledged.
 
-use openraft::{LogId, Vote, storage::RaftLogStorage as _};
-use proofline_node::raft::log::RaftLog;
+use openraft::{RaftLogReader as _, storage::RaftLogStorage as _};
+use proofline_node::{
+    raft::log::RaftLog,
+    raft_types::{LogId, Vote},
+};
 use proptest::{collection::vec, prelude::*};
 
 use crate::{
@@ -42,9 +45,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     term: u64,
-    purged: Option<LogId<u64>>,
-    entries: Vec<LogId<u64>>,
-    vote: Option<Vote<u64>>,
+    purged: Option<LogId>,
+    entries: Vec<LogId>,
+    vote: Option<Vote>,
 }
 
 impl Model {
@@ -62,7 +65,7 @@ impl Model {
             .extend(new.map(|index| log_id(self.term, index)));
     }
 
-    async fn purge(&mut self, journal: &mut RaftLog, upto: LogId<u64>) {
+    async fn purge(&mut self, journal: &mut RaftLog, upto: LogId) {
         journal.purge(upto).await.unwrap();
         self.purged = Some(upto);
         self.entries.retain(|entry| entry.index > upto.index);
@@ -77,10 +80,9 @@ impl Model {
             Step::Replace { back } => {
                 self.term += 1;
                 let stays = self.entries.len().saturating_sub(back as usize);
-                if let Some(since) = self.entries.get(stays).copied() {
-                    journal.truncate(since).await.unwrap();
-                    self.entries.truncate(stays);
-                }
+                self.entries.truncate(stays);
+                let last = self.entries.last().copied().or(self.purged);
+                journal.truncate_after(last).await.unwrap();
                 self.append(journal, 1).await;
             }
             Step::Purge { keep } => {
@@ -114,7 +116,7 @@ impl Model {
             last(journal).await,
             self.entries.last().copied().or(self.purged)
         );
-        assert_eq!(journal.read_vote().await.unwrap(), self.vote);
+        assert_eq!(journal.reader().read_vote().await.unwrap(), self.vote);
         assert_eq!(journal.reader().extent().records, expected.len() as u64);
     }
 }

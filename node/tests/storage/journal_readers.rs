@@ -79,7 +79,7 @@ async fn read_during_removal_is_contiguous_or_empty() {
                 // The end is replaced, as a new leader does.
                 front.store(RECORDS - 12, Ordering::Relaxed);
                 journal
-                    .truncate(log_id(if term == 2 { 1 } else { term - 1 }, RECORDS - 10))
+                    .truncate_after(Some(log_id(1, RECORDS - 11)))
                     .await
                     .unwrap();
                 journal

@@ -1,15 +1,14 @@
 //! openraft's storage test suite, run against the Raft log and the state machine.
 
 use std::{
-    fmt::Debug,
-    ops::RangeBounds,
+    io,
     sync::atomic::{AtomicU64, Ordering},
 };
 
 use openraft::{
-    Entry, EntryPayload, LogId, LogState, OptionalSend, RaftLogReader, StorageError, Vote,
-    storage::{LogFlushed, RaftLogStorage, RaftLogStorageExt as _},
-    testing::{StoreBuilder, Suite},
+    LogState, StorageError,
+    storage::{IOFlushed, RaftLogStorage, RaftLogStorageExt as _},
+    testing::log::{StoreBuilder, Suite},
 };
 use proofline_node::{
     failure,
@@ -17,6 +16,7 @@ use proofline_node::{
         log::{RaftEntryReader, RaftLog},
         replica::{StateMachine, TypeConfig},
     },
+    raft_types::{Entry, EntryPayload, LogId, Vote},
     storage::state::StateStore,
 };
 use tempfile::TempDir;
@@ -29,7 +29,7 @@ use crate::world::{ORIGIN, dir};
 struct GapFillingLog(RaftLog);
 
 impl GapFillingLog {
-    async fn fill(&mut self, to: &LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn fill(&mut self, to: &LogId) -> Result<(), io::Error> {
         let next = self
             .0
             .get_log_state()
@@ -43,25 +43,17 @@ impl GapFillingLog {
                     log_id,
                     payload: EntryPayload::Blank,
                 }])
-                .await?;
+                .await
+                .map_err(io::Error::other)?;
         }
         Ok(())
-    }
-}
-
-impl RaftLogReader<TypeConfig> for GapFillingLog {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        self.0.try_get_log_entries(range).await
     }
 }
 
 impl RaftLogStorage<TypeConfig> for GapFillingLog {
     type LogReader = RaftEntryReader;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         self.0.get_log_state().await
     }
 
@@ -69,33 +61,26 @@ impl RaftLogStorage<TypeConfig> for GapFillingLog {
         self.0.get_log_reader().await
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.0.save_vote(vote).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        self.0.read_vote().await
-    }
-
-    async fn save_committed(
-        &mut self,
-        committed: Option<LogId<u64>>,
-    ) -> Result<(), StorageError<u64>> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.0.save_committed(committed).await
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         self.0.read_committed().await
     }
 
     async fn append<I>(
         &mut self,
         entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<u64>>
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        I: IntoIterator<Item = Entry> + Send,
+        I::IntoIter: Send,
     {
         let purged = self
             .0
@@ -113,11 +98,11 @@ impl RaftLogStorage<TypeConfig> for GapFillingLog {
         self.0.append(pending, callback).await
     }
 
-    async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.0.truncate(since).await
+    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
+        self.0.truncate_after(last).await
     }
 
-    async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.0.purge(upto).await
     }
 }
@@ -128,7 +113,7 @@ struct SuiteStoreBuilder {
 }
 
 impl StoreBuilder<TypeConfig, GapFillingLog, StateMachine, ()> for SuiteStoreBuilder {
-    async fn build(&self) -> Result<((), GapFillingLog, StateMachine), StorageError<u64>> {
+    async fn build(&self) -> Result<((), GapFillingLog, StateMachine), StorageError<TypeConfig>> {
         let number = self.built.fetch_add(1, Ordering::Relaxed);
         let dir = dir(&self.root.path().join(number.to_string()), 0);
         let (failures, _) = failure::channel();
@@ -143,11 +128,11 @@ impl StoreBuilder<TypeConfig, GapFillingLog, StateMachine, ()> for SuiteStoreBui
     }
 }
 
-#[test]
-fn storage_passes_the_raft_suite() {
+#[tokio::test]
+async fn storage_passes_the_raft_suite() {
     let builder = SuiteStoreBuilder {
         root: tempfile::tempdir().unwrap(),
         built: AtomicU64::new(0),
     };
-    Suite::test_all(builder).unwrap();
+    Suite::test_all(builder).await.unwrap();
 }

@@ -1,10 +1,12 @@
 //! The replicated state on the disk: what a restart, a snapshot and an interrupted installation
 //! leave.
 
-use std::fs;
+use std::{fs, io};
 
+use futures::Stream;
 use openraft::{
-    Entry, EntryPayload, Membership, RaftSnapshotBuilder as _, storage::RaftStateMachine as _,
+    RaftSnapshotBuilder as _,
+    storage::{EntryResponder, RaftStateMachine as _},
 };
 use proofline_ledger::{
     Change, Changes, Direction, KeyRange, MapStore, Row, Store as _, StoreFault, Table,
@@ -13,11 +15,19 @@ use proofline_node::{
     exit::ExitCode,
     failure,
     raft::replica::{StateMachine, TypeConfig},
+    raft_types::{Entry, EntryPayload, Membership},
     storage::state::{StateStore, StateWriter, StoreError},
 };
 use proptest::prelude::*;
 
 use crate::world::{ORIGIN, World, log_id};
+
+/// Returns entries as Raft hands them over when no client waits for them.
+fn unawaited<const N: usize>(
+    entries: [Entry; N],
+) -> impl Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin {
+    futures::stream::iter(entries.map(|entry| Ok((entry, None))))
+}
 
 fn open(world: &World) -> (StateStore, StateWriter) {
     StateStore::open(&world.dir()).unwrap()
@@ -30,15 +40,15 @@ fn machine(world: &World) -> (StateMachine, StateStore, std::thread::JoinHandle<
     (machine, store, thread)
 }
 
-fn blank(index: u64) -> Entry<TypeConfig> {
+fn blank(index: u64) -> Entry {
     Entry {
         log_id: log_id(1, index),
         payload: EntryPayload::Blank,
     }
 }
 
-fn membership(index: u64) -> Entry<TypeConfig> {
-    let membership = Membership::new(vec![std::iter::once(1).collect()], None);
+fn membership(index: u64) -> Entry {
+    let membership = Membership::new_with_defaults(vec![[1].into()], []);
     Entry {
         log_id: log_id(1, index),
         payload: EntryPayload::Membership(membership),
@@ -361,7 +371,7 @@ async fn apply_advances_position_and_notifies() {
     let (mut machine, store, _) = machine(&world);
     let mut progress = machine.progress();
     machine
-        .apply([blank(0), membership(1), blank(2)])
+        .apply(unawaited([blank(0), membership(1), blank(2)]))
         .await
         .unwrap();
     let position = store.view().position().unwrap();
@@ -374,7 +384,10 @@ async fn apply_advances_position_and_notifies() {
 async fn built_snapshot_is_found_again_after_a_restart() {
     let world = World::new();
     let (mut built, store, thread) = machine(&world);
-    built.apply([membership(0), blank(1)]).await.unwrap();
+    built
+        .apply(unawaited([membership(0), blank(1)]))
+        .await
+        .unwrap();
     let meta = built
         .get_snapshot_builder()
         .await
@@ -395,7 +408,7 @@ async fn newer_snapshot_replaces_the_older_one() {
     let world = World::new();
     let (mut machine, _store, _) = machine(&world);
     for index in 0..3 {
-        machine.apply([blank(index)]).await.unwrap();
+        machine.apply(unawaited([blank(index)])).await.unwrap();
         machine
             .get_snapshot_builder()
             .await
@@ -410,14 +423,14 @@ async fn newer_snapshot_replaces_the_older_one() {
 async fn snapshot_in_transfer_keeps_its_files() {
     let world = World::new();
     let (mut machine, _store, _) = machine(&world);
-    machine.apply([blank(0)]).await.unwrap();
+    machine.apply(unawaited([blank(0)])).await.unwrap();
     let sending = machine
         .get_snapshot_builder()
         .await
         .build_snapshot()
         .await
         .unwrap();
-    machine.apply([blank(1)]).await.unwrap();
+    machine.apply(unawaited([blank(1)])).await.unwrap();
     machine
         .get_snapshot_builder()
         .await
@@ -436,7 +449,10 @@ async fn snapshot_in_transfer_keeps_its_files() {
 async fn store_tracks_snapshots_in_transfer() {
     let world = World::new();
     let (mut machine, store, _) = machine(&world);
-    machine.apply([blank(0), blank(1)]).await.unwrap();
+    machine
+        .apply(unawaited([blank(0), blank(1)]))
+        .await
+        .unwrap();
     machine
         .get_snapshot_builder()
         .await
@@ -445,7 +461,7 @@ async fn store_tracks_snapshots_in_transfer() {
         .unwrap();
     assert_eq!(store.oldest_leased(), None);
     let sending = machine.get_current_snapshot().await.unwrap().unwrap();
-    machine.apply([blank(2)]).await.unwrap();
+    machine.apply(unawaited([blank(2)])).await.unwrap();
     machine
         .get_snapshot_builder()
         .await
@@ -465,7 +481,7 @@ async fn install_replaces_state_old_readers_keep_it() {
     let (from, to) = (World::new(), World::new());
     let (mut leader, _leader_store, _) = machine(&from);
     leader
-        .apply([membership(0), blank(1), blank(2)])
+        .apply(unawaited([membership(0), blank(1), blank(2)]))
         .await
         .unwrap();
     let snapshot = leader
@@ -476,7 +492,7 @@ async fn install_replaces_state_old_readers_keep_it() {
         .unwrap();
 
     let (mut follower, store, _) = machine(&to);
-    follower.apply([blank(0)]).await.unwrap();
+    follower.apply(unawaited([blank(0)])).await.unwrap();
     let old_reader = store.view();
     follower
         .install_snapshot(&snapshot.meta, snapshot.snapshot)
@@ -495,7 +511,7 @@ async fn installed_state_survives_a_restart() {
     let (from, to) = (World::new(), World::new());
     let (mut leader, _leader_store, _) = machine(&from);
     leader
-        .apply([membership(0), blank(1), blank(2)])
+        .apply(unawaited([membership(0), blank(1), blank(2)]))
         .await
         .unwrap();
     let snapshot = leader
@@ -527,7 +543,7 @@ async fn installed_state_survives_a_restart() {
             .meta,
         snapshot.meta
     );
-    restarted.apply([blank(3)]).await.unwrap();
+    restarted.apply(unawaited([blank(3)])).await.unwrap();
     assert_eq!(store.view().position().unwrap().applied, Some(log_id(1, 3)));
 }
 
@@ -535,7 +551,10 @@ async fn installed_state_survives_a_restart() {
 async fn mismatched_snapshot_changes_nothing() {
     let (from, to) = (World::new(), World::new());
     let (mut leader, _leader_store, _) = machine(&from);
-    leader.apply([membership(0), blank(1)]).await.unwrap();
+    leader
+        .apply(unawaited([membership(0), blank(1)]))
+        .await
+        .unwrap();
     let mut snapshot = leader
         .get_snapshot_builder()
         .await
@@ -573,7 +592,7 @@ fn interrupted_install_is_cleaned_at_startup() {
 async fn state_without_pointer_is_refused_untouched() {
     let world = World::new();
     let (mut machine, store, thread) = machine(&world);
-    machine.apply([blank(0)]).await.unwrap();
+    machine.apply(unawaited([blank(0)])).await.unwrap();
     machine
         .get_snapshot_builder()
         .await

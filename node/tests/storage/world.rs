@@ -8,15 +8,16 @@ use std::{
 
 use bytes::Bytes;
 use openraft::{
-    CommittedLeaderId, Entry, EntryPayload, LogId, RaftLogReader as _,
+    RaftLogReader as _,
     storage::{RaftLogStorage as _, RaftLogStorageExt as _},
 };
 use proofline_node::{
     failure,
     raft::{
         log::{RaftLog, RaftLogError},
-        replica::{Group, TypeConfig},
+        replica::Group,
     },
+    raft_types::{Entry, EntryPayload, LogId, leader_id},
     storage::data_dir::{DataDir, NodeIdentity},
 };
 use tempfile::TempDir;
@@ -94,11 +95,11 @@ pub(crate) fn dir(root: &Path, node_id: u64) -> DataDir {
     .unwrap()
 }
 
-pub(crate) fn log_id(term: u64, index: u64) -> LogId<u64> {
-    LogId::new(CommittedLeaderId::new(term, 1), index)
+pub(crate) fn log_id(term: u64, index: u64) -> LogId {
+    LogId::new(leader_id(term, 1), index)
 }
 
-pub(crate) fn entry(term: u64, index: u64) -> Entry<TypeConfig> {
+pub(crate) fn entry(term: u64, index: u64) -> Entry {
     let payload = Bytes::from(format!("group {index} of term {term} {}", "x".repeat(200)));
     Entry {
         log_id: log_id(term, index),
@@ -115,6 +116,7 @@ pub(crate) async fn append(journal: &mut RaftLog, term: u64, indexes: impl Itera
 
 pub(crate) async fn indexes(journal: &mut RaftLog) -> Vec<u64> {
     journal
+        .reader()
         .try_get_log_entries(..)
         .await
         .unwrap()
@@ -123,6 +125,6 @@ pub(crate) async fn indexes(journal: &mut RaftLog) -> Vec<u64> {
         .collect()
 }
 
-pub(crate) async fn last(journal: &mut RaftLog) -> Option<LogId<u64>> {
+pub(crate) async fn last(journal: &mut RaftLog) -> Option<LogId> {
     journal.get_log_state().await.unwrap().last_log_id
 }

@@ -12,7 +12,7 @@ use std::{
 };
 
 use ed25519_dalek::Signer as _;
-use openraft::{Entry, EntryPayload, raft::AppendEntriesRequest};
+use openraft::raft::AppendEntriesRequest;
 use proofline_ledger::{
     EntryIndex, Hash, LogTree, TreeSize, UnixNanos, cosigners, listing,
     planted::{Bug, is_chosen},
@@ -35,6 +35,7 @@ use crate::{
         published::LatestCheckpoint,
         replica::{Group, TypeConfig},
     },
+    raft_types::{Entry, EntryPayload},
     storage::state::StateDb,
 };
 
@@ -380,7 +381,7 @@ pub(crate) fn replicated(
     rpc
 }
 
-fn forked(entry: Entry<TypeConfig>, for_victim: bool) -> Entry<TypeConfig> {
+fn forked(entry: Entry, for_victim: bool) -> Entry {
     let (EntryPayload::Normal(group), place) = (&entry.payload, entry.log_id.index) else {
         return entry;
     };

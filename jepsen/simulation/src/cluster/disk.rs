@@ -6,9 +6,11 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use openraft::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, Vote};
 use proofline_ledger::{Ledger, MapStore};
-use proofline_node::raft::replica::{Group, Member, TypeConfig};
+use proofline_node::{
+    raft::replica::Group,
+    raft_types::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, Vote},
+};
 
 use crate::random::Random;
 
@@ -16,33 +18,33 @@ use crate::random::Random;
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoredState {
     pub(super) store: MapStore,
-    pub(super) applied: Option<LogId<u64>>,
-    pub(super) membership: StoredMembership<u64, Member>,
+    pub(super) applied: Option<LogId>,
+    pub(super) membership: StoredMembership,
 }
 
 /// The Raft log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoredLog {
-    pub(super) vote: Option<Vote<u64>>,
-    pub(super) committed: Option<LogId<u64>>,
-    pub(super) purged: Option<LogId<u64>>,
-    pub(super) entries: BTreeMap<u64, Entry<TypeConfig>>,
+    pub(super) vote: Option<Vote>,
+    pub(super) committed: Option<LogId>,
+    pub(super) purged: Option<LogId>,
+    pub(super) entries: BTreeMap<u64, Entry>,
 }
 
 /// One write to the log.
 #[derive(Clone, Debug)]
 pub(super) enum LogWrite {
-    Vote(Vote<u64>),
-    Committed(LogId<u64>),
-    Append(Vec<Entry<TypeConfig>>),
+    Vote(Vote),
+    Committed(LogId),
+    Append(Vec<Entry>),
     Truncate(u64),
-    Purge(LogId<u64>),
+    Purge(LogId),
 }
 
 /// A snapshot, and the path that stands for its files.
 #[derive(Clone, Debug)]
 pub(super) struct StoredSnapshot {
-    pub(super) meta: SnapshotMeta<u64, Member>,
+    pub(super) meta: SnapshotMeta,
     pub(super) path: PathBuf,
 }
 
@@ -75,7 +77,7 @@ impl StoredLog {
     }
 
     /// As the journal does it: a log that contradicts what is purged goes as a whole.
-    fn purge(&mut self, upto: &LogId<u64>) {
+    fn purge(&mut self, upto: &LogId) {
         if self.purged.is_some_and(|at| at.index >= upto.index) {
             return;
         }
@@ -91,7 +93,7 @@ impl StoredLog {
         self.purged = Some(*upto);
     }
 
-    pub(super) fn last(&self) -> Option<LogId<u64>> {
+    pub(super) fn last(&self) -> Option<LogId> {
         self.entries
             .values()
             .next_back()
@@ -99,7 +101,7 @@ impl StoredLog {
             .or(self.purged)
     }
 
-    fn holds(&self, log_id: &LogId<u64>) -> bool {
+    fn holds(&self, log_id: &LogId) -> bool {
         self.purged == Some(*log_id)
             || self
                 .entries
@@ -128,7 +130,7 @@ impl SimulatedDisk {
     }
 
     /// Tells whether an entry survives any crash, in the log or in a state.
-    pub(super) fn keeps(&self, log_id: &LogId<u64>) -> bool {
+    pub(super) fn keeps(&self, log_id: &LogId) -> bool {
         self.synced.holds(log_id) || self.flushed.applied >= Some(*log_id)
     }
 

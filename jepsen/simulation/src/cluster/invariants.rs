@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use openraft::{Entry, EntryPayload, LogId, Vote};
-use proofline_node::raft::replica::TypeConfig;
+use proofline_node::raft_types::{Entry, EntryPayload, LogId, Vote};
 
 /// Findings that are kept; one is enough to fail a run.
 const FINDINGS_MAX: usize = 20;
@@ -11,7 +10,7 @@ const FINDINGS_MAX: usize = 20;
 /// The state after one Raft entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StateAfterEntry {
-    pub(super) log_id: LogId<u64>,
+    pub(super) log_id: LogId,
     pub(super) size: u64,
     pub(super) digest: String,
     pub(super) root: String,
@@ -20,7 +19,7 @@ pub(super) struct StateAfterEntry {
 }
 
 /// The content of an entry, and the id of the entry before it.
-type SeenEntry = (String, Option<LogId<u64>>);
+type SeenEntry = (String, Option<LogId>);
 
 /// Checks each observation against the earlier ones.
 #[derive(Debug, Default)]
@@ -29,7 +28,7 @@ pub(super) struct InvariantChecker {
     /// By log id.
     contents: BTreeMap<(u64, u64, u64), SeenEntry>,
     states_after: BTreeMap<u64, StateAfterEntry>,
-    votes: BTreeMap<u64, Vote<u64>>,
+    votes: BTreeMap<u64, Vote>,
     findings: Vec<String>,
 }
 
@@ -66,12 +65,7 @@ impl InvariantChecker {
 
     /// Log matching: what stands under one log id is the same everywhere, and so is the entry
     /// before it.
-    pub(super) fn appended(
-        &mut self,
-        node: u64,
-        mut previous: Option<LogId<u64>>,
-        entries: &[Entry<TypeConfig>],
-    ) {
+    pub(super) fn appended(&mut self, node: u64, mut previous: Option<LogId>, entries: &[Entry]) {
         for entry in entries {
             let content = content(entry);
             let (known, known_previous) = self
@@ -97,7 +91,7 @@ impl InvariantChecker {
     }
 
     /// Leader completeness: what was applied anywhere stays in every log that had it.
-    pub(super) fn truncated(&mut self, node: u64, removed: impl Iterator<Item = LogId<u64>>) {
+    pub(super) fn truncated(&mut self, node: u64, removed: impl Iterator<Item = LogId>) {
         for log_id in removed {
             if self
                 .states_after
@@ -131,12 +125,12 @@ impl InvariantChecker {
     }
 
     /// A vote that was promised is never taken back.
-    pub(super) fn voted(&mut self, node: u64, vote: Vote<u64>) {
+    pub(super) fn voted(&mut self, node: u64, vote: Vote) {
         self.votes.insert(node, vote);
     }
 
     /// What a node comes back with must be at least what it promised.
-    pub(super) fn restarted(&mut self, node: u64, vote: Option<Vote<u64>>) {
+    pub(super) fn restarted(&mut self, node: u64, vote: Option<Vote>) {
         let promised = self.votes.get(&node).copied();
         if let Some(promised) =
             promised.filter(|promised| !vote.is_some_and(|vote| vote >= *promised))
@@ -148,7 +142,7 @@ impl InvariantChecker {
     }
 }
 
-fn key(log_id: &LogId<u64>) -> (u64, u64, u64) {
+fn key(log_id: &LogId) -> (u64, u64, u64) {
     (
         log_id.leader_id.term,
         log_id.leader_id.node_id,
@@ -157,7 +151,7 @@ fn key(log_id: &LogId<u64>) -> (u64, u64, u64) {
 }
 
 /// Hashes what an entry carries.
-pub(super) fn content(entry: &Entry<TypeConfig>) -> String {
+pub(super) fn content(entry: &Entry) -> String {
     let hash = match &entry.payload {
         EntryPayload::Blank => blake3::hash(b"blank"),
         EntryPayload::Normal(group) => blake3::hash(group.bytes()),

@@ -1,19 +1,20 @@
 //! The Raft log of a simulated node, under the contract of the real one: acknowledged writes are
-//! synced, except for the commit index and the entry that a leader sends ahead.
+//! synced, except for the commit index. Appends are synced in the background, in their order.
 
 use std::{
+    collections::VecDeque,
     fmt::Debug,
+    io,
     ops::{Bound, RangeBounds},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use openraft::{
-    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError,
-    Vote,
-    storage::{LogFlushed, RaftLogStorage},
+    LogIdOptionExt as _, LogState, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
-use proofline_node::raft::{log::UnsyncedIndex, replica::TypeConfig};
+use proofline_node::raft_types::{Entry, LogId, TypeConfig, Vote};
 use tokio::sync::watch;
 
 use super::{
@@ -35,49 +36,50 @@ pub(super) struct SimulatedJournal {
     pub(super) world: Arc<SimulationWorld>,
     pub(super) life: Incarnation,
     pub(super) disk: Arc<Mutex<SimulatedDisk>>,
-    pub(super) unsynced: watch::Sender<Option<u64>>,
-    pub(super) vote: watch::Sender<Option<Vote<u64>>>,
+    /// The first index of each append that awaits its sync.
+    pub(super) unsynced: watch::Sender<VecDeque<u64>>,
 }
 
 impl SimulatedJournal {
-    pub(super) fn gate(&self, unless: SimulatedBug) -> UnsyncedIndex {
-        let is_open = self.world.planted == Some(unless);
-        UnsyncedIndex(if is_open {
-            watch::channel(None).1
-        } else {
-            self.unsynced.subscribe()
-        })
+    /// Waits until the appends that begin before `end` are synced.
+    async fn synced_before(&self, end: u64) -> io::Result<()> {
+        let mut unsynced = self.unsynced.subscribe();
+        let synced = unsynced.wait_for(|firsts| firsts.front().is_none_or(|first| *first >= end));
+        synced.await.map(drop).map_err(|_| dead())?;
+        self.life.pass().await.map_err(|_| dead())
     }
 
-    /// Writes once the sync before has ended, as the journal's one thread does.
-    async fn write(&self, write: LogWrite) -> Result<(), StorageError<u64>> {
-        self.unsynced
-            .subscribe()
-            .wait_for(Option::is_none)
-            .await
-            .map(drop)
-            .map_err(|_| dead())?;
-        self.life.pass().await.map_err(|_| dead())?;
+    /// Writes once the syncs before have ended, as the journal's one thread does.
+    async fn write(&self, write: LogWrite) -> io::Result<()> {
+        self.synced_before(u64::MAX).await?;
         open(&self.disk).write(write);
         Ok(())
     }
 
     /// Writes, and waits until it is on the disk.
-    async fn write_through(&self, write: LogWrite) -> Result<(), StorageError<u64>> {
+    async fn write_through(&self, write: LogWrite) -> io::Result<()> {
         self.write(write).await?;
         self.sync().await
     }
 
-    /// Syncs in the background. A failure stops the node, as in the real journal.
-    async fn sync_in_background(self) {
-        if self.sync().await.is_err() && self.life.is_alive() {
-            crash(&self.world, self.life.node);
+    /// Syncs the append that begins at `first`. A failure stops the node, as in the real journal.
+    async fn sync_in_background(self, first: u64, callback: IOFlushed<TypeConfig>) {
+        let synced = async {
+            self.synced_before(first).await?;
+            self.sync().await
+        };
+
+        match synced.await {
+            Ok(()) => callback.io_completed(Ok(())),
+            Err(_) if self.life.is_alive() => crash(&self.world, self.life.node),
+            Err(_) => (),
         }
-        // Nothing of a dead life reaches anybody, and its tasks must end.
-        self.unsynced.send_replace(None);
+        // Also after a failure: nothing of a dead life reaches anybody, and its tasks must end.
+        self.unsynced
+            .send_modify(|firsts| firsts.retain(|other| *other != first));
     }
 
-    async fn sync(&self) -> Result<(), StorageError<u64>> {
+    async fn sync(&self) -> io::Result<()> {
         let (took_us, fails) = {
             let mut shared = self.world.shared();
             let knobs = &self.world.knobs;
@@ -101,16 +103,13 @@ impl SimulatedJournal {
                 .note(&format!("node {} fsync fails", self.life.node));
             self.world.shared().counts.failed_syncs += 1;
             tokio::spawn(must_stop(Arc::clone(&self.world), self.life.clone()));
-            return Err(StorageIOError::write_logs(AnyError::error(
-                "the simulated disk failed to sync",
-            ))
-            .into());
+            return Err(io::Error::other("the simulated disk failed to sync"));
         }
         open(&self.disk).sync();
         Ok(())
     }
 
-    fn read(&self, from: u64, to: u64, most: usize) -> Vec<Entry<TypeConfig>> {
+    fn read(&self, from: u64, to: u64, most: usize) -> Vec<Entry> {
         let disk = open(&self.disk);
         if from >= to {
             return Vec::new();
@@ -125,10 +124,10 @@ impl SimulatedJournal {
 }
 
 impl RaftLogReader<TypeConfig> for SimulatedJournal {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    ) -> io::Result<Vec<Entry>> {
         let from = match range.start_bound() {
             Bound::Included(from) => *from,
             Bound::Excluded(before) => before.saturating_add(1),
@@ -142,11 +141,7 @@ impl RaftLogReader<TypeConfig> for SimulatedJournal {
         Ok(self.read(from, to, usize::MAX))
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         // As the journal: nothing after a gap.
         let entries = self.read(start, end, APPEND_ENTRIES_MAX);
         Ok(
@@ -160,12 +155,16 @@ impl RaftLogReader<TypeConfig> for SimulatedJournal {
             },
         )
     }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(open(&self.disk).log.vote)
+    }
 }
 
 impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let disk = open(&self.disk);
         Ok(LogState {
             last_purged_log_id: disk.log.purged,
@@ -177,13 +176,7 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        if !matches!(
-            self.world.planted,
-            Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::SenderUnchecked)
-        ) {
-            self.vote.send_replace(Some(*vote));
-        }
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         if self.world.planted == Some(SimulatedBug::VoteNotPersisted) {
             self.life.pass().await.map_err(|_| dead())?;
             open(&self.disk).pretend(&LogWrite::Vote(*vote));
@@ -196,25 +189,10 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         Ok(())
     }
 
-    /// Returns an own leadership as a mere candidacy, as the real journal does.
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        let vote = open(&self.disk).log.vote;
-        Ok(
-            vote.map(|vote| match vote.leader_id.node_id == self.life.node {
-                true => Vote::new(vote.leader_id.term, vote.leader_id.node_id),
-                false => vote,
-            }),
-        )
-    }
-
-    async fn save_committed(
-        &mut self,
-        committed: Option<LogId<u64>>,
-    ) -> Result<(), StorageError<u64>> {
-        self.gate(SimulatedBug::CommittedBeforeOwnSync)
-            .wait_for(committed)
-            .await
-            .map_err(|_| dead())?;
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        if self.world.planted != Some(SimulatedBug::CommittedBeforeOwnSync) {
+            self.synced_before(committed.next_index()).await?;
+        }
         let Some(committed) = committed else {
             return Ok(());
         };
@@ -223,18 +201,14 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(open(&self.disk).log.committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<u64>>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        I: IntoIterator<Item = Entry> + Send,
+        I::IntoIter: Send,
     {
         let entries: Vec<_> = entries.into_iter().collect();
         self.life.pass().await.map_err(|_| dead())?;
@@ -243,30 +217,40 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
             .shared()
             .watch
             .appended(self.life.node, previous, &entries);
-        let (vote, first) = (
-            open(&self.disk).log.vote,
-            entries.first().map(|entry| entry.log_id.index),
-        );
-        if self.world.planted == Some(SimulatedBug::AcknowledgedBeforeSync) {
-            self.write(LogWrite::Append(entries)).await?;
-        } else if UnsyncedIndex::is_allowed(&entries, vote, self.life.node) {
-            self.write(LogWrite::Append(entries)).await?;
-            self.unsynced.send_replace(first);
-            tokio::spawn(self.clone().sync_in_background());
-        } else {
-            self.write_through(LogWrite::Append(entries)).await?;
-        }
-        callback.log_io_completed(Ok(()));
+
+        let leads = open(&self.disk)
+            .log
+            .vote
+            .is_some_and(|vote| vote.leader_id.node_id == self.life.node);
+        open(&self.disk).write(LogWrite::Append(entries));
+        let callback = match self.world.planted {
+            Some(SimulatedBug::AcknowledgedBeforeSync) => {
+                callback.io_completed(Ok(()));
+                return Ok(());
+            }
+            Some(SimulatedBug::CommittedBeforeOwnSync | SimulatedBug::AnnouncedBeforeOwnSync)
+                if leads =>
+            {
+                callback.io_completed(Ok(()));
+                IOFlushed::noop()
+            }
+            _ => callback,
+        };
+
+        let first = previous.next_index();
+        self.unsynced.send_modify(|firsts| firsts.push_back(first));
+        tokio::spawn(self.clone().sync_in_background(first, callback));
         Ok(())
     }
 
-    async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let since = last.next_index();
         self.world
             .note(&format!("node {} truncates from {since}", self.life.node));
         let removed: Vec<_> = open(&self.disk)
             .log
             .entries
-            .range(since.index..)
+            .range(since..)
             .map(|(_, entry)| entry.log_id)
             .collect();
         if self.life.is_alive() {
@@ -275,10 +259,10 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
                 .watch
                 .truncated(self.life.node, removed.into_iter());
         }
-        self.write_through(LogWrite::Truncate(since.index)).await
+        self.write_through(LogWrite::Truncate(since)).await
     }
 
-    async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.life.pass().await.map_err(|_| dead())?;
         self.world
             .note(&format!("node {} purges to {upto}", self.life.node));
@@ -311,6 +295,6 @@ async fn must_stop(world: Arc<SimulationWorld>, life: Incarnation) {
     }
 }
 
-pub(super) fn dead() -> StorageError<u64> {
-    StorageIOError::write_logs(AnyError::error("the simulated node has crashed")).into()
+pub(super) fn dead() -> io::Error {
+    io::Error::other("the simulated node has crashed")
 }

@@ -1,19 +1,22 @@
 //! The state machine of a simulated node: the ledger's own apply over a map in memory.
 
 use std::{
+    io,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
+use futures::{Stream, TryStreamExt as _};
 use openraft::{
-    AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
-    SnapshotMeta, StorageError, StorageIOError, StoredMembership, storage::RaftStateMachine,
+    RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
 };
 use proofline_ledger::{
     Change, Changes, Direction, KeyRange, Ledger, MapStore, Outcome, Store as _, StoreFault, Table,
 };
 use proofline_node::{
-    raft::replica::{Member, Outcomes, TypeConfig},
+    raft::replica::{Outcomes, Snapshot, TypeConfig},
+    raft_types::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership},
     storage::state::SnapshotFiles,
 };
 use tokio::sync::watch;
@@ -58,7 +61,7 @@ impl SimulatedMachine {
         })
     }
 
-    fn apply_one(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, StoreFault> {
+    fn apply_one(&mut self, entry: &Entry) -> Result<Outcomes, StoreFault> {
         let mut disk = open(&self.disk);
         let live = &mut disk.live;
         let after = live.applied.map(|at| at.index);
@@ -89,7 +92,7 @@ impl SimulatedMachine {
         Ok(Outcomes::new(outcomes))
     }
 
-    fn report(&self, log_id: LogId<u64>, after: Option<u64>, outcomes: &[Outcome]) {
+    fn report(&self, log_id: LogId, after: Option<u64>, outcomes: &[Outcome]) {
         let behind = StateAfterEntry {
             log_id,
             size: self.ledger.tree_size().0,
@@ -121,30 +124,26 @@ impl SimulatedMachine {
 }
 
 impl RaftStateMachine<TypeConfig> for SimulatedMachine {
+    type SnapshotData = SnapshotFiles;
     type SnapshotBuilder = SimulatedBuilder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, Member>), StorageError<u64>> {
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         let disk = open(&self.disk);
         Ok((disk.live.applied, disk.live.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcomes>, StorageError<u64>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let entries: Vec<_> = entries.into_iter().collect();
-        let mut outcomes = Vec::with_capacity(entries.len());
-        for entry in entries {
+        while let Some((entry, responder)) = entries.try_next().await? {
             self.life.pass().await.map_err(|_| dead())?;
-            outcomes.push(
-                self.apply_one(&entry)
-                    .map_err(|fault| broken(&fault.to_string()))?,
-            );
+            let outcomes = self.apply_one(&entry).map_err(io::Error::other)?;
+            if let Some(responder) = responder {
+                responder.send(outcomes);
+            }
         }
-        Ok(outcomes)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SimulatedBuilder {
@@ -155,20 +154,15 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFiles>, StorageError<u64>> {
-        Ok(Box::new(SnapshotFiles::named(
-            self.world.new_path(self.life.node),
-        )))
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<u64, Member>,
-        files: Box<SnapshotFiles>,
-    ) -> Result<(), StorageError<u64>> {
+        meta: &SnapshotMeta,
+        files: SnapshotFiles,
+    ) -> Result<(), io::Error> {
         self.life.pass().await.map_err(|_| dead())?;
         let received = self.world.shared().snapshots.get(files.path()).cloned();
-        let received = received.ok_or_else(|| broken("a snapshot that nobody received"))?;
+        let received =
+            received.ok_or_else(|| io::Error::other("a snapshot that nobody received"))?;
         let took_us = self.world.shared().disks_rng.between(1_000, 3_000_000);
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;
@@ -176,8 +170,7 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
             .note(&format!("node {} installs {meta}", self.life.node));
         let mut state = StoredState::clone(&received);
         if self.world.planted == Some(SimulatedBug::SnapshotForgetsBatches) {
-            forget(&mut state.store, Table::Statements)
-                .map_err(|fault| broken(&fault.to_string()))?;
+            forget(&mut state.store, Table::Statements).map_err(io::Error::other)?;
         }
         let mut disk = open(&self.disk);
         if disk.live.applied.is_some_and(|applied| {
@@ -189,7 +182,7 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
                 self.life.node
             ));
         }
-        self.ledger = Ledger::open(&state.store).map_err(|fault| broken(&fault.to_string()))?;
+        self.ledger = Ledger::open(&state.store).map_err(io::Error::other)?;
         disk.live = state;
         disk.flush();
         disk.snapshot = Some(StoredSnapshot {
@@ -202,15 +195,15 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<Snapshot<TypeConfig>>, StorageError<u64>> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         Ok(open(&self.disk).snapshot.as_ref().map(raft_snapshot))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<u64>> {
+    type SnapshotData = SnapshotFiles;
+
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         self.life.pass().await.map_err(|_| dead())?;
         let state = {
             let mut disk = open(&self.disk);
@@ -225,13 +218,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
             .shared()
             .snapshots
             .insert(path.clone(), Arc::clone(&state));
-        let snapshot_id = state
-            .applied
-            .map_or_else(|| "empty".to_owned(), |at| at.to_string());
         let meta = SnapshotMeta {
             last_log_id: state.applied,
             last_membership: state.membership.clone(),
-            snapshot_id,
         };
         self.world
             .note(&format!("node {} has a snapshot {meta}", self.life.node));
@@ -250,10 +239,10 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
     }
 }
 
-fn raft_snapshot(kept: &StoredSnapshot) -> Snapshot<TypeConfig> {
+fn raft_snapshot(kept: &StoredSnapshot) -> Snapshot {
     Snapshot {
         meta: kept.meta.clone(),
-        snapshot: Box::new(SnapshotFiles::named(kept.path.clone())),
+        snapshot: SnapshotFiles::named(kept.path.clone()),
     }
 }
 
@@ -276,8 +265,4 @@ fn forget(store: &mut MapStore, table: Table) -> Result<(), StoreFault> {
             .collect(),
     });
     Ok(())
-}
-
-fn broken(why: &str) -> StorageError<u64> {
-    StorageIOError::write_state_machine(AnyError::error(why)).into()
 }

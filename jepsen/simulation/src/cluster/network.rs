@@ -4,26 +4,17 @@
 //! Raft's RPCs travel as the bytes of the real messages, through the real conversions, to the real
 //! handlers. A snapshot is sent whole: its path represents its files.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use openraft::{
-    AnyError, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote,
-    error::{
-        Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
-    },
-    network::{Backoff, RPCOption},
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-    },
-};
+use openraft::async_runtime::WatchReceiver as _;
 use proofline_ledger::PreparedItem;
 use proofline_node::{
     raft::{
-        elections::{LeaderLiveness, PreVoteClient},
         inbox::{AdmissionError, Submission, SubmissionError, SubmissionResult, SubmissionTicket},
-        replica::{Member, Raft, TypeConfig},
+        replica::Snapshot,
         transport::{self, PeerError, convert},
     },
+    raft_types::{SnapshotMeta, Vote},
     storage::state::SnapshotFiles,
 };
 use proofline_proto::peer::{self as messages, Item, item};
@@ -33,20 +24,15 @@ use tokio::sync::oneshot;
 use super::{
     SimulatedBug,
     disk::StoredState,
-    world::{Incarnation, ORIGIN, RunningNode, SimulationWorld},
+    world::{Incarnation, ORIGIN, RunningNode, SimulatedRaft, SimulationWorld},
 };
-
-/// The timeout after which a caller notices that its peer is gone.
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
-/// As the nodes' own pause after a call that did not reach its node.
-const BACKOFF: Duration = Duration::from_millis(100);
 
 /// An RPC request between nodes.
 #[derive(Clone)]
 pub(super) enum RpcRequest {
     Append(Vec<u8>),
     Vote(Vec<u8>),
-    Snapshot(Vote<u64>, SnapshotMeta<u64, Member>, Arc<StoredState>),
+    Snapshot(Vote, SnapshotMeta, Arc<StoredState>),
     Propose(Box<messages::item::Item>),
 }
 
@@ -54,72 +40,10 @@ pub(super) enum RpcRequest {
 pub(super) enum RpcResponse {
     Append(Vec<u8>),
     Vote(Vec<u8>),
-    Snapshot(Vote<u64>),
+    Snapshot(Vote),
     Proposed(SubmissionResult),
     /// The peer is down, has restarted, or cannot serve the request.
     Refused(String),
-}
-
-/// Creates the connections of one incarnation of a node.
-#[derive(Clone)]
-pub(super) struct LinkFactory {
-    pub(super) world: Arc<SimulationWorld>,
-    pub(super) life: Incarnation,
-    pub(super) leads: LeaderLiveness,
-}
-
-/// A connection to one node.
-#[derive(Clone)]
-pub(super) struct SimulatedLink {
-    world: Arc<SimulationWorld>,
-    life: Incarnation,
-    leads: LeaderLiveness,
-    to: u64,
-}
-
-impl RaftNetworkFactory<TypeConfig> for LinkFactory {
-    type Network = SimulatedLink;
-
-    async fn new_client(&mut self, target: u64, _member: &Member) -> SimulatedLink {
-        SimulatedLink {
-            world: Arc::clone(&self.world),
-            life: self.life.clone(),
-            leads: self.leads.clone(),
-            to: target,
-        }
-    }
-}
-
-/// Polls the other voters before one incarnation of a node starts an election.
-pub(super) struct SimulatedPreVoteClient {
-    pub(super) world: Arc<SimulationWorld>,
-    pub(super) life: Incarnation,
-}
-
-impl PreVoteClient for SimulatedPreVoteClient {
-    async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
-        // A node that is receiving a snapshot lacks part of the log, and responds accordingly.
-        if self.world.planted == Some(SimulatedBug::SilentWhileSending) {
-            return true;
-        }
-        let asked = messages::VoteRequest {
-            only_asks: true,
-            ..convert::vote_request(&request)
-        };
-        match call(
-            &self.world,
-            &self.life,
-            voter,
-            RpcRequest::Vote(asked.encode_to_vec()),
-        )
-        .await
-        {
-            Some(RpcResponse::Vote(bytes)) => {
-                messages::VoteResponse::decode(bytes.as_slice()).is_ok_and(|answer| answer.granted)
-            }
-            _ => false,
-        }
-    }
 }
 
 /// Sends a message and waits for the reply; none when nothing comes back.
@@ -249,31 +173,27 @@ async fn carry_out(
 }
 
 async fn append_unchecked(
-    raft: &Raft,
+    raft: &SimulatedRaft,
     request: messages::AppendEntriesRequest,
 ) -> Result<messages::AppendEntriesResponse, PeerError> {
-    convert::append_response(
-        raft.append_entries(convert::parse_append_request(request)?)
-            .await?,
-    )
+    let request = convert::parse_append_request(request)?;
+    let range = (&request).into();
+    convert::append_response(raft.append_entries(request).await?, range)
 }
 
 /// As `transport::install_snapshot` does it with files.
 async fn install(
     world: &SimulationWorld,
-    raft: &Raft,
-    vote: Vote<u64>,
-    meta: SnapshotMeta<u64, Member>,
+    raft: &SimulatedRaft,
+    vote: Vote,
+    meta: SnapshotMeta,
     state: Arc<StoredState>,
 ) -> Result<RpcResponse, String> {
-    let higher = raft.metrics().borrow().vote;
+    let higher = raft.metrics().borrow_watched().vote;
     if higher > vote {
         return Ok(RpcResponse::Snapshot(higher));
     }
-    let files: Box<SnapshotFiles> = raft
-        .begin_receiving_snapshot()
-        .await
-        .map_err(|error| error.to_string())?;
+    let files = SnapshotFiles::named(world.new_path(*raft.node_id()));
     world
         .shared()
         .snapshots
@@ -290,107 +210,6 @@ async fn install(
     Ok(RpcResponse::Snapshot(
         installed.map_err(|error| error.to_string())?.vote,
     ))
-}
-
-impl SimulatedLink {
-    async fn call(&self, message: RpcRequest) -> Result<RpcResponse, Unreachable> {
-        match call(&self.world, &self.life, self.to, message).await {
-            Some(RpcResponse::Refused(why)) => Err(Unreachable::from(AnyError::error(why))),
-            Some(reply) => Ok(reply),
-            None => {
-                tokio::time::sleep(PEER_TIMEOUT).await;
-                Err(Unreachable::from(AnyError::error("no answer")))
-            }
-        }
-    }
-}
-
-impl SimulatedLink {
-    async fn give_signs_of_life(&self, vote: Vote<u64>) -> Vote<u64> {
-        if self.world.planted == Some(SimulatedBug::SilentWhileSending) {
-            std::future::pending::<()>().await;
-        }
-        transport::send_heartbeats(self.clone(), vote, &self.leads).await
-    }
-}
-
-impl RaftNetwork<TypeConfig> for SimulatedLink {
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
-        _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
-        let request = convert::append_request(rpc).map_err(|error| NetworkError::new(&error))?;
-        let RpcResponse::Append(bytes) = self
-            .call(RpcRequest::Append(request.encode_to_vec()))
-            .await?
-        else {
-            return Err(unusable());
-        };
-        let response = messages::AppendEntriesResponse::decode(bytes.as_slice())
-            .map_err(|error| NetworkError::new(&error))?;
-        Ok(convert::parse_append_response(response).map_err(|error| NetworkError::new(&error))?)
-    }
-
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<u64>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
-        let request = convert::vote_request(&rpc);
-        let RpcResponse::Vote(bytes) = self.call(RpcRequest::Vote(request.encode_to_vec())).await?
-        else {
-            return Err(unusable());
-        };
-        let response = messages::VoteResponse::decode(bytes.as_slice())
-            .map_err(|error| NetworkError::new(&error))?;
-        Ok(convert::parse_vote_response(response).map_err(|error| NetworkError::new(&error))?)
-    }
-
-    async fn full_snapshot(
-        &mut self,
-        vote: Vote<u64>,
-        snapshot: Snapshot<TypeConfig>,
-        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        _option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-        let state = self
-            .world
-            .shared()
-            .snapshots
-            .get(snapshot.snapshot.path())
-            .cloned();
-        let state = state.ok_or_else(|| Unreachable::from(AnyError::error("no such snapshot")))?;
-        let sending = async {
-            tokio::time::sleep(Duration::from_micros(self.world.knobs.transfer_us)).await;
-            self.call(RpcRequest::Snapshot(vote, snapshot.meta, state))
-                .await
-        };
-        tokio::select! {
-            reply = sending => match reply? {
-                RpcResponse::Snapshot(vote) => Ok(SnapshotResponse::new(vote)),
-                _ => Err(Unreachable::from(AnyError::error("the reply to something else")).into()),
-            },
-            higher = self.give_signs_of_life(vote) => Ok(SnapshotResponse::new(higher)),
-            closed = cancel => Err(closed.into()),
-        }
-    }
-
-    fn backoff(&self) -> Backoff {
-        let world = Arc::clone(&self.world);
-        Backoff::new(std::iter::repeat_with(move || {
-            let late_ms = if world.network_lot(|knobs| knobs.long_backoff) {
-                world.network_between(0, 500)
-            } else {
-                0
-            };
-            BACKOFF + Duration::from_millis(late_ms)
-        }))
-    }
-}
-
-fn unusable() -> RPCError<u64, Member, RaftError<u64>> {
-    NetworkError::new(&AnyError::error("the reply to something else")).into()
 }
 
 /// Returns the result of a proposal that was forwarded to another node.

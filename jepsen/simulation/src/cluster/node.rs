@@ -1,26 +1,28 @@
 //! A simulated node: startup, crash, and handling of client requests.
 
-use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, SnapshotPolicy, async_runtime::WatchReceiver as _};
 use proofline_node::raft::{
     clock_guard::{ClockStatus, ClockVerdict},
-    elections::{self, LeaderLiveness, LeaderSilence},
+    elections,
     inbox::{SubmissionError, SubmissionResult, inbox},
     leadership::{self, Leadership},
     proposer::{ProposalGates, propose},
     replica::{ElectionSlice, Member, Raft, RaftTimeouts, SnapshotEntries, raft_config},
-    transport::GatedNetwork,
 };
+use proofline_node::raft_types::founding_entry;
 use proofline_proto::peer::item;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    disk::LogWrite,
     journal::SimulatedJournal,
+    link::LinkFactory,
     machine::SimulatedMachine,
-    network::{LinkFactory, RpcRequest, SimulatedPreVoteClient, admit, call, proposed},
-    world::{Incarnation, ORIGIN, RunningNode, SimulationWorld, crash, open},
+    network::{RpcRequest, admit, call, proposed},
+    world::{Incarnation, ORIGIN, RunningNode, SimulatedRaft, SimulationWorld, crash, open},
 };
 use crate::{
     history::{Mark, NodeId},
@@ -46,12 +48,20 @@ pub(super) async fn start(world: &Arc<SimulationWorld>, node: u64) -> bool {
 async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String> {
     let (life, stall) = Incarnation::new(node, world.now_ns());
     let disk = world.disk(node);
-    let is_new = {
+    let is_founding = {
         let mut disk = open(&disk);
         disk.follow_state()?;
         let vote = disk.log.vote;
         world.shared().watch.restarted(node, vote);
-        vote.is_none() && disk.log.last().is_none()
+
+        let voters = 1..=world.knobs.topology.voters();
+        let is_founding = voters.contains(&node) && vote.is_none() && disk.log.last().is_none();
+        if is_founding {
+            let members = voters.map(|node| (node, member(node))).collect();
+            disk.write(LogWrite::Append(vec![founding_entry(members)]));
+            disk.sync();
+        }
+        is_founding
     };
     world.note(&format!("node {node} starts"));
     let (applied_sender, applied) = watch::channel(None);
@@ -60,48 +70,26 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
         world: Arc::clone(world),
         life: life.clone(),
         disk,
-        unsynced: watch::Sender::new(None),
-        vote: watch::Sender::new(None),
-    };
-    let raft_leads = LeaderLiveness::default();
-    let electors = SimulatedPreVoteClient {
-        world: Arc::clone(world),
-        life: life.clone(),
+        unsynced: watch::Sender::default(),
     };
     let links = LinkFactory {
         world: Arc::clone(world),
         life: life.clone(),
-        leads: raft_leads.clone(),
-    };
-    let links = GatedNetwork {
-        network: links,
-        unsynced: journal.gate(super::SimulatedBug::AnnouncedBeforeOwnSync),
-        vote: journal.vote.subscribe(),
     };
     let config = config(world, slice(world, node))?;
     let raft = Raft::new(node, Arc::new(config), links, journal, machine)
         .await
         .map_err(|error| error.to_string())?;
-    let silence = LeaderSilence::default();
     let (leads, leadership) = watch::channel(Leadership::default());
     let shutdown = CancellationToken::new();
     tokio::spawn(leadership::follow(
         raft.clone(),
-        node,
-        (silence.clone(), watch::channel(false).1),
+        watch::channel(false).1,
         leads,
         shutdown.clone(),
     ));
-    let (_, stands_aside) = watch::channel(false);
-    tokio::spawn(raft_leads.poll_raft(raft.clone(), node, stands_aside.clone(), shutdown.clone()));
-    let mut lots = Random::of(world.seed ^ world.now_ns(), "silence");
-    tokio::spawn(elections::run_election_timer(
+    tokio::spawn(elections::campaign_after_yielding(
         raft.clone(),
-        electors,
-        slice(world, node),
-        move || lots.next(),
-        stands_aside,
-        silence,
         shutdown.clone(),
     ));
     let (inbox, outbox) = inbox();
@@ -125,12 +113,8 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
     world.shared().running.insert(node, running);
     world.mark(Mark::Started { node: NodeId(node) });
     tokio::spawn(observe(Arc::clone(world), raft.clone(), life));
-    if is_new && node <= world.knobs.topology.voters() {
-        // Every founder initializes the same members, so later ones find it done.
-        let voters: BTreeMap<_, _> = (1..=world.knobs.topology.voters())
-            .map(|node| (node, member(node)))
-            .collect();
-        drop(raft.initialize(voters).await);
+    if is_founding {
+        drop(raft.trigger().elect(true).await);
     }
     Ok(())
 }
@@ -189,7 +173,7 @@ pub(super) async fn add_learners(world: Arc<SimulationWorld>) {
 }
 
 /// Follows what Raft says of itself, and ends the node when Raft ends.
-async fn observe(world: Arc<SimulationWorld>, raft: Raft, life: Incarnation) {
+async fn observe(world: Arc<SimulationWorld>, raft: SimulatedRaft, life: Incarnation) {
     let mut metrics = raft.metrics();
     let (mut term, mut applied) = (0, None);
     loop {

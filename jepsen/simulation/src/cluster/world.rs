@@ -22,6 +22,7 @@ use super::{
     Knobs, SimulatedBug,
     disk::{SimulatedDisk, StoredState},
     invariants::InvariantChecker,
+    machine::SimulatedMachine,
     trace::RunTrace,
 };
 use crate::{
@@ -84,10 +85,12 @@ impl Incarnation {
     }
 }
 
+pub(super) type SimulatedRaft = Raft<SimulatedMachine>;
+
 /// A running node.
 #[derive(Clone)]
 pub(super) struct RunningNode {
-    pub(super) raft: Raft,
+    pub(super) raft: SimulatedRaft,
     pub(super) life: Incarnation,
     pub(super) stall: Arc<watch::Sender<bool>>,
     pub(super) inbox: Inbox,
@@ -138,6 +141,8 @@ pub(super) struct SharedState {
     pub(super) gone: BTreeSet<u64>,
     /// Directed links that carry nothing, and how many faults cut them.
     pub(super) cut: BTreeMap<(u64, u64), u64>,
+    /// Directed links on which a planted bug sends no append, and until when.
+    pub(super) silent_until_ns: BTreeMap<(u64, u64), u64>,
     pub(super) operations: Vec<Operation>,
     pub(super) marks: Vec<TimedMark>,
     pub(super) snapshots: BTreeMap<PathBuf, Arc<StoredState>>,
@@ -175,6 +180,7 @@ impl SimulationWorld {
             running: BTreeMap::new(),
             gone: BTreeSet::new(),
             cut: BTreeMap::new(),
+            silent_until_ns: BTreeMap::new(),
             operations: Vec::new(),
             marks: Vec::new(),
             snapshots: BTreeMap::new(),

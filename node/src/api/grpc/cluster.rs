@@ -2,6 +2,7 @@
 //! recent facts.
 
 use futures::{StreamExt as _, stream::BoxStream};
+use openraft::async_runtime::WatchReceiver as _;
 use proofline_ledger::{cosigners, listing};
 use proofline_proto::{
     Reason,
@@ -63,7 +64,12 @@ impl Cluster for LogRouter {
         let api = self.node()?;
         api.check_begun()?;
 
-        let membership = api.raft.metrics().borrow().membership_config.clone();
+        let membership = api
+            .raft
+            .metrics()
+            .borrow_watched()
+            .membership_config
+            .clone();
         let members = api.peers.members();
         let voter = |node_id| {
             let member = members.get(&node_id)?;

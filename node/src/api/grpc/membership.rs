@@ -7,7 +7,8 @@ use std::{
 
 use openraft::{
     ChangeMembers,
-    error::{ClientWriteError, RaftError},
+    async_runtime::WatchReceiver as _,
+    errors::{ClientWriteError, RaftError},
 };
 use proofline_ledger::limits::ACCESS_TEXT_BYTES_MAX;
 use proofline_proto::{
@@ -32,6 +33,7 @@ use super::{
 use crate::{
     api::access::Caller,
     raft::{clock_guard::unix_ns, leadership::Leadership, replica::Member},
+    raft_types::TypeConfig,
 };
 
 /// Timeout for a member's status.
@@ -77,7 +79,7 @@ impl NodeContext {
             .map(|(node_id, member)| self.member_status(*node_id, member));
         let nodes: Vec<NodeStatus> = futures::future::join_all(calls).await;
 
-        let term = self.raft.metrics().borrow().current_term;
+        let term = self.raft.metrics().borrow_watched().current_term;
         let leader_id = match *self.leadership.borrow() {
             Leadership::NoLeader => 0,
             Leadership::Other(leader) => leader,
@@ -383,7 +385,7 @@ impl NodeContext {
             let matched = self
                 .raft
                 .metrics()
-                .borrow()
+                .borrow_watched()
                 .replication
                 .as_ref()
                 .and_then(|all| all.get(&node_id).copied()?);
@@ -413,14 +415,19 @@ impl NodeContext {
             if began.elapsed() < SHORT_ROUND {
                 break;
             }
-            goal = self.raft.metrics().borrow().last_log_index.unwrap_or(goal);
+            goal = self
+                .raft
+                .metrics()
+                .borrow_watched()
+                .last_log_index
+                .unwrap_or(goal);
         }
         Ok(())
     }
 
     async fn replicated(&self, node_id: u64, index: u64) -> Result<(), Status> {
         let mut metrics = self.raft.metrics();
-        let ended = metrics.wait_for(|seen| match &seen.replication {
+        let ended = metrics.wait_until(|seen| match &seen.replication {
             Some(replication) => replication
                 .get(&node_id)
                 .copied()
@@ -545,14 +552,12 @@ fn new_member(member: v1::Member) -> (u64, Member) {
     )
 }
 
-fn changed_status(error: RaftError<u64, ClientWriteError<u64, Member>>) -> Status {
+fn changed_status(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Status {
     match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
-            no_leader("the leader changed: retry")
-        }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
-            refused(Reason::Membership, error.to_string())
-        }
+        RaftError::APIError(
+            ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
+        ) => no_leader("the leader changed: retry"),
+        RaftError::APIError(error) => refused(Reason::Membership, error.to_string()),
         RaftError::Fatal(error) => retryable_status(Reason::RaftStopped, error.to_string()),
     }
 }

@@ -3,7 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
-use openraft::ServerState;
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use proofline_ledger::{Hash, TreeSize, indexed_commitment, limits::APPLY_VERSION, listing};
 use proofline_proto::{
     Reason,
@@ -36,7 +36,6 @@ use crate::{
     net::tls,
     raft::{
         clock_guard::{ClockVerdict, unix_ns},
-        handover,
         inbox::SubmissionError,
         peer_client::PeerMembership,
         replica::{Member, stopped},
@@ -105,7 +104,7 @@ impl PeerService {
 
         let node_id = self.0.peers.node_id();
         if duration >= WRONG_DIRECTORY_TIMEOUT {
-            let last_log_index = self.0.raft.metrics().borrow().last_log_index;
+            let last_log_index = self.0.raft.metrics().borrow_watched().last_log_index;
             if last_log_index.unwrap_or_default() == 0 {
                 self.0
                     .failures
@@ -214,7 +213,14 @@ impl Peer for PeerService {
     ) -> Result<Response<VoteResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
-        if self.0.raft.metrics().borrow().last_log_index.is_none() {
+        if self
+            .0
+            .raft
+            .metrics()
+            .borrow_watched()
+            .last_log_index
+            .is_none()
+        {
             // If this node ran before, its votes were lost. It votes only once a leader has sent it
             // the log.
             return Err(refused(
@@ -239,9 +245,10 @@ impl Peer for PeerService {
             return Err(SubmissionError::ClockNotTrusted.into());
         }
 
-        handover::take_over(&self.0.raft, request.into_inner())
-            .await
-            .map(|()| Response::new(TakeOverResponse {}))
+        let response = transport::take_over(&self.0.raft, request.into_inner()).await;
+        response
+            .map(Response::new)
+            .map_err(|error| peer_status(&error))
     }
 
     async fn install_snapshot(
@@ -250,7 +257,8 @@ impl Peer for PeerService {
     ) -> Result<Response<InstallSnapshotResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
-        let response = transport::install_snapshot(&self.0.raft, request.into_inner()).await;
+        let response =
+            transport::install_snapshot(&self.0.raft, &self.0.state, request.into_inner()).await;
         response
             .map(Response::new)
             .map_err(|error| peer_status(&error))
@@ -513,6 +521,7 @@ fn peer_status(error: &PeerError) -> Status {
         PeerError::Malformed(_) | PeerError::MalformedMembership(_) | PeerError::InvalidLog(_) => {
             Status::invalid_argument(error.to_string())
         }
+        PeerError::NotTakenOver(_) => Status::failed_precondition(error.to_string()),
         PeerError::Stopped(_) => retryable_status(Reason::RaftStopped, error.to_string()),
         PeerError::Transfer(_) => Status::data_loss(error.to_string()),
     }
@@ -546,7 +555,7 @@ impl NodeContext {
 
         let (state, applied) = {
             let metrics = self.raft.metrics();
-            let current = metrics.borrow();
+            let current = metrics.borrow_watched();
             (
                 current.state,
                 current.last_applied.map_or(0, |log_id| log_id.index),

@@ -1,18 +1,9 @@
 //! The directory of a stopped node, and a copy of its state to which its Raft log is applied.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    path::PathBuf,
-    sync::Arc,
-    thread::JoinHandle,
-};
+use std::{collections::BTreeMap, fs, io, path::PathBuf, sync::Arc, thread::JoinHandle};
 
 use bytes::Bytes;
-use openraft::{
-    CommittedLeaderId, Entry, EntryPayload, LogId, LogIdOptionExt as _, Membership,
-    RaftLogReader as _, StorageError, Vote, storage::RaftLogStorage as _,
-};
+use openraft::{LogIdOptionExt as _, RaftLogReader as _, storage::RaftLogStorage as _};
 use proofline_ledger::{EntryIndex, Hash, KeyIndex, LogEnd, TreeSize, listing};
 
 use super::refuse;
@@ -27,6 +18,7 @@ use crate::{
         log::RaftLog,
         replica::{ApplyError, RecoveryError, StateMachine},
     },
+    raft_types::{Entry, EntryPayload, LogId, Membership, Vote, leader_id},
     storage::{
         data_dir::{DataDir, NodeIdentity},
         state::{StateDb, StateStore, StateWriter},
@@ -55,7 +47,7 @@ impl Drop for ScratchDir {
 pub(super) struct Survivor {
     raft_log: RaftLog,
     _writing: JoinOnDrop,
-    last: LogId<u64>,
+    last: LogId,
     store: StateStore,
     writer: StateWriter,
     dir: DataDir,
@@ -73,8 +65,8 @@ pub(super) struct RebuiltState {
     _scratch: ScratchDir,
 }
 
-fn read_error(error: StorageError<u64>) -> NodeError {
-    RecoveryError::Read(Box::new(error)).into()
+fn read_error(error: io::Error) -> NodeError {
+    RecoveryError::Read(error).into()
 }
 
 impl Survivor {
@@ -103,7 +95,7 @@ impl Survivor {
         let mut survivor = Self {
             raft_log: journal,
             _writing: JoinOnDrop(Some(writing)),
-            last: LogId::default(),
+            last: LogId::new(leader_id(0, 0), 0),
             store,
             writer,
             dir,
@@ -116,7 +108,7 @@ impl Survivor {
             .get_log_state()
             .await
             .map_err(read_error)?;
-        survivor.last = log_state.last_log_id.unwrap_or_default();
+        survivor.last = log_state.last_log_id.unwrap_or(survivor.last);
         Ok(survivor)
     }
 
@@ -161,6 +153,7 @@ impl Survivor {
         while next < end {
             let entries = self
                 .raft_log
+                .reader()
                 .limited_get_log_entries(next, end)
                 .await
                 .map_err(read_error)?;
@@ -240,12 +233,17 @@ impl Survivor {
                 other => other.into(),
             })?;
 
-        let vote = self.raft_log.read_vote().await.map_err(read_error)?;
+        let vote = self
+            .raft_log
+            .reader()
+            .read_vote()
+            .await
+            .map_err(read_error)?;
         let voted_term = vote.map_or(0, |vote| vote.leader_id.term);
         let term = voted_term.max(self.last.leader_id.term) + 1;
 
-        let alone = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, member)]));
-        let log_id = LogId::new(CommittedLeaderId::new(term, own), self.last.index + 1);
+        let alone = Membership::from(BTreeMap::from([(own, member)]));
+        let log_id = LogId::new(leader_id(term, own), self.last.index + 1);
         kept.machine
             .apply_entries(vec![Entry {
                 log_id,

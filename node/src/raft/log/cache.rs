@@ -7,9 +7,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use openraft::{Entry, EntryPayload};
 
-use crate::raft::types::TypeConfig;
+use crate::raft_types::{Entry, EntryPayload};
 
 const SLOTS: u64 = 1024;
 /// Payload bytes that the ring keeps at most, unless a single entry is larger.
@@ -17,7 +16,7 @@ const BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug)]
 pub(super) struct EntryCache {
-    slots: Arc<[ArcSwapOption<Entry<TypeConfig>>]>,
+    slots: Arc<[ArcSwapOption<Entry>]>,
 }
 
 impl EntryCache {
@@ -28,17 +27,17 @@ impl EntryCache {
     }
 
     /// Returns the entry at `index`, if it is cached.
-    pub(super) fn entry(&self, index: u64) -> Option<Arc<Entry<TypeConfig>>> {
+    pub(super) fn entry(&self, index: u64) -> Option<Arc<Entry>> {
         self.slot(index)?
             .load_full()
             .filter(|entry| entry.log_id.index == index)
     }
 
-    fn slot(&self, index: u64) -> Option<&ArcSwapOption<Entry<TypeConfig>>> {
+    fn slot(&self, index: u64) -> Option<&ArcSwapOption<Entry>> {
         self.slots.get(usize::try_from(index % SLOTS).ok()?)
     }
 
-    fn replace(&self, index: u64, entry: Option<Arc<Entry<TypeConfig>>>) {
+    fn replace(&self, index: u64, entry: Option<Arc<Entry>>) {
         if let Some(slot) = self.slot(index) {
             slot.store(entry);
         }
@@ -65,7 +64,7 @@ impl EntryCacheWriter {
     }
 
     /// Adds the entry after the newest one; a gap clears the cache first.
-    pub(super) fn push(&mut self, entry: Entry<TypeConfig>) {
+    pub(super) fn push(&mut self, entry: Entry) {
         let index = entry.log_id.index;
         if index != self.next {
             self.clear();
@@ -101,7 +100,7 @@ impl EntryCacheWriter {
 }
 
 /// Returns how many bytes of payload an entry carries.
-pub(super) fn payload_bytes(entry: &Entry<TypeConfig>) -> usize {
+pub(super) fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(group) => group.bytes().len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
@@ -111,20 +110,19 @@ pub(super) fn payload_bytes(entry: &Entry<TypeConfig>) -> usize {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use openraft::{CommittedLeaderId, LogId};
 
     use super::*;
-    use crate::raft::types::Group;
+    use crate::raft_types::{Group, LogId, leader_id};
 
-    fn entry(index: u64, bytes: usize) -> Entry<TypeConfig> {
-        let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);
+    fn entry(index: u64, bytes: usize) -> Entry {
+        let log_id = LogId::new(leader_id(1, 1), index);
         Entry {
             log_id,
             payload: EntryPayload::Normal(Group::new(Bytes::from(vec![0; bytes]))),
         }
     }
 
-    fn filled(entries: impl Iterator<Item = Entry<TypeConfig>>) -> (EntryCache, EntryCacheWriter) {
+    fn filled(entries: impl Iterator<Item = Entry>) -> (EntryCache, EntryCacheWriter) {
         let recent = EntryCache::new();
         let mut writer = EntryCacheWriter::new(recent.clone());
         entries.for_each(|entry| writer.push(entry));

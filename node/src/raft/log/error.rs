@@ -1,9 +1,11 @@
 use std::{io, path::PathBuf};
 
-use openraft::{LogId, Vote};
 use thiserror::Error;
 
-use crate::failure::damage::{REPLACE, is_damage};
+use crate::{
+    failure::damage::{REPLACE, is_damage},
+    raft_types::{LogId, Vote},
+};
 
 /// Why the Raft log could not be opened, read or written. `exit.rs` maps each to an exit code.
 #[derive(Debug, Error)]
@@ -60,7 +62,7 @@ pub enum RaftLogError {
     #[error("record {mark} of the Raft log is not the one that was marked as durable; {REPLACE}")]
     MarkContradicted {
         /// Log id of the mark.
-        mark: LogId<u64>,
+        mark: LogId,
     },
     /// The Raft log ends before the mark: the disk lost records that this node had acknowledged.
     #[error(
@@ -69,9 +71,9 @@ pub enum RaftLogError {
     )]
     Regressed {
         /// Log id that was acknowledged.
-        mark: LogId<u64>,
+        mark: LogId,
         /// Last log id that is there.
-        last: Option<LogId<u64>>,
+        last: Option<LogId>,
     },
     /// The Raft log holds an older vote than the mark: this node could vote twice in one term.
     #[error(
@@ -80,9 +82,9 @@ pub enum RaftLogError {
     )]
     VoteRegressed {
         /// Vote that was promised.
-        mark: Vote<u64>,
+        mark: Vote,
         /// Vote that is there.
-        stored: Option<Vote<u64>>,
+        stored: Option<Vote>,
     },
     /// The state ends before the first record that the Raft log still has.
     #[error(
@@ -92,9 +94,9 @@ pub enum RaftLogError {
     )]
     StateBehind {
         /// Last log id that the state covers.
-        applied: Option<LogId<u64>>,
+        applied: Option<LogId>,
         /// Last log id that was purged.
-        purged: LogId<u64>,
+        purged: LogId,
     },
     /// A file operation failed.
     #[error("{action} {path} failed: {source}")]
@@ -128,9 +130,9 @@ pub enum RaftLogError {
         /// Index of the entry.
         got: u64,
     },
-    /// Raft named a log id that the log does not hold.
-    #[error("{0} is not in the Raft log")]
-    NotInLog(LogId<u64>),
+    /// Raft named an index that the log does not hold.
+    #[error("entry {0} is not in the Raft log")]
+    NotInLog(u64),
     /// A membership could not be encoded.
     #[error("the membership of entry {index} cannot be encoded: {source}")]
     Payload {

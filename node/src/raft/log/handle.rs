@@ -1,23 +1,27 @@
 //! The command queue from Raft's task to the Raft log's writer thread.
+//!
+//! The queue needs no bound: Raft waits for every command but an append, a leader has few groups in
+//! flight, and a follower answers an append only once it is synced.
 
-use std::sync::{Arc, Weak, mpsc};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak, mpsc},
+};
 
 use arc_swap::ArcSwapOption;
-use openraft::{Entry, LogId, Vote};
+use openraft::storage::IOFlushed;
 use tokio::sync::{oneshot, watch};
 
-use super::{RaftLogError, UnsyncedIndex};
-use crate::raft::types::TypeConfig;
-
-/// Capacity of the queue. Raft sends one command at a time, after at most one append and one
-/// `Settle` that it did not wait for.
-const QUEUE_CAPACITY: usize = 16;
+use super::{RaftLogError, unsynced::UnsyncedEntries};
+use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
 
 pub(super) enum RaftLogCommand {
-    Append(Vec<Entry<TypeConfig>>),
-    SaveVote(Vote<u64>),
-    Truncate(LogId<u64>),
-    Purge(LogId<u64>),
+    /// Syncs the entries before an index, and tells Raft.
+    Sync(u64, IOFlushed<TypeConfig>),
+    SaveVote(Vote),
+    /// Removes the entry with this index, and all later ones.
+    Truncate(u64),
+    Purge(LogId),
     /// A commit position waits to be saved.
     Settle,
 }
@@ -31,44 +35,40 @@ pub(super) struct RaftLogRequest {
 /// Sends commands to the thread. The thread ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct WriterHandle {
-    requests: mpsc::SyncSender<RaftLogRequest>,
-    committed: Arc<ArcSwapOption<LogId<u64>>>,
+    requests: mpsc::Sender<RaftLogRequest>,
+    committed: Arc<ArcSwapOption<LogId>>,
     /// Weak, so that a wait for a sync fails once the thread has ended.
-    ahead: Weak<watch::Sender<Option<u64>>>,
-    unsynced: UnsyncedIndex,
+    appended: Weak<watch::Sender<VecDeque<Entry>>>,
+    pub(super) unsynced: UnsyncedEntries,
 }
 
 /// The thread's end of a [`WriterHandle`].
 pub(super) struct RaftLogQueue {
     pub(super) next: mpsc::Receiver<RaftLogRequest>,
     /// The commit position, while it is not saved.
-    pub(super) committed: Arc<ArcSwapOption<LogId<u64>>>,
-    pub(super) unsynced: Arc<watch::Sender<Option<u64>>>,
+    pub(super) committed: Arc<ArcSwapOption<LogId>>,
+    pub(super) unsynced: Arc<watch::Sender<VecDeque<Entry>>>,
 }
 
 pub(super) fn channel() -> (WriterHandle, RaftLogQueue) {
-    let (requests, next) = mpsc::sync_channel(QUEUE_CAPACITY);
-    let (sender, seen) = watch::channel(None);
-    let thread = RaftLogQueue {
+    let (requests, next) = mpsc::channel();
+    let queue = RaftLogQueue {
         next,
         committed: Arc::default(),
-        unsynced: Arc::new(sender),
+        unsynced: Arc::default(),
     };
-    let committed = Arc::clone(&thread.committed);
-    let ahead = Arc::downgrade(&thread.unsynced);
-    (
-        WriterHandle {
-            requests,
-            committed,
-            ahead,
-            unsynced: UnsyncedIndex(seen),
-        },
-        thread,
-    )
+
+    let handle = WriterHandle {
+        requests,
+        committed: Arc::clone(&queue.committed),
+        appended: Arc::downgrade(&queue.unsynced),
+        unsynced: UnsyncedEntries(queue.unsynced.subscribe()),
+    };
+    (handle, queue)
 }
 
 impl WriterHandle {
-    /// Runs `command`. On return: its effect is durable.
+    /// Runs `command`, after all earlier ones. On return: its effect is durable.
     pub(super) async fn run(&self, command: RaftLogCommand) -> Result<(), RaftLogError> {
         let (done, answer) = oneshot::channel();
         self.send(RaftLogRequest {
@@ -78,32 +78,31 @@ impl WriterHandle {
         answer.await.map_err(|_| RaftLogError::Stopped)?
     }
 
-    /// Queues an entry without waiting; all before it must be [synced](Self::synced).
-    /// [`UnsyncedIndex`] names it until it is synced too.
-    pub(super) fn append_ahead(&self, entry: Entry<TypeConfig>) -> Result<(), RaftLogError> {
-        self.ahead
-            .upgrade()
-            .ok_or(RaftLogError::Stopped)?
-            .send_replace(Some(entry.log_id.index));
+    /// Queues the next entries of the log without waiting. `callback` is called once they are on the
+    /// disk.
+    pub(super) fn append(
+        &self,
+        entries: &[Entry],
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), RaftLogError> {
+        let unsynced = self.appended.upgrade().ok_or(RaftLogError::Stopped)?;
+        unsynced.send_modify(|unsynced| unsynced.extend(entries.iter().cloned()));
+
+        let end = entries.last().map_or(0, |last| last.log_id.index + 1);
         self.send(RaftLogRequest {
-            command: RaftLogCommand::Append(vec![entry]),
+            command: RaftLogCommand::Sync(end, callback),
             done: None,
         })
     }
 
     /// Waits until every entry is on the disk.
     pub(super) async fn synced(&mut self) -> Result<(), RaftLogError> {
-        self.unsynced
-            .0
-            .wait_for(Option::is_none)
-            .await
-            .map(drop)
-            .map_err(|_| RaftLogError::Stopped)
+        self.unsynced.synced_before(u64::MAX).await
     }
 
     /// Queues the commit position for the thread to save. Only the first one after each save wakes
     /// it.
-    pub(super) fn queue_committed(&self, committed: LogId<u64>) -> Result<(), RaftLogError> {
+    pub(super) fn queue_committed(&self, committed: LogId) -> Result<(), RaftLogError> {
         match self.committed.swap(Some(Arc::new(committed))) {
             None => self.send(RaftLogRequest {
                 command: RaftLogCommand::Settle,
@@ -113,13 +112,9 @@ impl WriterHandle {
         }
     }
 
-    pub(super) fn unsynced(&self) -> UnsyncedIndex {
-        self.unsynced.clone()
-    }
-
     fn send(&self, request: RaftLogRequest) -> Result<(), RaftLogError> {
         self.requests
-            .try_send(request)
+            .send(request)
             .map_err(|_| RaftLogError::Stopped)
     }
 }

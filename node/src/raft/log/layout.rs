@@ -1,8 +1,7 @@
 //! The fixed binary layouts of log ids and votes, shared by records, meta rows and the high-water
 //! file. Integers are big-endian.
 
-use openraft::{CommittedLeaderId, LogId, Vote};
-
+use crate::raft_types::{LogId, Vote, leader_id};
 /// Takes fixed-size pieces off the front of a slice; `None` when it is too short.
 pub(super) struct ByteCursor<'a>(pub(super) &'a [u8]);
 
@@ -21,14 +20,14 @@ impl<'a> ByteCursor<'a> {
         self.array().map(u64::from_be_bytes)
     }
 
-    pub(super) fn log_id(&mut self) -> Option<LogId<u64>> {
+    pub(super) fn log_id(&mut self) -> Option<LogId> {
         let term = self.u64()?;
         let leader = self.u64()?;
         let index = self.u64()?;
-        Some(LogId::new(CommittedLeaderId::new(term, leader), index))
+        Some(LogId::new(leader_id(term, leader), index))
     }
 
-    pub(super) fn vote(&mut self) -> Option<Vote<u64>> {
+    pub(super) fn vote(&mut self) -> Option<Vote> {
         let term = self.u64()?;
         let node = self.u64()?;
         match self.byte()? {
@@ -54,26 +53,24 @@ impl<'a> ByteCursor<'a> {
     }
 }
 
-pub(super) fn put_log_id(out: &mut Vec<u8>, log_id: &LogId<u64>) {
+pub(super) fn put_log_id(out: &mut Vec<u8>, log_id: &LogId) {
     out.extend_from_slice(&log_id.leader_id.term.to_be_bytes());
     out.extend_from_slice(&log_id.leader_id.node_id.to_be_bytes());
     out.extend_from_slice(&log_id.index.to_be_bytes());
 }
 
-pub(super) fn put_vote(out: &mut Vec<u8>, vote: &Vote<u64>) {
+pub(super) fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
     out.extend_from_slice(&vote.leader_id.term.to_be_bytes());
     out.extend_from_slice(&vote.leader_id.node_id.to_be_bytes());
     out.push(u8::from(vote.committed));
 }
 
-pub(super) fn put_optional<T: Default>(
+pub(super) fn put_optional<T>(
     out: &mut Vec<u8>,
-    value: &Option<T>,
+    value: Option<T>,
+    zero: T,
     put: fn(&mut Vec<u8>, &T),
 ) {
     out.push(u8::from(value.is_some()));
-    match value {
-        Some(value) => put(out, value),
-        None => put(out, &T::default()),
-    }
+    put(out, &value.unwrap_or(zero));
 }

@@ -20,14 +20,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use openraft::{LogId, Vote};
-
 use super::{
     RaftLogError,
     layout::{ByteCursor, put_log_id, put_optional, put_vote},
     record::ChainHash,
 };
-use crate::storage::durable;
+use crate::{
+    raft_types::{LogId, Vote, leader_id},
+    storage::durable,
+};
 
 const MAGIC: &[u8; 8] = b"PLHWMRK1";
 const CONTEXT: &str = "proofline/v1 high-water mark";
@@ -37,7 +38,7 @@ const BODY_BYTES: usize = 8 + 8 + 18 + 25 + 32;
 /// The end of the log: its last log id, and the chain hash that the next record names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LogTip {
-    pub(super) log_id: Option<LogId<u64>>,
+    pub(super) log_id: Option<LogId>,
     pub(super) chain: ChainHash,
 }
 
@@ -57,7 +58,7 @@ impl LogTip {
 /// What the Raft log must at least hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HighWaterMark {
-    pub(super) vote: Option<Vote<u64>>,
+    pub(super) vote: Option<Vote>,
     pub(super) tip: LogTip,
 }
 
@@ -195,8 +196,13 @@ fn encode(generation: u64, mark: &HighWaterMark) -> Vec<u8> {
     let mut slot = Vec::with_capacity(SLOT_BYTES);
     slot.extend_from_slice(MAGIC);
     slot.extend_from_slice(&generation.to_be_bytes());
-    put_optional(&mut slot, &mark.vote, put_vote);
-    put_optional(&mut slot, &mark.tip.log_id, put_log_id);
+    put_optional(&mut slot, mark.vote, Vote::new(0, 0), put_vote);
+    put_optional(
+        &mut slot,
+        mark.tip.log_id,
+        LogId::new(leader_id(0, 0), 0),
+        put_log_id,
+    );
     slot.extend_from_slice(&mark.tip.chain.0);
     let checksum = blake3::derive_key(CONTEXT, &slot);
     slot.extend_from_slice(&checksum);
@@ -248,7 +254,6 @@ impl HighWaterFile {
 mod tests {
     use std::fs;
 
-    use openraft::CommittedLeaderId;
     use tempfile::TempDir;
 
     use super::*;
@@ -281,7 +286,7 @@ mod tests {
     }
 
     fn mark(index: u64) -> HighWaterMark {
-        let log_id = Some(LogId::new(CommittedLeaderId::new(2, 1), index));
+        let log_id = Some(LogId::new(leader_id(2, 1), index));
         HighWaterMark {
             vote: Some(Vote::new_committed(2, 1)),
             tip: LogTip {

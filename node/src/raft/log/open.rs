@@ -6,8 +6,6 @@
 
 use std::path::Path;
 
-use openraft::{LogId, Vote};
-
 use super::{
     RaftLogError, RaftLogPresence,
     extent::RecordSizes,
@@ -15,13 +13,14 @@ use super::{
     record,
     records::{PurgePoint, RecordDb},
 };
+use crate::raft_types::{LogId, Vote};
 
 /// A Raft log that passed all checks.
 pub(super) struct VerifiedRaftLog {
     pub(super) records: RecordDb,
     pub(super) high_water: HighWaterFile,
-    pub(super) vote: Option<Vote<u64>>,
-    pub(super) committed: Option<LogId<u64>>,
+    pub(super) vote: Option<Vote>,
+    pub(super) committed: Option<LogId>,
     pub(super) purged: Option<PurgePoint>,
     pub(super) tip: LogTip,
     pub(super) sizes: RecordSizes,
@@ -149,7 +148,7 @@ fn check_mark(
     }
 }
 
-fn check_vote(stored: Option<Vote<u64>>, mark: &HighWaterMark) -> Result<(), RaftLogError> {
+fn check_vote(stored: Option<Vote>, mark: &HighWaterMark) -> Result<(), RaftLogError> {
     match mark.vote {
         Some(promised) if stored.is_none_or(|stored| stored < promised) => {
             Err(RaftLogError::VoteRegressed {

@@ -10,13 +10,12 @@
 use std::fmt;
 
 use bytes::Bytes;
-use openraft::{Entry, EntryPayload, LogId};
 
 use super::{
     error::{RaftLogError, RecordDamage},
     layout::{ByteCursor, put_log_id},
 };
-use crate::raft::types::{Group, TypeConfig};
+use crate::raft_types::{Entry, EntryPayload, Group, LogId};
 
 const CONTEXT: &str = "proofline/v1 raft log chain";
 const VERSION: u8 = 1;
@@ -36,7 +35,7 @@ impl ChainHash {
     }
 
     /// Restarts the chain after `log_id`, whose record was never here: a snapshot replaced it.
-    pub(super) fn anchor(log_id: &LogId<u64>) -> Self {
+    pub(super) fn anchor(log_id: &LogId) -> Self {
         let mut bytes = Vec::with_capacity(24);
         put_log_id(&mut bytes, log_id);
         Self::over(&bytes)
@@ -71,14 +70,14 @@ impl RecordKind {
 /// The chained part of a record whose checksum was verified.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ChainLink {
-    pub(super) log_id: LogId<u64>,
+    pub(super) log_id: LogId,
     pub(super) previous: ChainHash,
     pub(super) hash: ChainHash,
 }
 
 /// Encodes `entry` as the record that follows `previous`.
 pub(super) fn encode(
-    entry: &Entry<TypeConfig>,
+    entry: &Entry,
     previous: ChainHash,
 ) -> Result<(Vec<u8>, ChainHash), RaftLogError> {
     let membership;
@@ -111,7 +110,7 @@ pub(super) fn link(index: u64, record: &[u8]) -> Result<ChainLink, RecordDamage>
 }
 
 /// Verifies the record stored under `index` and returns its entry. The payload is not copied.
-pub(super) fn decode(index: u64, record: Vec<u8>) -> Result<Entry<TypeConfig>, RecordDamage> {
+pub(super) fn decode(index: u64, record: Vec<u8>) -> Result<Entry, RecordDamage> {
     let (ChainLink { log_id, .. }, kind) = parse(index, &record)?;
     let end = record.len().saturating_sub(HASH_BYTES);
     let payload = Bytes::from(record).slice(HEADER_BYTES..end);
@@ -155,12 +154,12 @@ fn parse(index: u64, record: &[u8]) -> Result<(ChainLink, RecordKind), RecordDam
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
 
     use super::*;
+    use crate::raft_types::leader_id;
 
-    fn entry(index: u64, payload: &'static [u8]) -> Entry<TypeConfig> {
-        let log_id = LogId::new(CommittedLeaderId::new(3, 2), index);
+    fn entry(index: u64, payload: &'static [u8]) -> Entry {
+        let log_id = LogId::new(leader_id(3, 2), index);
         Entry {
             log_id,
             payload: EntryPayload::Normal(Group::new(Bytes::from_static(payload))),

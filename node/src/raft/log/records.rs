@@ -7,7 +7,6 @@
 
 use std::path::Path;
 
-use openraft::{LogId, Vote};
 use rocksdb::{
     ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Direction,
     IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
@@ -19,6 +18,7 @@ use super::{
     layout::{ByteCursor, put_log_id, put_vote},
     record::ChainHash,
 };
+use crate::raft_types::{LogId, Vote};
 
 const RECORDS: &str = "records";
 const META: &str = "meta";
@@ -34,13 +34,13 @@ const INFO_LOG_BYTES: usize = 8 << 20;
 /// The last record that was removed from the front.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PurgePoint {
-    pub(super) log_id: LogId<u64>,
+    pub(super) log_id: LogId,
     pub(super) chain: ChainHash,
 }
 
 impl PurgePoint {
     /// Creates a purge point whose record was never here: the chain restarts after it.
-    pub(super) fn anchored(log_id: LogId<u64>) -> Self {
+    pub(super) fn anchored(log_id: LogId) -> Self {
         Self {
             log_id,
             chain: ChainHash::anchor(&log_id),
@@ -140,7 +140,7 @@ impl RecordDb {
     /// Saves the vote.
     ///
     /// On return: it is on the disk.
-    pub(super) fn save_vote(&self, vote: &Vote<u64>) -> Result<(), RaftLogError> {
+    pub(super) fn save_vote(&self, vote: &Vote) -> Result<(), RaftLogError> {
         let mut row = Vec::with_capacity(17);
         put_vote(&mut row, vote);
         let mut batch = WriteBatch::default();
@@ -150,7 +150,7 @@ impl RecordDb {
 
     /// Saves how far the log is committed, without an fsync: it only saves a restarted node some
     /// waiting.
-    pub(super) fn save_committed(&self, committed: &LogId<u64>) -> Result<(), RaftLogError> {
+    pub(super) fn save_committed(&self, committed: &LogId) -> Result<(), RaftLogError> {
         let mut row = Vec::with_capacity(24);
         put_log_id(&mut row, committed);
         self.db
@@ -158,11 +158,11 @@ impl RecordDb {
             .map_err(|error| RaftLogError::database("writing", error))
     }
 
-    pub(super) fn vote(&self) -> Result<Option<Vote<u64>>, RaftLogError> {
+    pub(super) fn vote(&self) -> Result<Option<Vote>, RaftLogError> {
         self.meta(VOTE, |cursor| cursor.vote())
     }
 
-    pub(super) fn committed(&self) -> Result<Option<LogId<u64>>, RaftLogError> {
+    pub(super) fn committed(&self) -> Result<Option<LogId>, RaftLogError> {
         self.meta(COMMITTED, |cursor| cursor.log_id())
     }
 

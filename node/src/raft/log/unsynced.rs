@@ -1,52 +1,39 @@
-//! A leader sends its newest entry to the followers while it syncs it (Ongaro's thesis, section
-//! 10.2.1).
-//!
-//! Raft counts that entry as written, so it may call it committed too early. A commit leaves Raft
-//! in two ways, and both wait here: `save_committed`, which comes before each apply, and the
-//! appends to other nodes. A leader that loses the entry in a crash cannot write another under its
-//! id, because it needs a new term (`read_vote`).
+//! The entries that Raft has appended, and the disk may still lack. A leader replicates them while
+//! it syncs them (Ongaro's thesis, section 10.2.1).
 
-use openraft::{Entry, EntryPayload, LogId, LogIdOptionExt as _, Vote};
+use std::collections::VecDeque;
+
 use tokio::sync::watch;
 
 use super::RaftLogError;
-use crate::raft::types::TypeConfig;
+use crate::raft_types::Entry;
 
-/// The index of the entry that readers see and the disk may lack. After a failed write it stays.
+/// Consecutive entries. They leave only once the database has them, so after a failed write they
+/// stay.
 #[derive(Clone, Debug)]
-pub struct UnsyncedIndex(pub watch::Receiver<Option<u64>>);
+pub(super) struct UnsyncedEntries(pub(super) watch::Receiver<VecDeque<Entry>>);
 
-impl UnsyncedIndex {
-    /// Returns whether an append may be sent before it is synced: one group that this node proposed
-    /// as the leader.
-    pub fn is_allowed(
-        entries: &[Entry<TypeConfig>],
-        vote: Option<Vote<u64>>,
-        node_id: u64,
-    ) -> bool {
-        let (
-            [
-                Entry {
-                    log_id,
-                    payload: EntryPayload::Normal(_),
-                },
-            ],
-            Some(vote),
-        ) = (entries, vote)
-        else {
-            return false;
-        };
-        vote.committed && vote.leader_id.node_id == node_id && vote.leader_id == log_id.leader_id
+impl UnsyncedEntries {
+    pub(super) fn entry(&self, index: u64) -> Option<Entry> {
+        let entries = self.0.borrow();
+        let offset = index.checked_sub(entries.front()?.log_id.index)?;
+        entries.get(usize::try_from(offset).ok()?).cloned()
     }
 
-    /// Waits until this node's disk has all that Raft calls committed.
-    ///
-    /// # Errors
-    /// [`RaftLogError::Stopped`] if it never will.
-    pub async fn wait_for(&mut self, committed: Option<LogId<u64>>) -> Result<(), RaftLogError> {
-        let synced = self
-            .0
-            .wait_for(|unsynced| unsynced.is_none_or(|index| index >= committed.next_index()));
-        synced.await.map(drop).map_err(|_| RaftLogError::Stopped)
+    /// Returns the index after the last one.
+    pub(super) fn end(&self) -> Option<u64> {
+        let entries = self.0.borrow();
+        entries.back().map(|last| last.log_id.index + 1)
+    }
+
+    /// Waits until the disk has every entry before the index `end`.
+    pub(super) async fn synced_before(&mut self, end: u64) -> Result<(), RaftLogError> {
+        let is_synced = |entries: &VecDeque<Entry>| {
+            entries
+                .front()
+                .is_none_or(|first| first.log_id.index >= end)
+        };
+        let synced = self.0.wait_for(is_synced).await;
+        synced.map(drop).map_err(|_| RaftLogError::Stopped)
     }
 }

@@ -7,17 +7,17 @@
 //! exits the process.
 //!
 //! Two writes are deferred briefly, to batch them over many appends: the sync of the mark after an
-//! append, and the commit position. A leader does not wait for its own append to complete: see
-//! `unsynced`.
+//! append, and the commit position. Appends that queue up during an fsync share the next one.
 
 use std::{
+    io,
     sync::{Arc, mpsc::RecvTimeoutError},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
-use openraft::{Entry, LogId, Vote};
+use openraft::storage::IOFlushed;
 
 use super::{
     RaftLogError,
@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, FailureReporter},
-    raft::types::TypeConfig,
+    raft_types::{Entry, LogId, TypeConfig, Vote},
 };
 
 /// How long the mark stays unsynced, and the commit position unwritten. A command in progress
@@ -44,9 +44,9 @@ pub type FlushState = Box<dyn Fn(u64) -> Result<(), String> + Send>;
 /// The extent of the Raft log, as readers see it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogBounds {
-    pub(super) vote: Option<Vote<u64>>,
-    pub(super) purged: Option<LogId<u64>>,
-    pub(super) last: Option<LogId<u64>>,
+    pub(super) vote: Option<Vote>,
+    pub(super) purged: Option<LogId>,
+    pub(super) last: Option<LogId>,
     pub(super) extent: LogExtent,
     /// How often records were removed.
     pub(super) removals: u64,
@@ -72,7 +72,7 @@ pub(super) struct RaftLogWriter {
 }
 
 struct WriterState {
-    vote: Option<Vote<u64>>,
+    vote: Option<Vote>,
     purged: Option<PurgePoint>,
     tip: LogTip,
     sizes: RecordSizes,
@@ -198,9 +198,9 @@ impl RaftLogWriter {
 
     fn execute(&mut self, command: RaftLogCommand) -> Result<(), RaftLogError> {
         match command {
-            RaftLogCommand::Append(entries) => self.append(&entries),
+            RaftLogCommand::Sync(end, callback) => self.sync(end, callback),
             RaftLogCommand::SaveVote(vote) => self.save_vote(vote),
-            RaftLogCommand::Truncate(since) => self.truncate(&since),
+            RaftLogCommand::Truncate(since) => self.truncate(since),
             RaftLogCommand::Purge(upto) => self.settle().and_then(|()| self.purge(&upto)),
             RaftLogCommand::Settle => {
                 self.settle_soon();
@@ -224,23 +224,31 @@ impl RaftLogWriter {
         self.high_water.sync()
     }
 
+    fn sync(&mut self, end: u64, callback: IOFlushed<TypeConfig>) -> Result<(), RaftLogError> {
+        let synced = if end > self.state.tip.next_index() {
+            let entries: Vec<_> = self.requests.unsynced.borrow().iter().cloned().collect();
+            self.append(&entries)
+        } else {
+            Ok(())
+        };
+
+        let reported = synced.as_ref().copied();
+        callback.io_completed(reported.map_err(|error| io::Error::other(error.to_string())));
+        synced
+    }
+
     /// On return: the entries are on the disk, and the mark over them is written. A crash before
     /// the mark is synced may leave it lower than the log, which is the harmless order.
-    fn append(&mut self, entries: &[Entry<TypeConfig>]) -> Result<(), RaftLogError> {
+    fn append(&mut self, entries: &[Entry]) -> Result<(), RaftLogError> {
         let mut tip = self.state.tip;
         let mut encoded = Vec::with_capacity(entries.len());
         for entry in entries {
-            let expected = tip.next_index();
-            let got = entry.log_id.index;
-            if got != expected {
-                return Err(RaftLogError::OutOfOrder { expected, got });
-            }
             let (bytes, chain) = record::encode(entry, tip.chain)?;
             tip = LogTip {
                 log_id: Some(entry.log_id),
                 chain,
             };
-            encoded.push((got, bytes));
+            encoded.push((entry.log_id.index, bytes));
         }
 
         let sizes: Vec<usize> = encoded.iter().map(|(_, bytes)| bytes.len()).collect();
@@ -252,17 +260,16 @@ impl RaftLogWriter {
         self.high_water.raise(&self.state.mark())?;
         self.settle_soon();
 
-        // Publish before the next unsynced append: readers expect at most one entry beyond the
-        // bounds.
+        // In this order, so that readers find each entry in one place or the other.
         self.publish_bounds();
         self.requests
             .unsynced
-            .send_if_modified(|index| index.take().is_some());
+            .send_modify(|unsynced| drop(unsynced.drain(..entries.len())));
         Ok(())
     }
 
     /// On return: the vote is on the disk, twice.
-    fn save_vote(&mut self, vote: Vote<u64>) -> Result<(), RaftLogError> {
+    fn save_vote(&mut self, vote: Vote) -> Result<(), RaftLogError> {
         self.records.save_vote(&vote)?;
         self.state.vote = Some(vote);
         self.raise_mark()
@@ -270,23 +277,19 @@ impl RaftLogWriter {
 
     /// On return: `since` and what followed is gone. A crash inside leaves the lowered mark and the
     /// longer log, which opens.
-    fn truncate(&mut self, since: &LogId<u64>) -> Result<(), RaftLogError> {
-        if since.index >= self.state.tip.next_index() {
+    fn truncate(&mut self, since: u64) -> Result<(), RaftLogError> {
+        if since >= self.state.tip.next_index() {
             return Ok(());
         }
-        if self
-            .state
-            .purged
-            .is_some_and(|at| at.log_id.index >= since.index)
-        {
-            return Err(RaftLogError::NotInLog(*since));
+        if self.state.purged.is_some_and(|at| at.log_id.index >= since) {
+            return Err(RaftLogError::NotInLog(since));
         }
-        let cut = self.state.tip.next_index().saturating_sub(since.index);
-        self.state.tip = tip_before(&self.records, self.state.purged, since.index)?;
+        let cut = self.state.tip.next_index().saturating_sub(since);
+        self.state.tip = tip_before(&self.records, self.state.purged, since)?;
         self.state.sizes.drop_back(cut);
         self.publish_removal();
         self.raise_mark()?;
-        self.records.truncate(since.index)
+        self.records.truncate(since)
     }
 
     /// On return: `upto` and what came before is gone, and the state that covers it is durable. A
@@ -295,7 +298,7 @@ impl RaftLogWriter {
     /// A snapshot can cover more than the log holds, or contradict its end: a committed log id at
     /// an index that holds another record means that this record and all after it were never
     /// committed.
-    fn purge(&mut self, upto: &LogId<u64>) -> Result<(), RaftLogError> {
+    fn purge(&mut self, upto: &LogId) -> Result<(), RaftLogError> {
         if self
             .state
             .purged
@@ -328,7 +331,7 @@ impl RaftLogWriter {
         if takes_all { self.raise_mark() } else { Ok(()) }
     }
 
-    fn purge_point(&mut self, upto: &LogId<u64>) -> Result<PurgePoint, RaftLogError> {
+    fn purge_point(&mut self, upto: &LogId) -> Result<PurgePoint, RaftLogError> {
         let after = upto.index.saturating_add(1);
         if self.state.tip.next_index() < after {
             return Ok(PurgePoint::anchored(*upto));
@@ -340,7 +343,7 @@ impl RaftLogWriter {
                 chain: tip.chain,
             });
         }
-        self.truncate(upto)?;
+        self.truncate(upto.index)?;
         Ok(PurgePoint::anchored(*upto))
     }
 
@@ -380,13 +383,14 @@ fn failure(error: &RaftLogError) -> Option<Failure> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use openraft::type_config::TypeConfigExt as _;
 
     use super::*;
     use crate::{
         exit::ExitCode,
         failure::{self, FailureWatch},
         raft::log::open,
+        raft_types::{EntryPayload, leader_id},
         storage::data_dir::{DataDir, NodeIdentity},
     };
 
@@ -410,48 +414,78 @@ mod tests {
         (handle, failures)
     }
 
-    fn append(index: u64) -> RaftLogCommand {
-        let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);
-        RaftLogCommand::Append(vec![Entry {
-            log_id,
+    fn blank(index: u64) -> [Entry; 1] {
+        [Entry {
+            log_id: LogId::new(leader_id(1, 1), index),
             payload: EntryPayload::Blank,
-        }])
+        }]
+    }
+
+    /// Appends an entry, and waits for the callback.
+    async fn append(writer: &WriterHandle, index: u64) -> Result<(), String> {
+        let (sender, flushed) = TypeConfig::oneshot();
+        let queued = writer.append(&blank(index), IOFlushed::signal(sender));
+        queued.map_err(|error| error.to_string())?;
+
+        let flushed = flushed
+            .await
+            .map_err(|_| RaftLogError::Stopped.to_string())?;
+        flushed.map_err(|error| error.to_string())
     }
 
     #[tokio::test]
     async fn failed_write_stops_journal_with_exit_code_13() {
         let root = tempfile::tempdir().unwrap();
         let (writer, failures) = start(root.path(), |writer| writer.high_water.break_disk());
-        let error = writer.run(append(0)).await.unwrap_err();
-        assert!(matches!(error, RaftLogError::File { .. }), "{error}");
+
+        let error = append(&writer, 0).await.unwrap_err();
+        assert!(error.contains("high-water"), "{error}");
         assert_eq!(
             ExitCode::from(&failures.failed().await),
             ExitCode::DiskFailed
         );
-        let after = writer.run(append(0)).await.unwrap_err();
-        assert!(matches!(after, RaftLogError::Stopped), "{after}");
+        assert_eq!(
+            append(&writer, 1).await,
+            Err(RaftLogError::Stopped.to_string())
+        );
     }
 
     #[tokio::test]
     async fn early_sent_entry_commits_only_if_written() {
         for is_broken in [false, true] {
             let root = tempfile::tempdir().unwrap();
-            let (writer, _) = start(root.path(), |writer| {
+            let (mut writer, _) = start(root.path(), |writer| {
                 if is_broken {
                     writer.high_water.break_disk();
                 }
             });
-            let log_id = LogId::new(CommittedLeaderId::new(1, 1), 0);
-            writer
-                .append_ahead(Entry {
-                    log_id,
-                    payload: EntryPayload::Blank,
-                })
-                .unwrap();
-            let mut gate = writer.unsynced();
-            assert_eq!(gate.wait_for(Some(log_id)).await.is_err(), is_broken);
-            gate.wait_for(None).await.unwrap();
+
+            writer.append(&blank(0), IOFlushed::noop()).unwrap();
+            assert_eq!(writer.unsynced.synced_before(1).await.is_err(), is_broken);
+            writer.unsynced.synced_before(0).await.unwrap();
         }
+    }
+
+    #[test]
+    fn queued_appends_are_readable_and_share_one_write() {
+        let root = tempfile::tempdir().unwrap();
+        let opened = open::open(
+            &root.path().join("journal"),
+            &root.path().join("high-water"),
+        );
+        let (mut writer, handle) =
+            RaftLogWriter::new(opened.unwrap(), Box::new(|_| Ok(())), failure::channel().0);
+
+        for index in 0..3 {
+            handle.append(&blank(index), IOFlushed::noop()).unwrap();
+        }
+        assert_eq!(handle.unsynced.entry(1).as_slice(), blank(1));
+
+        assert!(writer.serve());
+        assert_eq!(
+            (writer.state.tip.next_index(), handle.unsynced.end()),
+            (3, None)
+        );
     }
 
     #[tokio::test]
@@ -459,7 +493,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (writer, _) = start(root.path(), |_| ());
         for index in 0..20 {
-            writer.run(append(index)).await.unwrap();
+            append(&writer, index).await.unwrap();
             let (_, mark) = HighWaterFile::open(&root.path().join("high-water")).unwrap();
             assert_eq!(mark.tip.next_index(), index + 1);
         }
@@ -476,7 +510,7 @@ mod tests {
         let (mut writer, handle) =
             RaftLogWriter::new(opened, Box::new(|_| Ok(())), failure::channel().0);
         for newest in [3, 9] {
-            let log_id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
+            let log_id = |index| LogId::new(leader_id(1, 1), index);
             (newest - 2..=newest).for_each(|index| handle.queue_committed(log_id(index)).unwrap());
             // One iteration for the command that wakes it, and one for the deferred writes.
             assert!(writer.serve() && writer.settles_at.is_some() && writer.serve());
@@ -490,12 +524,9 @@ mod tests {
         let (writer, failures) = start(root.path(), |writer| {
             writer.flush_state = Box::new(|_| Err("no space left".to_owned()))
         });
-        writer.run(append(0)).await.unwrap();
+        append(&writer, 0).await.unwrap();
         let error = writer
-            .run(RaftLogCommand::Purge(LogId::new(
-                CommittedLeaderId::new(1, 1),
-                0,
-            )))
+            .run(RaftLogCommand::Purge(LogId::new(leader_id(1, 1), 0)))
             .await
             .unwrap_err();
         assert!(
@@ -506,23 +537,5 @@ mod tests {
             ExitCode::from(&failures.failed().await),
             ExitCode::DiskFailed
         );
-    }
-
-    #[tokio::test]
-    async fn out_of_order_entry_is_refused_not_fatal() {
-        let root = tempfile::tempdir().unwrap();
-        let (writer, _) = start(root.path(), |_| ());
-        let error = writer.run(append(5)).await.unwrap_err();
-        assert!(
-            matches!(
-                error,
-                RaftLogError::OutOfOrder {
-                    expected: 0,
-                    got: 5
-                }
-            ),
-            "{error}"
-        );
-        writer.run(append(0)).await.unwrap();
     }
 }

@@ -12,17 +12,15 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use openraft::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership};
 use proofline_ledger::{ChunkHasher, LogEnd, SuccessionError};
 use proofline_ledger::{Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSize};
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-use super::{
-    Group, LogIndex, Member, Outcomes, Progress, RecentFacts, StateAt, StateHistory, TypeConfig,
-};
+use super::{Group, LogIndex, Outcomes, Progress, RecentFacts, StateAt, StateHistory};
 use crate::{
     failure::{Failure, FailureReporter},
+    raft_types::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership},
     storage::state::{SnapshotFiles, StateDb, StateWriter, StoreError, StoredSnapshot},
 };
 
@@ -59,9 +57,9 @@ pub enum ApplyError {
 }
 
 pub(super) enum ApplierCommand {
-    Apply(Vec<Entry<TypeConfig>>),
+    Apply(Vec<Entry>),
     Adopt(StoredSnapshot),
-    Install(SnapshotMeta<u64, Member>, SnapshotFiles),
+    Install(SnapshotMeta, SnapshotFiles),
     /// Hashes some of the rows that the next log would inherit, and says how many chunks are left.
     Tally(oneshot::Sender<Option<usize>>),
     DropTally,
@@ -219,7 +217,7 @@ impl Applier {
         Ok(Vec::new())
     }
 
-    fn apply(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, ApplyError> {
+    fn apply(&mut self, entry: &Entry) -> Result<Outcomes, ApplyError> {
         let outcomes = match &entry.payload {
             EntryPayload::Blank => self.pass(entry, None)?,
             EntryPayload::Membership(membership) => {
@@ -271,19 +269,15 @@ impl Applier {
     /// Moves the state past one of Raft's own entries, which has no outcomes.
     fn pass(
         &self,
-        entry: &Entry<TypeConfig>,
-        membership: Option<&StoredMembership<u64, Member>>,
+        entry: &Entry,
+        membership: Option<&StoredMembership>,
     ) -> Result<Vec<Outcome>, StoreError> {
         self.writer
             .commit(std::iter::empty(), &entry.log_id, membership)
             .map(|()| Vec::new())
     }
 
-    fn apply_group(
-        &mut self,
-        group: &Group,
-        log_id: &LogId<u64>,
-    ) -> Result<Vec<Outcome>, ApplyError> {
+    fn apply_group(&mut self, group: &Group, log_id: &LogId) -> Result<Vec<Outcome>, ApplyError> {
         let state = self.writer.database();
         let outcomes = self
             .ledger
@@ -319,11 +313,7 @@ impl Applier {
         Ok(outcomes)
     }
 
-    fn install(
-        &mut self,
-        meta: &SnapshotMeta<u64, Member>,
-        files: &SnapshotFiles,
-    ) -> Result<(), ApplyError> {
+    fn install(&mut self, meta: &SnapshotMeta, files: &SnapshotFiles) -> Result<(), ApplyError> {
         // Set before readers can see the new state, so that they know that it came from a snapshot.
         self.progress
             .send_modify(|progress| progress.taken = TreeSize(u64::MAX));

@@ -2,17 +2,17 @@
 //!
 //! openraft counts entries, whose size ranges from nothing to megabytes. It also purges after each
 //! snapshot regardless of followers that still need those entries, including those receiving a
-//! snapshot (0.9.25, `ProgressEntry::is_log_range_inflight`). Under load such a follower would need
+//! snapshot. Under load such a follower would need
 //! one snapshot after another. So openraft purges nothing by itself, and this module decides: by
 //! bytes and entries, which bounds disk usage and log verification at startup, and by what lagging
 //! followers need.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use openraft::{LogIdOptionExt as _, metrics::RaftDataMetrics};
+use openraft::{LogIdOptionExt as _, async_runtime::WatchReceiver as _, metrics::RaftDataMetrics};
 use tokio::time::Instant;
 
-use super::{Raft, SnapshotEntries};
+use super::{Raft, SnapshotEntries, TypeConfig};
 use crate::{
     raft::log::{LogExtent, RaftEntryReader},
     storage::state::StateStore,
@@ -70,12 +70,7 @@ pub async fn compact_log(
                 has_disk_space: has_disk_space(),
             });
 
-        let purged = raft
-            .metrics()
-            .borrow()
-            .purged
-            .map_or(0, |purged| purged.index);
-        store.recall_before(purged);
+        store.recall_before(seen.purged.map_or(0, |purged| purged.index));
 
         let snapshot = seen.snapshot.next_index();
         let applied = seen.last_applied.next_index();
@@ -111,7 +106,7 @@ impl LaggingFollowers {
     /// has followers.
     fn lowest_needed_index(
         &mut self,
-        seen: &RaftDataMetrics<u64>,
+        seen: &RaftDataMetrics<TypeConfig>,
         oldest_leased: Option<u64>,
         now: Instant,
     ) -> Option<u64> {
@@ -183,9 +178,9 @@ fn due(
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, LogId};
 
     use super::*;
+    use crate::raft_types::{LogId, leader_id};
 
     const MIB: u64 = 1 << 20;
 
@@ -309,7 +304,7 @@ mod tests {
     fn progress_or_transfer_keeps_entries_needed() {
         let begin = Instant::now();
         let at = |seconds| begin + Duration::from_secs(seconds);
-        let id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
+        let id = |index| LogId::new(leader_id(1, 1), index);
         let seen = |of: &[(u64, Option<u64>)]| RaftDataMetrics {
             replication: Some(
                 of.iter()

@@ -1,15 +1,14 @@
 //! How the Raft library is tuned, and why.
 //!
-//! openraft also uses its heartbeat interval as the append timeout, so it must allow for a large
-//! group and two fsyncs. Simultaneous candidates split the vote, so each node draws its election
-//! timeout from its own slice of the range. A vote request waits out the longest timeout of the
-//! node that it asks, which is why the slices are close together.
+//! Simultaneous candidates split the vote, so each node draws its election timeout from its own
+//! slice of the range. A node votes for nobody until its own longest timeout has passed since it
+//! heard its leader, which is why the slices are close together.
 
 use std::{num::NonZeroU64, time::Duration};
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-use super::Raft;
+use super::{Machine, Raft};
 
 /// Stall timeout of a snapshot transfer. openraft only passes it on to `peer::network`.
 const INSTALL_SNAPSHOT: Duration = Duration::from_secs(120);
@@ -39,13 +38,13 @@ impl RaftTimeouts {
     }
 
     /// Returns those that Raft was started with.
-    pub(crate) fn of(raft: &Raft) -> Self {
+    pub(crate) fn of(raft: &Raft<impl Machine>) -> Self {
         Self {
             heartbeat: Duration::from_millis(raft.config().heartbeat_interval),
         }
     }
 
-    /// The heartbeat interval, which is also the append timeout.
+    /// The heartbeat interval, which is also a heartbeat's timeout.
     pub(crate) fn heartbeat(self) -> Duration {
         self.heartbeat
     }
@@ -119,27 +118,6 @@ pub struct ElectionSlice {
 }
 
 impl ElectionSlice {
-    /// Returns how long a leader may be silent before this node starts an election: the lease, as
-    /// this node counts it, plus a timeout from the slice, picked by the random `lot`.
-    #[must_use]
-    pub fn leader_timeout(self, lot: u64) -> Duration {
-        let (low, high) = self.millis();
-        Duration::from_millis(high + low + lot % (high - low))
-    }
-
-    /// Returns how long this node gives an election, its own or another's, to end.
-    #[must_use]
-    pub(crate) fn timeout(self, lot: u64) -> Duration {
-        self.timeouts.call() + self.jitter(lot)
-    }
-
-    /// Returns a jitter that differs from every other node's, as long as each has its own slice.
-    #[must_use]
-    pub(crate) fn jitter(self, lot: u64) -> Duration {
-        let (low, high) = self.millis();
-        Duration::from_millis(low + lot % (high - low)).saturating_sub(self.timeouts.call())
-    }
-
     fn millis(self) -> (u64, u64) {
         let low = millis(self.timeouts.call());
         let high = millis(self.timeouts.lease());
@@ -164,8 +142,10 @@ pub fn raft_config(
         heartbeat_interval: millis(slice.timeouts.heartbeat()),
         election_timeout_min,
         election_timeout_max,
-        // `elections` decides when to stand.
-        enable_elect: false,
+        enable_pre_vote: Some(true),
+        // Otherwise a restarted leader raises the term without a pre-vote.
+        enable_leader_restore: Some(false),
+        broadcast_submitted_on_append: Some(true),
         install_snapshot_timeout: millis(INSTALL_SNAPSHOT),
         max_payload_entries: APPEND_ENTRIES_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot.0),
@@ -201,28 +181,6 @@ mod tests {
             [slice(0), slice(1), slice(2)],
             [(500, 600), (600, 700), (700, 800)]
         );
-    }
-
-    #[test]
-    fn election_timeout_exceeds_the_lease() {
-        let timeout = |place, lot| {
-            ElectionSlice {
-                position: place,
-                nodes: NonZeroU64::new(3).unwrap(),
-                timeouts: RaftTimeouts::DEFAULT,
-            }
-            .leader_timeout(lot)
-            .as_millis()
-        };
-        assert_eq!(
-            [timeout(0, 0), timeout(0, 99), timeout(0, 100)],
-            [1100, 1199, 1100]
-        );
-        assert_eq!(
-            [timeout(1, u64::MAX), timeout(2, 0)],
-            [1300 + u128::from(u64::MAX % 100), 1500]
-        );
-        assert!(timeout(0, 0) > u128::from(millis(RaftTimeouts::DEFAULT.lease())));
     }
 
     #[test]
@@ -264,11 +222,12 @@ mod tests {
                     nodes: NonZeroU64::new(nodes).unwrap(),
                     timeouts,
                 };
-                raft_config("example.org/log", slice, SnapshotEntries::DEFAULT).unwrap();
+                let config =
+                    raft_config("example.org/log", slice, SnapshotEntries::DEFAULT).unwrap();
                 assert!(
-                    slice.leader_timeout(0) > timeouts.lease()
-                        && slice.timeout(0) > timeouts.heartbeat(),
-                    "{slice:?}"
+                    config.election_timeout_min + config.election_timeout_max
+                        > millis(timeouts.lease()),
+                    "every lease ends before the first pre-vote: {slice:?}"
                 );
             }
         }

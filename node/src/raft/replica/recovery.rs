@@ -3,12 +3,15 @@
 //! Raft would replay the committed part of the log too, but 64 entries at a time however large they
 //! are; here it goes by bytes, so that a restart needs no more memory than normal work.
 
-use openraft::{LogId, RaftLogReader as _, StorageError};
+use std::io;
+
+use openraft::RaftLogReader as _;
 use thiserror::Error;
 
 use super::{ApplyError, StateMachine};
 use crate::{
     raft::log::{RaftLog, RaftLogError},
+    raft_types::LogId,
     storage::state::StoreError,
 };
 
@@ -20,7 +23,7 @@ pub enum RecoveryError {
     Journal(#[from] RaftLogError),
     /// The Raft log could not be read.
     #[error("reading the journal failed: {0}")]
-    Read(#[from] Box<StorageError<u64>>),
+    Read(#[from] io::Error),
     /// The state could not be read.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -41,9 +44,9 @@ pub async fn recover(journal: &mut RaftLog, machine: &StateMachine) -> Result<()
     let end = next(journal.committed());
     while next(applied) < end {
         let entries = journal
+            .reader()
             .limited_get_log_entries(next(applied), end)
-            .await
-            .map_err(Box::new)?;
+            .await?;
         let Some(last) = entries.last() else { break };
         applied = Some(last.log_id);
         machine.apply_entries(entries).await?;
@@ -51,6 +54,6 @@ pub async fn recover(journal: &mut RaftLog, machine: &StateMachine) -> Result<()
     Ok(())
 }
 
-fn next(log_id: Option<LogId<u64>>) -> u64 {
+fn next(log_id: Option<LogId>) -> u64 {
     log_id.map_or(0, |at| at.index.saturating_add(1))
 }

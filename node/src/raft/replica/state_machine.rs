@@ -1,9 +1,9 @@
-use std::{sync::Arc, thread::JoinHandle};
+use std::{io, sync::Arc, thread::JoinHandle};
 
-use futures::future::join_all;
+use futures::{Stream, TryStreamExt as _, future::join_all};
 use openraft::{
-    AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
-    SnapshotMeta, StorageError, StorageIOError, StoredMembership, storage::RaftStateMachine,
+    RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
 };
 use proofline_ledger::LogEnd;
 use proofline_ledger::RecentKeys;
@@ -14,13 +14,14 @@ use tokio::{
 
 use super::TallyHandle;
 use super::{
-    ApplyError, ApplyFeed, Member, Outcomes, Progress, RecentFacts, StateAt, StateHistory,
+    ApplyError, ApplyFeed, Outcomes, Progress, RecentFacts, Snapshot, StateAt, StateHistory,
     TypeConfig,
     applier::{Applier, ApplierCommand, ApplierHandle},
     start_preparing,
 };
 use crate::{
     failure::FailureReporter,
+    raft_types::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership},
     storage::state::{
         AppliedPosition, SnapshotFiles, StateStore, StateWriter, StoreError, StoredSnapshot,
     },
@@ -118,7 +119,7 @@ impl StateMachine {
     /// Applies the next committed entries, and returns one element per entry.
     pub(crate) async fn apply_entries(
         &self,
-        entries: Vec<Entry<TypeConfig>>,
+        entries: Vec<Entry>,
     ) -> Result<Vec<Outcomes>, ApplyError> {
         prepare(&entries, &self.store.view().origin(&self.origin))
             .await
@@ -132,7 +133,7 @@ impl StateMachine {
     }
 }
 
-async fn prepare(entries: &[Entry<TypeConfig>], origin: &Arc<str>) -> Result<(), JoinError> {
+async fn prepare(entries: &[Entry], origin: &Arc<str>) -> Result<(), JoinError> {
     let groups = entries.iter().filter_map(|entry| match &entry.payload {
         EntryPayload::Normal(group) => Some(group.clone()),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
@@ -144,27 +145,30 @@ async fn prepare(entries: &[Entry<TypeConfig>], origin: &Arc<str>) -> Result<(),
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotFiles;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, Member>), StorageError<u64>> {
-        let AppliedPosition {
-            applied,
-            membership,
-        } = self
-            .position()
-            .map_err(|error| StorageIOError::read_state_machine(AnyError::new(&error)))?;
-        Ok((applied, membership))
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        let position = self.position().map_err(io::Error::other)?;
+        Ok((position.applied, position.membership))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcomes>, StorageError<u64>>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let applied = self.apply_entries(entries.into_iter().collect()).await;
-        applied.map_err(|error| StorageIOError::write_state_machine(AnyError::new(&error)).into())
+        let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
+        let outcomes = self
+            .apply_entries(entries)
+            .await
+            .map_err(io::Error::other)?;
+
+        for (responder, outcomes) in responders.into_iter().zip(outcomes) {
+            if let Some(responder) = responder {
+                responder.send(outcomes);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -174,47 +178,32 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFiles>, StorageError<u64>> {
-        let incoming = self.store.incoming();
-        incoming
-            .map(Box::new)
-            .map_err(|error| StorageIOError::write_snapshot(None, AnyError::new(&error)).into())
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<u64, Member>,
-        files: Box<SnapshotFiles>,
-    ) -> Result<(), StorageError<u64>> {
-        let installed = self
+        meta: &SnapshotMeta,
+        files: SnapshotFiles,
+    ) -> io::Result<()> {
+        let installing = self
             .applier
-            .run(ApplierCommand::Install(meta.clone(), *files))
-            .await;
-        installed.map(drop).map_err(|error| {
-            StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into()
-        })
+            .run(ApplierCommand::Install(meta.clone(), files));
+        installing.await.map(drop).map_err(io::Error::other)
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<Snapshot<TypeConfig>>, StorageError<u64>> {
-        Ok(self
-            .store
-            .lease_snapshot()
-            .map(|stored| raft_snapshot(&stored)))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.store.lease_snapshot().as_ref().map(raft_snapshot))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<u64>> {
-        self.build()
-            .await
-            .map_err(|error| StorageIOError::write_snapshot(None, AnyError::new(&error)).into())
+    type SnapshotData = SnapshotFiles;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        self.build().await.map_err(io::Error::other)
     }
 }
 
 impl SnapshotBuilder {
-    async fn build(&self) -> Result<Snapshot<TypeConfig>, ApplyError> {
+    async fn build(&self) -> Result<Snapshot, ApplyError> {
         let store = self.store.clone();
         let built = task::spawn_blocking(move || store.build_snapshot())
             .await
@@ -225,9 +214,9 @@ impl SnapshotBuilder {
     }
 }
 
-fn raft_snapshot(stored: &StoredSnapshot) -> Snapshot<TypeConfig> {
+fn raft_snapshot(stored: &StoredSnapshot) -> Snapshot {
     Snapshot {
         meta: stored.meta.clone(),
-        snapshot: Box::new(stored.files.clone()),
+        snapshot: stored.files.clone(),
     }
 }

@@ -1,411 +1,339 @@
-//! Sends appends to one follower over a long-lived stream. A separate RPC per append would cost
+//! Pipelines appends to one follower over a long-lived stream. A separate RPC per append would cost
 //! more than all its other work.
 //!
-//! Raft follows each commit with an empty append that only announces it, and the next entries wait
-//! for the response. So that append is deferred briefly, and dropped if entries follow, since they
-//! carry the commit index too.
-//!
-//! Invariant: Raft gets a cached response only if the follower just gave the same response under
-//! the same vote.
+//! Raft follows each commit with an empty append that only announces it. That append is deferred
+//! briefly, and dropped if entries follow, since they carry the commit index too.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
-use proofline_proto::peer::{
-    AppendEntriesRequest, AppendEntriesResponse, LogId, Vote,
-    append_entries_response::Result as Answer, log_entry::Payload, peer_client::PeerClient,
+use openraft::{
+    errors::RPCError,
+    raft::{AppendEntriesRequest, AppendResult},
 };
+use proofline_proto::peer;
 use prost::Message as _;
-use tokio::{sync::mpsc, time::Instant};
-use tonic::{Code, Status, Streaming, transport::Channel};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until},
+};
+use tonic::Status;
 
-use crate::storage::directories::DirectoryIds;
+use super::{
+    PeerError,
+    convert::{self, AppendRange},
+    unreachable, unusable,
+};
+use crate::raft_types::TypeConfig;
 
+/// Appends that may await their response. Later entries gather in the next one.
+const IN_FLIGHT_MAX: usize = 4;
 /// How long a commit notification waits for entries. The timer rounds it up to the next
 /// millisecond.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
-/// How long a response may be reused for the next append. Raft treats every response as proof of
-/// liveness.
-const CACHED_ACK_TTL: Duration = Duration::from_millis(5);
 /// A larger append may block at the follower until earlier entries are applied, so the commit
 /// notification is sent first.
 const REPLACING_BYTES_MAX: usize = 1 << 20;
 
-/// How the next append is sent. Sending consumes the value, so a failed or cancelled append closes
-/// its stream, and its response cannot be mistaken for a later one's.
-#[derive(Debug, Default)]
-pub(super) enum AppendTransport {
-    /// Nothing is open.
-    #[default]
-    Closed,
-    /// The last append got its response on this stream.
-    Open(Box<AppendStream<Streaming<AppendEntriesResponse>>>),
-    /// The follower runs the first release, which has only the unary RPC. An upgrade breaks a call,
-    /// and the next append retries the stream.
-    Unary,
+type Answer = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
+
+/// Sends Raft's `appends` to `requests`, and returns what their `responses` mean. It ends after the
+/// first one that is not a whole success, or when none has come for `timeout`.
+pub fn pipeline(
+    appends: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin + Send,
+    requests: mpsc::UnboundedSender<peer::AppendEntriesRequest>,
+    responses: impl Stream<Item = Result<peer::AppendEntriesResponse, Status>> + Unpin + Send,
+    timeout: Duration,
+) -> impl Stream<Item = Answer> + Send {
+    let window = Window {
+        requests,
+        in_flight: VecDeque::new(),
+        deferred: None,
+        commit_may_wait: false,
+        progress_at: Instant::now(),
+        is_broken: false,
+    };
+
+    let state = (window, appends.fuse(), responses);
+    stream::unfold(
+        state,
+        move |(mut window, mut appends, mut responses)| async move {
+            let answer = window.next(&mut appends, &mut responses, timeout).await?;
+            Some((answer, (window, appends, responses)))
+        },
+    )
 }
 
-/// The node that an append goes to.
-pub(super) struct AppendTarget<'a> {
-    pub(super) client: PeerClient<Channel>,
-    pub(super) node: u64,
-    pub(super) directories: &'a DirectoryIds,
+/// The appends that are not answered yet.
+struct Window {
+    requests: mpsc::UnboundedSender<peer::AppendEntriesRequest>,
+    in_flight: VecDeque<AppendRange>,
+    /// A commit notification, and when it is due.
+    deferred: Option<(peer::AppendEntriesRequest, AppendRange, Instant)>,
+    /// What the follower said last.
+    commit_may_wait: bool,
+    /// When the last response came, or an append was sent on an idle stream.
+    progress_at: Instant,
+    is_broken: bool,
 }
 
-impl AppendTransport {
-    /// Returns the response, and the transport for the next append.
-    pub(super) async fn send(
-        self,
-        request: AppendEntriesRequest,
-        to: AppendTarget<'_>,
-    ) -> Result<(AppendEntriesResponse, Self), Status> {
-        match self {
-            Self::Open(mut open) => Ok((open.send(request).await?, Self::Open(open))),
-            // Raft opens a connection for each leadership check, and sends a single heartbeat over
-            // it.
-            Self::Closed if !request.entries.is_empty() => Self::open(request, to).await,
-            Self::Closed | Self::Unary => Ok((to.call(request).await?, self)),
-        }
-    }
-
-    async fn open(
-        first: AppendEntriesRequest,
-        mut to: AppendTarget<'_>,
-    ) -> Result<(AppendEntriesResponse, Self), Status> {
-        let (requests, sent) = requests();
-        requests.send(QueuedAppend::Now(first.clone())).await;
-        match to
-            .client
-            .append_stream(to.directories.request(to.node, sent))
-            .await
-        {
-            Ok(answers) => {
-                let mut open = Box::new(AppendStream {
-                    requests,
-                    responses: answers.into_inner(),
-                    confirmed: None,
-                });
-                Ok((open.response().await?, Self::Open(open)))
-            }
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok((to.call(first).await?, Self::Unary))
-            }
-            Err(status) => Err(status),
-        }
-    }
-}
-
-impl AppendTarget<'_> {
-    async fn call(
-        mut self,
-        request: AppendEntriesRequest,
-    ) -> Result<AppendEntriesResponse, Status> {
-        Ok(self
-            .client
-            .append_entries(self.directories.request(self.node, request))
-            .await?
-            .into_inner())
-    }
-}
-
-/// A stream of appends, and the stream `A` of their responses.
-#[derive(Debug)]
-pub(super) struct AppendStream<A> {
-    requests: AppendQueue,
-    responses: A,
-    /// The last response, if it allows deferring a commit notification.
-    confirmed: Option<CachedAck>,
-}
-
-/// The follower's acknowledgement that its log ends with `last`.
-#[derive(Debug)]
-struct CachedAck {
-    vote: Option<Vote>,
-    last: Option<LogId>,
-    at: Instant,
-    response: AppendEntriesResponse,
-}
-
-impl<A: Stream<Item = Result<AppendEntriesResponse, Status>> + Unpin> AppendStream<A> {
-    async fn send(
+impl Window {
+    async fn next(
         &mut self,
-        request: AppendEntriesRequest,
-    ) -> Result<AppendEntriesResponse, Status> {
-        let is_same = |it: &&CachedAck| {
-            (it.vote, it.last) == (request.vote, request.previous)
-                && it.at.elapsed() < CACHED_ACK_TTL
-        };
-        if let Some(answer) = self
-            .confirmed
-            .as_ref()
-            .filter(is_same)
-            .map(|it| it.response)
-            .filter(|_| request.entries.is_empty())
-        {
-            self.requests.send(QueuedAppend::Deferred(request)).await;
-            return Ok(answer);
-        }
-        // A change of the membership may close this stream as soon as it is committed.
-        let are_groups = request
-            .entries
-            .iter()
-            .all(|entry| matches!(entry.payload, Some(Payload::Group(_))));
-        let (vote, last) = (
-            request.vote,
-            request.entries.last().and_then(|entry| entry.log_id),
-        );
-        self.requests.send(QueuedAppend::Now(request)).await;
-        let answer = self.response().await?;
-        let may_wait = are_groups
-            && last.is_some()
-            && answer.commit_may_wait
-            && matches!(answer.result, Some(Answer::Success(_)));
-        self.confirmed = may_wait.then(|| CachedAck {
-            vote,
-            last,
-            at: Instant::now(),
-            response: answer,
-        });
-        Ok(answer)
-    }
-
-    /// Returns the response to the last request. Responses to deferred requests precede it and are
-    /// skipped, since it supersedes them.
-    async fn response(&mut self) -> Result<AppendEntriesResponse, Status> {
-        loop {
-            let answer = self
-                .responses
-                .next()
-                .await
-                .ok_or_else(|| Status::unavailable("the node is shutting down"))??;
-            if self
-                .requests
-                .unawaited
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |count| {
-                    count.checked_sub(1)
-                })
-                .is_err()
-            {
-                return Ok(answer);
+        appends: &mut stream::Fuse<impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin>,
+        responses: &mut (impl Stream<Item = Result<peer::AppendEntriesResponse, Status>> + Unpin),
+        timeout: Duration,
+    ) -> Option<Answer> {
+        let failure = loop {
+            if self.is_broken || (appends.is_done() && self.in_flight.is_empty()) {
+                return None;
             }
-        }
-    }
-}
+            let has_room = !appends.is_done() && self.in_flight.len() < IN_FLIGHT_MAX;
+            let due = self.deferred.as_ref().map(|(.., due)| *due);
 
-#[derive(Debug)]
-enum QueuedAppend {
-    Now(AppendEntriesRequest),
-    /// Its response is not awaited, and the next request replaces it.
-    Deferred(AppendEntriesRequest),
-}
-
-#[derive(Debug)]
-struct AppendQueue {
-    sender: mpsc::Sender<QueuedAppend>,
-    /// Deferred requests that were sent, and whose responses are still unread.
-    unawaited: Arc<AtomicUsize>,
-}
-
-impl AppendQueue {
-    async fn send(&self, request: QueuedAppend) {
-        // If the stream has ended, the response stream reports why.
-        drop(self.sender.send(request).await);
-    }
-}
-
-/// Returns the request queue, and the stream of requests that are actually sent.
-fn requests() -> (
-    AppendQueue,
-    impl Stream<Item = AppendEntriesRequest> + Send + 'static,
-) {
-    let ((sender, receiver), unawaited) = (mpsc::channel(2), Arc::<AtomicUsize>::default());
-    let sent = stream::unfold(
-        (receiver, Arc::clone(&unawaited)),
-        async |(mut receiver, unawaited)| {
-            let mut next = receiver.recv().await?;
-            let due = loop {
-                let held = match next {
-                    QueuedAppend::Now(request) => break [None, Some(request)],
-                    QueuedAppend::Deferred(request) => request,
-                };
-                match tokio::time::timeout(COMMIT_DELAY, receiver.recv())
-                    .await
-                    .ok()
-                    .flatten()
-                {
-                    Some(QueuedAppend::Now(large)) if large.encoded_len() > REPLACING_BYTES_MAX => {
-                        break [Some(held), Some(large)];
-                    }
-                    Some(newer) => next = newer,
-                    None => break [Some(held), None],
+            let step = tokio::select! {
+                biased;
+                response = responses.next() => match self.receive(response) {
+                    Ok(result) => return Some(Ok(result)),
+                    Err(failure) => Err(failure),
+                },
+                append = appends.next(), if has_room => self.submit(append),
+                () = sleep_until(due.unwrap_or(self.progress_at)), if due.is_some() => self.submit(None),
+                () = sleep_until(self.progress_at + timeout), if !self.in_flight.is_empty() => {
+                    Err(unreachable(&Status::deadline_exceeded("no answer in time")).into())
                 }
             };
-            let [held, _] = &due;
-            unawaited.fetch_add(held.is_some().into(), Ordering::SeqCst);
-            Some((
-                stream::iter(due.into_iter().flatten()),
-                (receiver, unawaited),
-            ))
-        },
-    );
-    (AppendQueue { sender, unawaited }, sent.flatten())
+            if let Err(failure) = step {
+                break failure;
+            }
+        };
+
+        self.is_broken = true;
+        Some(Err(failure))
+    }
+
+    /// Sends or defers an append. Without one, sends what was deferred.
+    fn submit(
+        &mut self,
+        append: Option<AppendEntriesRequest<TypeConfig>>,
+    ) -> Result<(), RPCError<TypeConfig>> {
+        let deferred = self.deferred.take();
+        let Some(append) = append else {
+            deferred
+                .into_iter()
+                .for_each(|(request, range, _)| self.send(request, range));
+            return Ok(());
+        };
+
+        let range = AppendRange::from(&append);
+        let request = convert::append_request(append).map_err(|error| unusable(&error))?;
+        if request.entries.is_empty() && self.commit_may_wait {
+            let due = deferred.map_or_else(|| Instant::now() + COMMIT_DELAY, |(.., due)| due);
+            self.deferred = Some((request, range, due));
+            return Ok(());
+        }
+
+        if let Some((notification, range, _)) = deferred
+            && request.encoded_len() > REPLACING_BYTES_MAX
+        {
+            self.send(notification, range);
+        }
+        self.send(request, range);
+        Ok(())
+    }
+
+    fn send(&mut self, request: peer::AppendEntriesRequest, range: AppendRange) {
+        if self.in_flight.is_empty() {
+            self.progress_at = Instant::now();
+        }
+        self.in_flight.push_back(range);
+
+        // If the stream has ended, the responses say why.
+        drop(self.requests.send(request));
+    }
+
+    fn receive(&mut self, response: Option<Result<peer::AppendEntriesResponse, Status>>) -> Answer {
+        let response =
+            response.unwrap_or_else(|| Err(Status::unavailable("the node is shutting down")));
+        let response = response.map_err(|status| unreachable(&status))?;
+
+        let range = self.in_flight.pop_front();
+        let range =
+            range.ok_or_else(|| unusable(&PeerError::Malformed("a response to no append")))?;
+        let result =
+            convert::parse_append_response(response, range).map_err(|error| unusable(&error))?;
+
+        self.progress_at = Instant::now();
+        self.commit_may_wait = response.commit_may_wait;
+        self.is_broken = result != Ok(range.last);
+        Ok(result)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use proofline_proto::peer::{LogEntry, append_entries_response::Success};
+    use bytes::Bytes;
+    use proofline_proto::peer::append_entries_response::{Result as Reply, Success};
     use tokio_stream::wrappers::UnboundedReceiverStream;
 
     use super::*;
+    use crate::raft_types::{Entry, EntryPayload, Group, LogId, Vote, leader_id};
 
-    type Answers = UnboundedReceiverStream<Result<AppendEntriesResponse, Status>>;
+    const TIMEOUT: Duration = Duration::from_secs(2);
 
-    fn id(index: u64) -> Option<LogId> {
-        Some(LogId {
-            index,
-            ..Default::default()
-        })
+    fn id(index: u64) -> LogId {
+        LogId::new(leader_id(1, 1), index)
     }
 
-    fn commit(index: u64) -> AppendEntriesRequest {
+    fn commit(index: u64) -> AppendEntriesRequest<TypeConfig> {
         AppendEntriesRequest {
-            previous: id(index),
-            leader_commit: id(index),
-            ..Default::default()
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(id(index)),
+            leader_commit: Some(id(index)),
+            entries: Vec::new(),
         }
     }
 
-    fn entries(index: u64) -> AppendEntriesRequest {
-        let entry = LogEntry {
-            log_id: id(index),
-            payload: Some(Payload::Group(vec![1].into())),
-        };
+    fn entry(index: u64, bytes: usize) -> AppendEntriesRequest<TypeConfig> {
+        let payload = EntryPayload::Normal(Group::new(Bytes::from(vec![1; bytes])));
         AppendEntriesRequest {
-            entries: vec![entry],
+            entries: vec![Entry {
+                log_id: id(index),
+                payload,
+            }],
             ..commit(index - 1)
         }
     }
 
-    /// Opens a stream to a node that takes only part of entry 9, and returns what the node gets.
-    fn open(
-        commit_may_wait: bool,
-    ) -> (
-        AppendStream<Answers>,
-        mpsc::UnboundedReceiver<AppendEntriesRequest>,
-    ) {
-        let ((requests, sent), (answer, answers), (tell, got)) = (
-            requests(),
-            mpsc::unbounded_channel(),
-            mpsc::unbounded_channel(),
-        );
-        tokio::spawn(sent.for_each(move |request| {
-            let result = if request == entries(9) {
-                id(8).map(Answer::Partial)
-            } else {
-                Some(Answer::Success(Success {}))
-            };
-            answer
-                .send(Ok(AppendEntriesResponse {
-                    result,
-                    commit_may_wait,
-                }))
-                .unwrap();
-            tell.send(request).unwrap();
-            async {}
-        }));
-        (
-            AppendStream {
-                requests,
-                responses: UnboundedReceiverStream::new(answers),
-                confirmed: None,
-            },
-            got,
-        )
+    /// A pipeline, with Raft's end of it and the follower's.
+    struct Link {
+        appends: Option<mpsc::UnboundedSender<AppendEntriesRequest<TypeConfig>>>,
+        answers: mpsc::UnboundedReceiver<Answer>,
+        requests: mpsc::UnboundedReceiver<peer::AppendEntriesRequest>,
+        responses: mpsc::UnboundedSender<Result<peer::AppendEntriesResponse, Status>>,
     }
 
-    fn so_far(
-        got: &mut mpsc::UnboundedReceiver<AppendEntriesRequest>,
-    ) -> Vec<AppendEntriesRequest> {
-        std::iter::from_fn(|| got.try_recv().ok()).collect()
+    impl Link {
+        fn open() -> Self {
+            let (appends, appended) = mpsc::unbounded_channel();
+            let (sent, requests) = mpsc::unbounded_channel();
+            let (responses, responded) = mpsc::unbounded_channel();
+            let (answered, answers) = mpsc::unbounded_channel();
+
+            let (appended, responded) = (
+                UnboundedReceiverStream::new(appended),
+                UnboundedReceiverStream::new(responded),
+            );
+            let running = pipeline(appended, sent, responded, TIMEOUT);
+            tokio::spawn(running.for_each(move |answer| {
+                drop(answered.send(answer));
+                async {}
+            }));
+            Self {
+                appends: Some(appends),
+                answers,
+                requests,
+                responses,
+            }
+        }
+
+        /// Returns a link whose follower has acknowledged entry 7.
+        async fn acknowledged(commit_may_wait: bool) -> Self {
+            let mut link = Self::open();
+            link.append([entry(7, 1)]).await;
+            link.respond(Reply::Success(Success {}), commit_may_wait)
+                .await
+                .unwrap()
+                .unwrap();
+            link
+        }
+
+        /// Returns what the follower gets at once: each request's previous index and entry count.
+        async fn append(
+            &mut self,
+            appends: impl IntoIterator<Item = AppendEntriesRequest<TypeConfig>>,
+        ) -> Vec<(u64, usize)> {
+            for append in appends {
+                self.appends.as_ref().unwrap().send(append).unwrap();
+            }
+            tokio::task::yield_now().await;
+
+            let requests = std::iter::from_fn(|| self.requests.try_recv().ok());
+            requests
+                .map(|request| (request.previous.unwrap().index, request.entries.len()))
+                .collect()
+        }
+
+        async fn respond(&mut self, reply: Reply, commit_may_wait: bool) -> Answer {
+            let response = peer::AppendEntriesResponse {
+                result: Some(reply),
+                commit_may_wait,
+            };
+            self.responses.send(Ok(response)).unwrap();
+            self.answers.recv().await.unwrap()
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn commit_notice_is_sent_unless_entries_follow() {
-        let (mut open, mut got) = open(true);
-        for request in [entries(7), commit(7), entries(8), commit(8)] {
-            open.send(request).await.unwrap();
-        }
-        assert_eq!(so_far(&mut got), [entries(7), entries(8)]);
-        assert_eq!(got.recv().await, Some(commit(8)));
-        let answer = open.send(entries(9)).await.unwrap();
+        let mut link = Link::acknowledged(true).await;
         assert_eq!(
-            answer.result,
-            id(8).map(Answer::Partial),
-            "the success of the commit must not pass for that of the entry"
+            link.append([commit(7), entry(8, 1), commit(8)]).await,
+            [(7, 1)]
         );
+
+        tokio::time::sleep(2 * COMMIT_DELAY).await;
+        assert_eq!(link.append([]).await, [(8, 0)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn commit_notice_precedes_a_large_append() {
-        let (mut open, mut got) = open(true);
-        let entry = LogEntry {
-            log_id: id(8),
-            payload: Some(Payload::Group(vec![1; REPLACING_BYTES_MAX].into())),
-        };
-        let requests = [
-            entries(7),
-            commit(7),
-            AppendEntriesRequest {
-                entries: vec![entry],
-                ..commit(7)
-            },
-        ];
-        for request in &requests {
-            open.send(request.clone()).await.unwrap();
-        }
-        assert!(so_far(&mut got) == requests);
-        assert_eq!(
-            open.send(entries(9)).await.unwrap().result,
-            id(8).map(Answer::Partial)
-        );
+        let mut link = Link::acknowledged(true).await;
+        let appends = [commit(7), entry(8, REPLACING_BYTES_MAX)];
+        assert_eq!(link.append(appends).await, [(7, 0), (7, 1)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn request_is_deferred_only_after_matching_ack() {
-        let other_vote = AppendEntriesRequest {
-            vote: Some(Vote {
-                term: 2,
-                ..Default::default()
-            }),
-            ..commit(7)
+    async fn commit_notice_waits_only_if_the_follower_agrees_and_the_stream_goes_on() {
+        assert_eq!(Link::open().append([commit(7)]).await, [(7, 0)]);
+        assert_eq!(
+            Link::acknowledged(false).await.append([commit(7)]).await,
+            [(7, 0)]
+        );
+
+        let mut link = Link::acknowledged(true).await;
+        assert_eq!(link.append([commit(7)]).await, []);
+        link.appends = None;
+        assert_eq!(link.append([]).await, [(7, 0)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_match_their_appends_until_one_is_partial() {
+        let mut link = Link::open();
+        let sent = link.append((1..=9).map(|index| entry(index, 1))).await;
+        assert_eq!(sent.len(), IN_FLIGHT_MAX);
+
+        let whole = link.respond(Reply::Success(Success {}), false).await;
+        assert_eq!(whole.unwrap(), Ok(Some(id(1))));
+
+        let first = peer::LogId {
+            term: 1,
+            node_id: 1,
+            index: 1,
         };
-        let of_raft = AppendEntriesRequest {
-            entries: vec![LogEntry {
-                log_id: id(7),
-                payload: None,
-            }],
-            ..entries(7)
-        };
-        for (may_wait, first, pause, second) in [
-            (false, entries(7), Duration::ZERO, commit(7)),
-            (true, entries(7), CACHED_ACK_TTL, commit(7)),
-            (true, entries(7), Duration::ZERO, commit(8)),
-            (true, entries(7), Duration::ZERO, other_vote),
-            (true, entries(9), Duration::ZERO, commit(9)),
-            (true, commit(7), Duration::ZERO, commit(7)),
-            (true, of_raft, Duration::ZERO, commit(7)),
-        ] {
-            let (mut open, mut got) = open(may_wait);
-            open.send(first.clone()).await.unwrap();
-            tokio::time::advance(pause).await;
-            open.send(second.clone()).await.unwrap();
-            assert_eq!(so_far(&mut got), [first, second]);
-        }
+        let partial = link.respond(Reply::Partial(first), false).await;
+        assert_eq!(partial.unwrap(), Ok(Some(id(1))));
+        assert!(link.answers.recv().await.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_unanswered_append_times_out() {
+        let mut link = Link::acknowledged(false).await;
+        tokio::time::sleep(10 * TIMEOUT).await;
+
+        let sent_at = Instant::now();
+        link.append([entry(8, 1)]).await;
+        assert!(link.answers.recv().await.unwrap().is_err());
+        assert_eq!(sent_at.elapsed(), TIMEOUT);
     }
 }

@@ -1,17 +1,35 @@
 //! Converts between Raft's types and the messages of the `Peer` service. Nothing else knows both.
 
-use openraft::{
-    CommittedLeaderId, Entry, EntryPayload, LogId, SnapshotMeta, Vote,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
-use proofline_proto::peer::{
-    self, append_entries_response::Result as AppendResult, log_entry::Payload,
-};
+use proofline_proto::peer::{self, append_entries_response::Result as Answer, log_entry::Payload};
 
 use super::PeerError;
-use crate::raft::replica::{Group, Member, TypeConfig};
+use crate::{
+    raft::replica::{Group, TypeConfig},
+    raft_types::{Entry, EntryPayload, LogId, SnapshotMeta, Vote, leader_id},
+};
 
-pub(crate) fn vote(vote: Vote<u64>) -> peer::Vote {
+/// The entries that an append covers, which its response refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppendRange {
+    previous: Option<LogId>,
+    /// Its last entry, or `previous` if it has none.
+    pub last: Option<LogId>,
+}
+
+impl From<&AppendEntriesRequest<TypeConfig>> for AppendRange {
+    fn from(request: &AppendEntriesRequest<TypeConfig>) -> Self {
+        Self {
+            previous: request.prev_log_id,
+            last: request.last_log_id(),
+        }
+    }
+}
+
+pub(super) fn vote(vote: Vote) -> peer::Vote {
     peer::Vote {
         term: vote.leader_id.term,
         node_id: vote.leader_id.node_id,
@@ -19,7 +37,7 @@ pub(crate) fn vote(vote: Vote<u64>) -> peer::Vote {
     }
 }
 
-pub(super) fn parse_vote(vote: Option<peer::Vote>) -> Result<Vote<u64>, PeerError> {
+pub(super) fn parse_vote(vote: Option<peer::Vote>) -> Result<Vote, PeerError> {
     let vote = vote.ok_or(PeerError::Malformed("vote is missing"))?;
     Ok(match vote.committed {
         true => Vote::new_committed(vote.term, vote.node_id),
@@ -27,7 +45,7 @@ pub(super) fn parse_vote(vote: Option<peer::Vote>) -> Result<Vote<u64>, PeerErro
     })
 }
 
-fn log_id(log_id: LogId<u64>) -> peer::LogId {
+fn log_id(log_id: LogId) -> peer::LogId {
     peer::LogId {
         term: log_id.leader_id.term,
         node_id: log_id.leader_id.node_id,
@@ -35,14 +53,11 @@ fn log_id(log_id: LogId<u64>) -> peer::LogId {
     }
 }
 
-fn parse_log_id(log_id: peer::LogId) -> LogId<u64> {
-    LogId::new(
-        CommittedLeaderId::new(log_id.term, log_id.node_id),
-        log_id.index,
-    )
+fn parse_log_id(log_id: peer::LogId) -> LogId {
+    LogId::new(leader_id(log_id.term, log_id.node_id), log_id.index)
 }
 
-fn log_entry(entry: Entry<TypeConfig>) -> Result<peer::LogEntry, PeerError> {
+fn log_entry(entry: Entry) -> Result<peer::LogEntry, PeerError> {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank(peer::log_entry::Blank {}),
         EntryPayload::Normal(group) => Payload::Group(group.bytes().clone()),
@@ -56,7 +71,7 @@ fn log_entry(entry: Entry<TypeConfig>) -> Result<peer::LogEntry, PeerError> {
     })
 }
 
-fn parse_log_entry(entry: peer::LogEntry) -> Result<Entry<TypeConfig>, PeerError> {
+fn parse_log_entry(entry: peer::LogEntry) -> Result<Entry, PeerError> {
     let log_id = parse_log_id(
         entry
             .log_id
@@ -112,22 +127,22 @@ pub fn parse_append_request(
     })
 }
 
-/// Encodes an append response.
+/// Encodes the response to an append.
 ///
 /// # Errors
 /// [`PeerError`] when the wire format cannot represent it.
 pub fn append_response(
-    response: AppendEntriesResponse<u64>,
+    result: AppendResult<TypeConfig>,
+    range: AppendRange,
 ) -> Result<peer::AppendEntriesResponse, PeerError> {
     use peer::append_entries_response::{Conflict, Success};
-    let result = match response {
-        AppendEntriesResponse::Success => AppendResult::Success(Success {}),
-        AppendEntriesResponse::PartialSuccess(Some(upto)) => AppendResult::Partial(log_id(upto)),
-        AppendEntriesResponse::PartialSuccess(None) => {
-            return Err(PeerError::Malformed("a partial success over nothing"));
-        }
-        AppendEntriesResponse::Conflict => AppendResult::Conflict(Conflict {}),
-        AppendEntriesResponse::HigherVote(higher) => AppendResult::HigherVote(vote(higher)),
+
+    let result = match result {
+        Ok(matched) if matched >= range.last => Answer::Success(Success {}),
+        Ok(Some(matched)) => Answer::Partial(log_id(matched)),
+        Ok(None) => return Err(PeerError::Malformed("a partial success over nothing")),
+        Err(AppendError::Conflict { .. }) => Answer::Conflict(Conflict {}),
+        Err(AppendError::HigherVote(higher)) => Answer::HigherVote(vote(higher)),
     };
     Ok(peer::AppendEntriesResponse {
         result: Some(result),
@@ -135,50 +150,76 @@ pub fn append_response(
     })
 }
 
-/// Parses an append response.
+/// Parses the response to an append.
 ///
 /// # Errors
-/// [`PeerError`] when it is malformed.
+/// [`PeerError`] when it is malformed, or cannot be for that append.
 pub fn parse_append_response(
     response: peer::AppendEntriesResponse,
-) -> Result<AppendEntriesResponse<u64>, PeerError> {
-    Ok(
-        match response
-            .result
-            .ok_or(PeerError::Malformed("the result is missing"))?
-        {
-            AppendResult::Success(_) => AppendEntriesResponse::Success,
-            AppendResult::Partial(upto) => {
-                AppendEntriesResponse::PartialSuccess(Some(parse_log_id(upto)))
-            }
-            AppendResult::Conflict(_) => AppendEntriesResponse::Conflict,
-            AppendResult::HigherVote(higher) => {
-                AppendEntriesResponse::HigherVote(parse_vote(Some(higher))?)
-            }
+    range: AppendRange,
+) -> Result<AppendResult<TypeConfig>, PeerError> {
+    let answer = response
+        .result
+        .ok_or(PeerError::Malformed("the result is missing"))?;
+
+    match answer {
+        Answer::Success(_) => Ok(Ok(range.last)),
+        Answer::Partial(matched) => match Some(parse_log_id(matched)) {
+            matched if (range.previous..=range.last).contains(&matched) => Ok(Ok(matched)),
+            _ => Err(PeerError::Malformed("a partial success outside the append")),
         },
-    )
+        Answer::Conflict(_) => match range.previous {
+            Some(log_id) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            None => Err(PeerError::Malformed("a conflict before the first entry")),
+        },
+        Answer::HigherVote(higher) => Ok(Err(AppendError::HigherVote(parse_vote(Some(higher))?))),
+    }
+}
+
+pub(super) fn take_over_request(
+    request: &TransferLeaderRequest<TypeConfig>,
+) -> peer::TakeOverRequest {
+    peer::TakeOverRequest {
+        vote: Some(vote(*request.from_leader())),
+        last: request.last_log_id().copied().map(log_id),
+    }
+}
+
+pub(super) fn parse_take_over_request(
+    request: peer::TakeOverRequest,
+    receiver: u64,
+) -> Result<TransferLeaderRequest<TypeConfig>, PeerError> {
+    let last = request.last.map(parse_log_id);
+    Ok(TransferLeaderRequest::new(
+        parse_vote(request.vote)?,
+        receiver,
+        last,
+    ))
 }
 
 /// Encodes a vote request.
 #[must_use]
-pub fn vote_request(request: &VoteRequest<u64>) -> peer::VoteRequest {
+pub fn vote_request(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
     peer::VoteRequest {
         vote: Some(vote(request.vote)),
         last: request.last_log_id.map(log_id),
         only_asks: false,
+        taken_over_from: request.leadership_transfer_from.map(vote),
     }
 }
 
 pub(super) fn parse_vote_request(
     request: peer::VoteRequest,
-) -> Result<VoteRequest<u64>, PeerError> {
+) -> Result<VoteRequest<TypeConfig>, PeerError> {
+    let predecessor = request.taken_over_from.map(|vote| parse_vote(Some(vote)));
     Ok(VoteRequest {
         vote: parse_vote(request.vote)?,
+        leadership_transfer_from: predecessor.transpose()?,
         last_log_id: request.last.map(parse_log_id),
     })
 }
 
-pub(super) fn vote_response(response: &VoteResponse<u64>) -> peer::VoteResponse {
+pub(super) fn vote_response(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
     let VoteResponse {
         vote: of,
         vote_granted,
@@ -195,7 +236,9 @@ pub(super) fn vote_response(response: &VoteResponse<u64>) -> peer::VoteResponse 
 ///
 /// # Errors
 /// [`PeerError`] when it is malformed.
-pub fn parse_vote_response(response: peer::VoteResponse) -> Result<VoteResponse<u64>, PeerError> {
+pub fn parse_vote_response(
+    response: peer::VoteResponse,
+) -> Result<VoteResponse<TypeConfig>, PeerError> {
     let vote = parse_vote(response.vote)?;
     Ok(VoteResponse {
         vote,
@@ -205,8 +248,8 @@ pub fn parse_vote_response(response: peer::VoteResponse) -> Result<VoteResponse<
 }
 
 pub(super) fn snapshot_header(
-    leader_vote: Vote<u64>,
-    meta: &SnapshotMeta<u64, Member>,
+    leader_vote: Vote,
+    meta: &SnapshotMeta,
     files: u32,
 ) -> Result<peer::SnapshotHeader, PeerError> {
     Ok(peer::SnapshotHeader {
@@ -219,7 +262,7 @@ pub(super) fn snapshot_header(
 
 pub(super) fn parse_snapshot_meta(
     header: &peer::SnapshotHeader,
-) -> Result<SnapshotMeta<u64, Member>, PeerError> {
+) -> Result<SnapshotMeta, PeerError> {
     Ok(serde_json::from_slice(&header.meta)?)
 }
 
@@ -228,15 +271,15 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use bytes::Bytes;
-    use openraft::Membership;
 
     use super::*;
+    use crate::{member::Member, raft_types::Membership};
 
-    fn id(index: u64) -> LogId<u64> {
-        LogId::new(CommittedLeaderId::new(4, 2), index)
+    fn id(index: u64) -> LogId {
+        LogId::new(leader_id(4, 2), index)
     }
 
-    fn membership() -> Membership<u64, Member> {
+    fn membership() -> Membership {
         let member = |name: &str| Member {
             name: name.to_owned(),
             peer_address: "h:1".to_owned(),
@@ -246,6 +289,7 @@ mod tests {
             vec![BTreeSet::from([1, 2])],
             BTreeMap::from([(1, member("a")), (2, member("b"))]),
         )
+        .unwrap()
     }
 
     #[test]
@@ -279,25 +323,55 @@ mod tests {
 
     #[test]
     fn append_responses_round_trip() {
-        let responses = || {
-            [
-                AppendEntriesResponse::Success,
-                AppendEntriesResponse::PartialSuccess(Some(id(3))),
-                AppendEntriesResponse::Conflict,
-                AppendEntriesResponse::HigherVote(Vote::new(9, 1)),
-            ]
+        let range = AppendRange {
+            previous: Some(id(2)),
+            last: Some(id(5)),
         };
-        for (sent, expected) in responses().into_iter().zip(responses()) {
-            assert_eq!(
-                parse_append_response(append_response(sent).unwrap()).unwrap(),
-                expected
-            );
+        let round_trip =
+            |result| parse_append_response(append_response(result, range).unwrap(), range);
+
+        for result in [
+            Ok(Some(id(5))),
+            Ok(Some(id(2))),
+            Err(AppendError::Conflict {
+                log_id: id(2),
+                hint: None,
+            }),
+            Err(AppendError::HigherVote(Vote::new(9, 1))),
+        ] {
+            assert_eq!(round_trip(result.clone()).unwrap(), result);
         }
+        assert!(matches!(
+            round_trip(Ok(Some(id(1)))),
+            Err(PeerError::Malformed(_))
+        ));
+    }
+
+    /// The literals are what release 0.3.0 writes and sends.
+    #[test]
+    fn membership_and_snapshot_keep_their_released_json() {
+        let node = r#"{"name":"NAME","peer_address":"h:1","client_address":"h:2"}"#;
+        let (one, two) = (node.replace("NAME", "a"), node.replace("NAME", "b"));
+        let members = format!(r#"{{"configs":[[1,2]],"nodes":{{"1":{one},"2":{two}}}}}"#);
+        assert_eq!(serde_json::to_string(&membership()).unwrap(), members);
+
+        let at = r#"{"leader_id":{"term":4,"node_id":2},"index":9}"#;
+        let released = format!(
+            r#"{{"last_log_id":{at},"last_membership":{{"log_id":{at},"membership":{members}}},"snapshot_id":"T4-N2-9"}}"#
+        );
+        let meta: SnapshotMeta = serde_json::from_str(&released).unwrap();
+        assert_eq!(
+            serde_json::to_string(&meta).unwrap(),
+            released.replace("T4-N2-9", "")
+        );
     }
 
     #[test]
     fn votes_round_trip() {
-        let request = VoteRequest::new(Vote::new(4, 2), Some(id(9)));
+        let request = VoteRequest {
+            leadership_transfer_from: Some(Vote::new_committed(3, 1)),
+            ..VoteRequest::new(Vote::new(4, 2), Some(id(9)))
+        };
         assert_eq!(parse_vote_request(vote_request(&request)).unwrap(), request);
         let response = VoteResponse::new(Vote::new(4, 2), None, true);
         assert_eq!(

@@ -1,45 +1,47 @@
-use std::{collections::BTreeMap, fmt::Display, future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use openraft::{
-    OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
-    error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
-    network::{Backoff, RPCOption},
+    RaftNetworkFactory, RaftNetworkV2,
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use proofline_proto::peer::peer_client::PeerClient;
-use tonic::{Status, transport::Channel};
+use proofline_proto::peer::{self, peer_client::PeerClient};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Code, Response, Status, transport::Channel};
 
 use super::{
-    PeerError,
-    append_stream::{AppendTarget, AppendTransport},
-    convert,
-    reachability::{Reachability, root_cause},
+    append_stream::pipeline,
+    convert::{self, AppendRange},
+    reachability::Reachability,
     transfer, unreachable, unusable,
 };
 use crate::{
-    member::AddressBook,
+    member::{AddressBook, Member},
     net::tls::{AddressError, Transport},
-    raft::{
-        elections::LeaderLiveness,
-        replica::{Member, TypeConfig},
-    },
-    storage::directories::DirectoryIds,
+    raft::replica::{RaftTimeouts, Snapshot},
+    raft_types::{TypeConfig, Vote},
+    storage::{directories::DirectoryIds, state::SnapshotFiles},
 };
 
 /// Largest message between nodes. An append carries 4 MiB, or one group, which is bounded where
 /// groups are made.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Backoff after a call that did not reach its node. Raft's own default is longer than an election
-/// timeout.
+/// Backoff after a call that did not reach its node. Raft's own grows beyond an election timeout.
 const BACKOFF: Duration = Duration::from_millis(100);
+
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 /// Makes the connections on which Raft calls the other nodes.
 #[derive(Clone, Debug)]
 pub struct PeerNetwork {
     transport: Transport,
-    leads: LeaderLiveness,
+    timeouts: RaftTimeouts,
     directories: DirectoryIds,
     addresses: AddressBook,
     /// By node, and by the address that it was reached at.
@@ -47,13 +49,12 @@ pub struct PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Creates the network from the transport, this node's leader status, and the peers' data
-    /// directory ids.
+    /// Creates the network from the transport, and the peers' data directory ids.
     #[must_use]
-    pub fn new(transport: Transport, leads: LeaderLiveness, directories: DirectoryIds) -> Self {
+    pub fn new(transport: Transport, timeouts: RaftTimeouts, directories: DirectoryIds) -> Self {
         Self {
             transport,
-            leads,
+            timeouts,
             directories,
             addresses: AddressBook::default(),
             reaches: BTreeMap::new(),
@@ -77,14 +78,20 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
             .reaches
             .entry((target, address.clone()))
             .or_insert_with(|| Arc::new(Reachability::new(target, address)));
+
         PeerConnection {
             target,
             channel: self.transport.channel(member),
-            leads: self.leads.clone(),
             directories: self.directories.clone(),
             reach: Arc::clone(reach),
-            is_in_flight: false,
-            appending: AppendTransport::Closed,
+            stream_timeout: Some(self.timeouts.quorum()),
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> PeerConnection {
+        PeerConnection {
+            stream_timeout: None,
+            ..self.new_client(target, member).await
         }
     }
 }
@@ -94,33 +101,14 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
 pub struct PeerConnection {
     target: u64,
     channel: Result<Channel, AddressError>,
-    leads: LeaderLiveness,
     directories: DirectoryIds,
     reach: Arc<Reachability>,
-    /// Set during a call. If it is still set at the next one, the caller timed out.
-    is_in_flight: bool,
-    appending: AppendTransport,
+    /// How long a stream of appends may stall. `None` for heartbeats, which are single calls.
+    stream_timeout: Option<Duration>,
 }
 
 impl PeerConnection {
-    /// Returns another connection to the same node, over the same channel.
-    fn duplicate(&self) -> Self {
-        let (channel, leads, directories) = (
-            self.channel.clone(),
-            self.leads.clone(),
-            self.directories.clone(),
-        );
-        Self {
-            channel,
-            leads,
-            directories,
-            reach: Arc::clone(&self.reach),
-            appending: AppendTransport::Closed,
-            ..*self
-        }
-    }
-
-    fn client(&self) -> Result<PeerClient<Channel>, Unreachable> {
+    fn client(&self) -> Result<PeerClient<Channel>, Unreachable<TypeConfig>> {
         let channel = self.channel.as_ref().map_err(Unreachable::new)?;
         Ok(PeerClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -128,154 +116,160 @@ impl PeerConnection {
     }
 
     async fn append(
-        &mut self,
+        &self,
         rpc: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<u64>, AppendRpcError> {
-        let request = convert::append_request(rpc).map_err(AppendRpcError::Unusable)?;
-        let to = AppendTarget {
-            client: self.client().map_err(AppendRpcError::Address)?,
-            node: self.target,
-            directories: &self.directories,
-        };
-        let (response, next) = std::mem::take(&mut self.appending)
-            .send(request, to)
-            .await
-            .map_err(AppendRpcError::Unreached)?;
-        self.appending = next;
-        convert::parse_append_response(response).map_err(AppendRpcError::Unusable)
+        timeout: Duration,
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let range = AppendRange::from(&rpc);
+        let request = convert::append_request(rpc).map_err(|error| unusable(&error))?;
+        let request = self.directories.request(self.target, request);
+
+        let response = within(timeout, self.client()?.append_entries(request)).await;
+        let response = response.map_err(|status| unreachable(&status))?;
+        Ok(convert::parse_append_response(response, range).map_err(|error| unusable(&error))?)
     }
-}
 
-/// Why an append RPC failed.
-enum AppendRpcError {
-    Address(Unreachable),
-    Unreached(Status),
-    Unusable(PeerError),
-}
+    async fn request_vote(
+        &self,
+        request: peer::VoteRequest,
+        option: &RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let request = self.directories.request(self.target, request);
 
-impl Display for AppendRpcError {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Address(error) => error.fmt(out),
-            Self::Unreached(status) => out.write_str(&root_cause(status)),
-            Self::Unusable(error) => error.fmt(out),
+        let response = within(option.hard_ttl(), self.client()?.request_vote(request)).await;
+        let response = response.map_err(|status| unreachable(&status))?;
+        Ok(convert::parse_vote_response(response).map_err(|error| unusable(&error))?)
+    }
+
+    fn note<T>(&self, result: &RpcResult<T>) {
+        match result {
+            Ok(_) => self.reach.succeeded(),
+            Err(error) => self.reach.failed(error),
         }
     }
 }
 
-impl From<AppendRpcError> for RPCError<u64, Member, RaftError<u64>> {
-    fn from(error: AppendRpcError) -> Self {
-        match error {
-            AppendRpcError::Address(error) => error.into(),
-            AppendRpcError::Unreached(status) => unreachable(&status).into(),
-            AppendRpcError::Unusable(error) => unusable(&error).into(),
-        }
+async fn within<T>(
+    timeout: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
+    match tokio::time::timeout(timeout, call).await {
+        Ok(response) => response.map(Response::into_inner),
+        Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }
 }
 
-impl RaftNetwork<TypeConfig> for PeerConnection {
+impl RaftNetworkV2<TypeConfig> for PeerConnection {
+    type SnapshotData = SnapshotFiles;
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
-        if std::mem::replace(&mut self.is_in_flight, true) {
-            self.reach.failed(&"no answer in time");
-        }
-        let answered = self.append(rpc).await;
-        self.is_in_flight = false;
-        match answered {
-            Ok(response) => {
-                self.reach.succeeded();
-                Ok(response)
+        option: RPCOption,
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let timeout = self.stream_timeout.unwrap_or(option.hard_ttl());
+        let result = self.append(rpc, timeout).await;
+        self.note(&result);
+        result
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        let Some(timeout) = self.stream_timeout else {
+            return stream_append_sequential(self, appends, option);
+        };
+
+        Box::pin(async move {
+            let (requests, sent) = mpsc::unbounded_channel();
+            let request = self
+                .directories
+                .request(self.target, UnboundedReceiverStream::new(sent));
+            let opened = within(timeout, self.client()?.append_stream(request)).await;
+
+            match opened {
+                Ok(responses) => {
+                    let results = pipeline(appends, requests, responses, timeout);
+                    Ok(results.inspect(move |result| self.note(result)).boxed())
+                }
+                // The first release has only the unary RPC.
+                Err(status) if status.code() == Code::Unimplemented => {
+                    stream_append_sequential(self, appends, option).await
+                }
+                Err(status) => {
+                    let failure = Err(unreachable(&status).into());
+                    self.note(&failure);
+                    failure
+                }
             }
-            Err(error) => {
-                self.reach.failed(&error);
-                Err(error.into())
-            }
-        }
+        })
     }
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<u64>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
-        let request = self
-            .directories
-            .request(self.target, convert::vote_request(&rpc));
-        let response = self
-            .client()?
-            .request_vote(request)
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.request_vote(convert::vote_request(&rpc), &option)
             .await
-            .map_err(|status| unreachable(&status))?;
-        Ok(
-            convert::parse_vote_response(response.into_inner())
-                .map_err(|error| unusable(&error))?,
-        )
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let request = peer::VoteRequest {
+            only_asks: true,
+            ..convert::vote_request(&rpc)
+        };
+        self.request_vote(request, &option).await
+    }
+
+    /// Calls only the successor, because any node of a release up to 0.3.0 would campaign. The other
+    /// voters learn of the transfer from its request for a vote.
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
+        if *rpc.to_node_id() == self.target {
+            let request = self
+                .directories
+                .request(self.target, convert::take_over_request(&rpc));
+            let response = within(option.hard_ttl(), self.client()?.take_over(request)).await;
+            response.map_err(|status| unreachable(&status))?;
+        }
+        Ok(Ok(()))
     }
 
     /// Sends the snapshot's files. Dropping the call stops the reader too.
     async fn full_snapshot(
         &mut self,
-        vote: Vote<u64>,
-        snapshot: Snapshot<TypeConfig>,
-        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let client = self
             .client()
             .inspect_err(|error| self.reach.snapshot_failed(error))?;
         let sending = transfer::sender::send(client, vote, snapshot, option.hard_ttl(), |chunks| {
             self.directories.request(self.target, chunks)
         });
+
         tokio::select! {
             sent = sending => sent.inspect_err(|error| self.reach.snapshot_failed(error)),
-            higher = send_heartbeats(self.duplicate(), vote, &self.leads) => Ok(SnapshotResponse::new(higher)),
             closed = cancel => Err(closed.into()),
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
-    }
-}
-
-/// Sends heartbeats under `vote` to a follower that is receiving a snapshot, until it reports a
-/// higher vote, which is returned.
-///
-/// openraft sends nothing else to such a follower unless something is committed meanwhile (0.9.25:
-/// heartbeats are sent only when nothing is in flight). If only that follower and the leader
-/// remain, nothing is committed: the follower would start an election mid-transfer, depose the
-/// leader, and never receive a snapshot that takes longer than the election timeout.
-///
-/// Sends only while Raft confirms that this node `leads`: a leader with a hung disk must not
-/// prevent elections.
-pub async fn send_heartbeats(
-    mut node: impl RaftNetwork<TypeConfig>,
-    vote: Vote<u64>,
-    leads: &LeaderLiveness,
-) -> Vote<u64> {
-    let heartbeat = leads.heartbeat();
-    loop {
-        tokio::time::sleep(heartbeat).await;
-        if !leads.now() {
-            continue;
-        }
-        let sign = AppendEntriesRequest {
-            vote,
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        let answer = tokio::time::timeout(
-            heartbeat,
-            node.append_entries(sign, RPCOption::new(heartbeat)),
-        )
-        .await;
-        match answer {
-            Ok(Ok(AppendEntriesResponse::HigherVote(higher))) if higher > vote => return higher,
-            Ok(_) | Err(_) => {}
-        }
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
     }
 }

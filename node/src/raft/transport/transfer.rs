@@ -13,14 +13,13 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _};
-use openraft::Snapshot;
 use proofline_proto::peer::{FileHeader, SnapshotChunk, SnapshotHeader, snapshot_chunk::Part};
 use thiserror::Error;
 use tokio::{sync::mpsc, task};
 use tonic::Status;
 
 use crate::{
-    raft::replica::TypeConfig,
+    raft::replica::Snapshot,
     storage::state::{SnapshotFiles, StoreError},
 };
 
@@ -127,9 +126,7 @@ pub(crate) async fn receive(
 }
 
 /// Checks that received files are the snapshot that was announced, and whole.
-pub(super) async fn check(
-    snapshot: Snapshot<TypeConfig>,
-) -> Result<Snapshot<TypeConfig>, TransferError> {
+pub(super) async fn check(snapshot: Snapshot) -> Result<Snapshot, TransferError> {
     let checking = move || {
         // The digests of the files are of what the sender read from its disk.
         let checked = snapshot

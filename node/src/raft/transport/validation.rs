@@ -1,14 +1,14 @@
 //! Rejects appends and snapshots that no leader can have taken from its own log.
 //!
-//! Releases up to 0.2.0 lack the check in `gated`: once deposed, they may send their successor's
+//! Releases up to 0.2.0 do not check their vote before they send: once deposed, they may send their successor's
 //! entries under their old vote. A receiver can tell when those entries are newer than the vote, or
 //! older than the entry before them. It cannot tell when they are from a term in between, so this
 //! narrows the fault of an old sender, and only the sender's check rules it out.
 
-use openraft::{LogId, LogIdOptionExt as _, Vote, raft::AppendEntriesRequest};
+use openraft::{LogIdOptionExt as _, raft::AppendEntriesRequest};
 use thiserror::Error;
 
-use crate::raft::types::TypeConfig;
+use crate::raft_types::{LogId, TypeConfig, Vote};
 
 /// Why a message is not a part of the log of the leader that it names.
 #[derive(Debug, Error, PartialEq, Eq)]
@@ -17,17 +17,17 @@ pub enum InvalidLog {
     #[error("entry {entry} is from a later leader than the sender's vote {vote}")]
     LaterLeader {
         /// The entry.
-        entry: LogId<u64>,
+        entry: LogId,
         /// The vote that it was sent under.
-        vote: Vote<u64>,
+        vote: Vote,
     },
     /// In a log, indexes are consecutive and leaders never go back.
     #[error("entry {entry} cannot follow {}", previous.map_or_else(|| "the start of the log".to_owned(), |id| format!("entry {id}")))]
     OutOfOrder {
         /// The entry.
-        entry: LogId<u64>,
+        entry: LogId,
         /// The entry before it in the message.
-        previous: Option<LogId<u64>>,
+        previous: Option<LogId>,
     },
 }
 
@@ -45,10 +45,7 @@ pub(super) fn validate_append(
 }
 
 /// Checks the newest entry of an append or a snapshot.
-pub(super) fn validate_last_entry(
-    vote: Vote<u64>,
-    last: Option<LogId<u64>>,
-) -> Result<(), InvalidLog> {
+pub(super) fn validate_last_entry(vote: Vote, last: Option<LogId>) -> Result<(), InvalidLog> {
     match last {
         Some(entry) if entry.leader_id > vote.leader_id => {
             Err(InvalidLog::LaterLeader { entry, vote })
@@ -59,15 +56,15 @@ pub(super) fn validate_last_entry(
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, Entry, EntryPayload};
 
     use super::*;
+    use crate::raft_types::{Entry, EntryPayload, leader_id};
 
     /// Term, node, index.
     type Id = (u64, u64, u64);
 
-    fn id((term, node, index): Id) -> LogId<u64> {
-        LogId::new(CommittedLeaderId::new(term, node), index)
+    fn id((term, node, index): Id) -> LogId {
+        LogId::new(leader_id(term, node), index)
     }
 
     /// Validates an append of node 2 as the leader of term 5.

@@ -5,7 +5,6 @@ mod write_buffer;
 use std::{path::Path, sync::Arc};
 
 use arc_swap::ArcSwapOption;
-use openraft::{LogId, StoredMembership};
 use proofline_ledger::{
     ChangeRef, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION,
     listing,
@@ -26,7 +25,10 @@ use super::{
     directory::Directory,
     position::{APPLIED, MEMBERSHIP, encode_applied},
 };
-use crate::{failure::damage::is_damage, member::Member};
+use crate::{
+    failure::damage::is_damage,
+    raft_types::{LogId, StoredMembership},
+};
 
 /// Holds nothing but the position: one odd key among the ledger's would make every file overlap.
 const POSITION: &str = "position";
@@ -207,8 +209,8 @@ impl StateDb {
     pub(super) fn commit<'a>(
         &self,
         rows: impl Iterator<Item = ChangeRef<'a>> + Clone,
-        applied: &LogId<u64>,
-        membership: Option<&StoredMembership<u64, Member>>,
+        applied: &LogId,
+        membership: Option<&StoredMembership>,
     ) -> Result<(), StoreError> {
         if membership.is_none() && WriteBuffer::accepts(rows.clone()) {
             return self.buffer_rows(rows, applied);

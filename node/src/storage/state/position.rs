@@ -1,15 +1,13 @@
-use openraft::{CommittedLeaderId, LogId, StoredMembership};
-
 use super::StoreError;
-use crate::member::Member;
+use crate::raft_types::{LogId, StoredMembership, leader_id};
 
 /// How far the Raft log was applied, and the membership at that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedPosition {
     /// The last applied Raft entry.
-    pub applied: Option<LogId<u64>>,
+    pub applied: Option<LogId>,
     /// The last applied membership.
-    pub membership: StoredMembership<u64, Member>,
+    pub membership: StoredMembership,
 }
 
 /// The key of the last applied log id.
@@ -18,7 +16,7 @@ pub(super) const APPLIED: &[u8] = b"applied";
 pub(super) const MEMBERSHIP: &[u8] = b"membership";
 
 /// Term, leader and index, big-endian.
-pub(super) fn encode_applied(log_id: &LogId<u64>) -> Vec<u8> {
+pub(super) fn encode_applied(log_id: &LogId) -> Vec<u8> {
     let LogId { leader_id, index } = log_id;
     [leader_id.term, leader_id.node_id, *index]
         .iter()
@@ -26,10 +24,10 @@ pub(super) fn encode_applied(log_id: &LogId<u64>) -> Vec<u8> {
         .collect()
 }
 
-fn decode_applied(row: &[u8]) -> Option<LogId<u64>> {
+fn decode_applied(row: &[u8]) -> Option<LogId> {
     let (term, rest) = row.split_first_chunk::<8>()?;
     let (leader, index) = rest.split_first_chunk::<8>()?;
-    let leader = CommittedLeaderId::new(u64::from_be_bytes(*term), u64::from_be_bytes(*leader));
+    let leader = leader_id(u64::from_be_bytes(*term), u64::from_be_bytes(*leader));
     Some(LogId::new(
         leader,
         u64::from_be_bytes(index.try_into().ok()?),

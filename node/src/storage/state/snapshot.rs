@@ -4,12 +4,10 @@ use std::{
     sync::Arc,
 };
 
-use openraft::{LogId, SnapshotMeta};
-
 use super::ReceivedFiles;
 use super::directory::is_table;
 use super::{AppliedPosition, StoreError, database, directory::Directory, leases::SnapshotLease};
-use crate::member::Member;
+use crate::raft_types::{LogId, SnapshotMeta};
 
 /// A directory of snapshot files. Raft hands it around; it is never read into memory.
 #[derive(Clone, Debug)]
@@ -36,7 +34,7 @@ pub struct SnapshotFile {
 #[derive(Clone, Debug)]
 pub struct StoredSnapshot {
     /// Raft's metadata: what it covers.
-    pub meta: SnapshotMeta<u64, Member>,
+    pub meta: SnapshotMeta,
     /// Its files.
     pub files: SnapshotFiles,
     pub(super) number: u64,
@@ -144,7 +142,7 @@ impl SnapshotFiles {
     /// # Errors
     /// [`StoreError::SnapshotUnlike`] when they cover something else, another one when they are no
     /// database.
-    pub fn check(&self, announced: &SnapshotMeta<u64, Member>) -> Result<(), StoreError> {
+    pub fn check(&self, announced: &SnapshotMeta) -> Result<(), StoreError> {
         let found = meta(database::position_at(self.directory.path())?);
         if announced.last_log_id == found.last_log_id
             && announced.last_membership == found.last_membership
@@ -209,20 +207,18 @@ impl StoredSnapshot {
 }
 
 /// Describes a snapshot of `position`. The same position gives the same description, on every node.
-fn meta(position: AppliedPosition) -> SnapshotMeta<u64, Member> {
+fn meta(position: AppliedPosition) -> SnapshotMeta {
     let AppliedPosition {
         applied,
         membership,
     } = position;
-    let snapshot_id = applied.map_or_else(|| "empty".to_owned(), |at| at.to_string());
     SnapshotMeta {
         last_log_id: applied,
         last_membership: membership,
-        snapshot_id,
     }
 }
 
-fn index(log_id: Option<LogId<u64>>) -> Option<u64> {
+fn index(log_id: Option<LogId>) -> Option<u64> {
     log_id.map(|at| at.index)
 }
 

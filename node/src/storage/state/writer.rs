@@ -1,13 +1,12 @@
 use std::sync::Arc;
 
-use openraft::{LogId, SnapshotMeta, StoredMembership};
 use proofline_ledger::{ChangeRef, Changes, Table, WritableStore as _};
 
 use super::{
     SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory,
     pointer::StatePointer,
 };
-use crate::member::Member;
+use crate::raft_types::{LogId, SnapshotMeta, StoredMembership};
 
 /// The single writer of the replicated state: commits applied entries, and sets the newest
 /// snapshot. It belongs to the apply thread. Node-local tables are written by the indexer.
@@ -37,8 +36,8 @@ impl StateWriter {
     pub fn commit<'a>(
         &self,
         rows: impl Iterator<Item = ChangeRef<'a>> + Clone,
-        applied: &LogId<u64>,
-        membership: Option<&StoredMembership<u64, Member>>,
+        applied: &LogId,
+        membership: Option<&StoredMembership>,
     ) -> Result<(), StoreError> {
         self.store.view().commit(rows, applied, membership)
     }
@@ -87,7 +86,7 @@ impl StateWriter {
     /// fails.
     pub fn install(
         &mut self,
-        announced: &SnapshotMeta<u64, Member>,
+        announced: &SnapshotMeta,
         received: &SnapshotFiles,
     ) -> Result<(), StoreError> {
         let number = self.store.numbers.next();

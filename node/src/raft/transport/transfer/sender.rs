@@ -13,8 +13,9 @@ use std::{
 
 use bytes::Bytes;
 use openraft::{
-    AnyError, Snapshot, StorageIOError, Vote,
-    error::{Fatal, StreamingError},
+    StorageError,
+    errors::{ErrorSource as _, StreamingError},
+    impls::BoxedErrorSource,
     raft::SnapshotResponse,
 };
 use proofline_proto::peer::{
@@ -28,9 +29,10 @@ use tonic::{Code, Request, Status, transport::Channel};
 use super::{CHUNK_QUEUE_CAPACITY, CONTEXT, TransferError};
 use crate::{
     raft::{
-        replica::TypeConfig,
+        replica::{Snapshot, TypeConfig},
         transport::{convert, unreachable, unusable},
     },
+    raft_types::Vote,
     storage::state::SnapshotFile,
 };
 
@@ -45,16 +47,17 @@ const LEGACY_RECEIVER_TIMEOUT: Duration = Duration::from_hours(1);
 /// made no progress for `stall_timeout`.
 pub(in crate::raft::transport) async fn send(
     mut client: PeerClient<Channel>,
-    vote: Vote<u64>,
-    snapshot: Snapshot<TypeConfig>,
+    vote: Vote,
+    snapshot: Snapshot,
     stall_timeout: Duration,
     request: impl FnOnce(ReceiverStream<SnapshotChunk>) -> Request<ReceiverStream<SnapshotChunk>>,
-) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     let unreadable = |error: &TransferError| {
-        StreamingError::StorageError(
-            StorageIOError::read_snapshot(Some(snapshot.meta.signature()), AnyError::new(error))
-                .into(),
-        )
+        let source = BoxedErrorSource::from_error(error);
+        StreamingError::StorageError(StorageError::read_snapshot(
+            Some(snapshot.meta.signature()),
+            source,
+        ))
     };
     let files = snapshot
         .snapshot

@@ -13,11 +13,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use openraft::LogId;
 use proofline_ledger::{ChangeRef, Direction, KeyRange, Row, RowMap, StoreFault, Table};
 use rocksdb::DB;
 
 use super::{APPLIED, POSITION, StateDb, StoreError, encode_applied, row_bytes};
+use crate::raft_types::LogId;
 
 /// The buffer is drained at this many bytes or layers.
 const BYTES_MAX: usize = 2 << 20;
@@ -47,7 +47,7 @@ type Tables = [RowMap; Table::ALL.len()];
 #[derive(Debug)]
 struct Layer {
     tables: Box<Tables>,
-    applied: LogId<u64>,
+    applied: LogId,
     bytes: usize,
 }
 
@@ -57,7 +57,7 @@ impl Layer {
         &self.tables[table as usize]
     }
 
-    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId<u64>) {
+    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId) {
         for row @ (table, key, value) in rows {
             self.bytes += row_bytes(row);
             self.tables[table as usize].insert(key, value);
@@ -135,14 +135,14 @@ impl Layers {
     }
 
     /// Returns the last Raft entry among them.
-    pub(super) fn applied(&self) -> Option<LogId<u64>> {
+    pub(super) fn applied(&self) -> Option<LogId> {
         self.0.last().map(|layer| layer.applied)
     }
 
     fn add<'a>(
         &mut self,
         rows: impl Iterator<Item = ChangeRef<'a>>,
-        applied: LogId<u64>,
+        applied: LogId,
         new_tables: impl FnOnce() -> Box<Tables>,
     ) {
         if let Some(newest) = self.0.last_mut().and_then(Arc::get_mut) {
@@ -196,7 +196,7 @@ impl StateDb {
     pub(super) fn buffer_rows<'a>(
         &self,
         rows: impl Iterator<Item = ChangeRef<'a>>,
-        applied: &LogId<u64>,
+        applied: &LogId,
     ) -> Result<(), StoreError> {
         let mut layers = self.write_buffer.layers();
         layers.add(rows, *applied, || self.write_buffer.spare_tables());
