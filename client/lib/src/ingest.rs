@@ -39,7 +39,7 @@ pub use payload::{
     PayloadReader, PayloadState, PayloadUpload, commit_to,
 };
 pub use proposal::{ArgumentStorage, Proposal, ProposalDecision, ProposalResult, ProposeError};
-pub use proposer::{Permit, Proposer};
+pub use proposer::{Permit, Proposer, ReportedOutcome};
 pub use source::{SourceEvent, SourceKey};
 pub use truncation::{ExceededLimit, exceeded_limit, truncate_event};
 pub use untrusted_target::{TargetSource, UntrustedTarget};

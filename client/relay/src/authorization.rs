@@ -21,6 +21,7 @@ mod open_requests;
 mod outcome;
 mod pending;
 mod provenance;
+mod reported;
 mod verdicts;
 
 use std::{sync::Arc, time::Duration};

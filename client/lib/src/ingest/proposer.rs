@@ -20,8 +20,8 @@ use proofline_proto::{
 };
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
-pub use self::lane::Permit;
 use self::lane::{BACKOFF, Lanes};
+pub use self::lane::{Permit, ReportedOutcome};
 use crate::{
     connection::{
         client::Client,
@@ -216,6 +216,19 @@ impl Proposer {
         &self,
         proposal: &Proposal,
     ) -> Result<ProposalResult<Permit>, ProposeError> {
+        self.propose_after(proposal, &[]).await
+    }
+
+    /// As [`Self::propose`], for an action whose verdict must take `outcomes` into account. It
+    /// shares their batch if it can, and else waits for the first attempt to deliver them.
+    ///
+    /// # Errors
+    /// As for [`Self::propose`].
+    pub async fn propose_after(
+        &self,
+        proposal: &Proposal,
+        outcomes: &[ReportedOutcome],
+    ) -> Result<ProposalResult<Permit>, ProposeError> {
         let pool = &self.0;
         let approval_deadline = Instant::now() + proposal.approval_timeout;
         let mut until = Instant::now() + proposal.within;
@@ -229,7 +242,7 @@ impl Proposer {
         loop {
             let verdict = pool
                 .lanes
-                .request_verdict(Arc::clone(proposal), until)
+                .request_verdict(Arc::clone(proposal), outcomes, until)
                 .await?;
             let ProposalResult::ApprovalNeeded(decision) = &verdict else {
                 return Ok(verdict.map(|permit| permit.handed_to_caller(proposal)));

@@ -15,11 +15,11 @@ use proofline_proto::v1;
 use super::{
     idempotency::IdempotencyRecord,
     pending::{PendingApproval, PendingRequest, session_id},
+    reported::ReportedOutcomes,
 };
 use crate::{
     clock::Deadline,
     config::TenantConfig,
-    in_flight::InFlight,
     issuing::Grant,
     protocol::response::{ApiError, AuthorizationResponse, Verdict},
     sessions::{missing_results::AwaitedResult, tool_call::ToolCall},
@@ -31,8 +31,7 @@ use crate::{
 pub(super) struct OpenRequests {
     by_key: Mutex<HashMap<String, Arc<OpenRequest>>>,
     store: Arc<RelayStore>,
-    /// The outcomes that are on their way to the log, by tree of sessions.
-    pub(super) outcomes: InFlight,
+    pub(super) outcomes: ReportedOutcomes,
 }
 
 impl OpenRequests {
@@ -40,7 +39,7 @@ impl OpenRequests {
         Self {
             by_key: Mutex::default(),
             store,
-            outcomes: InFlight::default(),
+            outcomes: ReportedOutcomes::default(),
         }
     }
 

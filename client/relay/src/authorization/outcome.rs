@@ -133,15 +133,8 @@ impl OutcomeRecorder {
             return Ok(Durability::OnDisk);
         };
 
-        // The tree's next verdicts wait for the first attempt. After a failure the lane keeps
-        // retrying.
         let permit = commitment.into_iter().fold(permit, Permit::with_payload);
-        let in_flight = self.requests.outcomes.begin(&tree.key);
-        let first_attempt = permit.start_report(outcome);
-        let delivery = tokio::spawn(async move {
-            let _in_flight = in_flight;
-            first_attempt.await
-        });
+        let delivery = self.requests.outcomes.report(&tree.key, permit, outcome);
 
         if wait && matches!(delivery.await, Ok(Ok(()))) {
             return Ok(Durability::InLog);

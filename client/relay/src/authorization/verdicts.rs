@@ -215,7 +215,8 @@ impl VerdictResolver {
         }
 
         let proposal = self.proposal(&pending, deadline)?;
-        let result = self.proposer.propose(&proposal).await;
+        let outcomes = self.requests.outcomes.pending(&tree.key);
+        let result = self.proposer.propose_after(&proposal, &outcomes).await;
         self.observe(&pending, &result);
 
         match result {
@@ -224,11 +225,8 @@ impl VerdictResolver {
         }
     }
 
-    /// Waits until the log has the earlier events of a session and its ancestors, and the outcomes
-    /// that their tree has reported.
+    /// Waits until the log has the earlier events of a session and its ancestors.
     async fn wait_for_earlier_events(&self, tree: &SessionTree) -> bool {
-        self.requests.outcomes.wait(&tree.key).await;
-
         for session in &tree.sessions {
             if !self.queue.progress().wait_for_session(session).await {
                 return false;

@@ -18,9 +18,9 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-pub use self::permit::Permit;
+pub use self::permit::{Permit, ReportedOutcome};
 use super::queue::{
-    BatchWork, FirstAttemptSender, Report, STALLED_AFTER, VerdictRequest, WorkQueue,
+    BatchWork, FirstAttemptSender, Predecessor, Report, STALLED_AFTER, VerdictRequest, WorkQueue,
 };
 use crate::{
     connection::retry::CallError,
@@ -118,21 +118,40 @@ impl Lanes {
     pub(super) async fn request_verdict(
         &self,
         proposal: Arc<Proposal>,
+        after: &[ReportedOutcome],
         until: Instant,
     ) -> Result<Verdict, ProposeError> {
         let within = proposal.within;
         let (sender, mut verdict) = oneshot::channel();
-        let request = VerdictRequest::new(proposal, until, sender);
+        let mut after: Vec<_> = after
+            .iter()
+            .map(|outcome| self.predecessor(outcome))
+            .collect();
+        let request = VerdictRequest {
+            after: after.clone(),
+            ..VerdictRequest::new(proposal, until, sender)
+        };
         let is_taken = Arc::clone(&request.is_taken);
         lock(&self.dispatcher).queue.push_request(request);
 
         // Dispatch again at intervals, so that another lane takes over if the active ones stall.
         while Instant::now() < until {
+            after.retain(|outcome| !outcome.is_over());
             lock(&self.dispatcher).dispatch();
-            match timeout_at(until.min(Instant::now() + STALLED_AFTER), &mut verdict).await {
-                Ok(Ok(verdict)) => return verdict,
-                Ok(Err(_)) => break,
-                Err(_) => (),
+
+            let next_over = async {
+                match after.first_mut() {
+                    Some(outcome) => outcome.over().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                verdict = &mut verdict => match verdict {
+                    Ok(verdict) => return verdict,
+                    Err(_) => break,
+                },
+                _ = timeout_at(until.min(Instant::now() + STALLED_AFTER), next_over) => (),
             }
         }
 
@@ -141,6 +160,14 @@ impl Lanes {
         } else {
             ProposeError::NoLaneFree(within)
         })
+    }
+
+    fn predecessor(&self, outcome: &ReportedOutcome) -> Predecessor {
+        let is_its = |lane: &Arc<Lane>| Arc::as_ptr(lane) == outcome.lane.as_ptr();
+        Predecessor {
+            lane: self.all.iter().position(is_its),
+            attempt: outcome.attempt.clone(),
+        }
     }
 }
 
@@ -194,6 +221,7 @@ impl Lane {
             let (outcomes, mut first_attempts) = split(reports);
             let outcome_count = outcomes.len() as u64;
             let is_shared = outcomes.len() + requests.len() > 1;
+            let began = Instant::now();
             let sent = match collector {
                 Ok(mut collector) => self
                     .send(&mut collector, &outcomes, &requests)
@@ -204,6 +232,9 @@ impl Lane {
 
             match sent {
                 Ok((Some(verdicts), has_backlog)) => {
+                    lock(&self.dispatcher)
+                        .queue
+                        .note_round_trip(began.elapsed());
                     self.waiting_outcomes
                         .fetch_sub(outcome_count, Ordering::SeqCst);
                     if has_backlog {

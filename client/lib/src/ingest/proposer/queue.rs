@@ -13,7 +13,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{
+    sync::{oneshot, watch},
+    time::Instant,
+};
 
 use crate::ingest::{
     append_error::AppendError,
@@ -24,8 +27,11 @@ use crate::ingest::{
 
 /// While one batch is at the ledger, the next is signed and sent.
 const ACTIVE_LANES: usize = 2;
-/// A lane whose batch takes longer is passed over.
+/// A lane is passed over once its batch has taken this many usual round trips, within these bounds.
+/// If all batches are slow, more lanes would only make more of them.
+const STALLED_ROUND_TRIPS: u32 = 3;
 pub(super) const STALLED_AFTER: Duration = Duration::from_millis(100);
+const STALLED_AFTER_MAX: Duration = Duration::from_secs(1);
 /// A batch is resent until its last deadline. So only proposals with close deadlines share one, or
 /// an abandoned intent would be resent.
 const DEADLINE_SPREAD_MAX: Duration = Duration::from_millis(250);
@@ -40,6 +46,25 @@ pub(super) type FirstAttemptSender = oneshot::Sender<Result<(), AppendError>>;
 /// An outcome, and the caller that waits for it, if any.
 pub(super) type Report = (PendingOutcome, Option<FirstAttemptSender>);
 
+/// An outcome that a proposal must follow.
+#[derive(Clone, Debug)]
+pub(super) struct Predecessor {
+    /// `None` if it is another proposer's.
+    pub(super) lane: Option<usize>,
+    /// Closed after the first attempt to deliver it.
+    pub(super) attempt: watch::Receiver<()>,
+}
+
+impl Predecessor {
+    pub(super) fn is_over(&self) -> bool {
+        self.attempt.has_changed().is_err()
+    }
+
+    pub(super) async fn over(&mut self) {
+        while self.attempt.changed().await.is_ok() {}
+    }
+}
+
 /// A proposal, and the caller that waits for its verdict `V`.
 #[derive(Debug)]
 pub(super) struct VerdictRequest<V> {
@@ -50,6 +75,7 @@ pub(super) struct VerdictRequest<V> {
     pub(super) is_taken: Arc<AtomicBool>,
     /// Whether it needs a batch of its own.
     pub(super) is_alone: bool,
+    pub(super) after: Vec<Predecessor>,
 }
 
 impl<V> VerdictRequest<V> {
@@ -66,7 +92,16 @@ impl<V> VerdictRequest<V> {
             verdict,
             is_taken: Arc::default(),
             is_alone,
+            after: Vec::new(),
         }
+    }
+
+    /// Returns whether a batch may take it, which has all outcomes of the lane `carrying` before it.
+    fn is_ready(&self, carrying: Option<usize>) -> bool {
+        let carrying = carrying.filter(|_| !self.is_alone);
+        let mut outcomes = self.after.iter();
+        outcomes
+            .all(|outcome| outcome.is_over() || (carrying.is_some() && outcome.lane == carrying))
     }
 
     fn is_abandoned(&self, now: Instant) -> bool {
@@ -94,6 +129,8 @@ struct LaneState {
 pub(super) struct WorkQueue<V> {
     requests: VecDeque<VerdictRequest<V>>,
     lanes: Vec<LaneState>,
+    /// The moving average of the time that a batch takes.
+    round_trip: Duration,
 }
 
 impl<V> Default for WorkQueue<V> {
@@ -101,6 +138,7 @@ impl<V> Default for WorkQueue<V> {
         Self {
             requests: VecDeque::new(),
             lanes: Vec::new(),
+            round_trip: Duration::ZERO,
         }
     }
 }
@@ -127,6 +165,10 @@ impl<V> WorkQueue<V> {
         Ok(is_idle)
     }
 
+    pub(super) fn note_round_trip(&mut self, took: Duration) {
+        self.round_trip = (self.round_trip * 3 + took.min(STALLED_AFTER_MAX)) / 4;
+    }
+
     /// Returns an idle lane that needs a task for the queued proposals.
     pub(super) fn lane_to_start(&mut self) -> Option<usize> {
         let now = Instant::now();
@@ -135,7 +177,9 @@ impl<V> WorkQueue<V> {
             .pop_front_if(|request| request.is_abandoned(now))
             .is_some()
         {}
-        self.requests.front()?;
+        self.requests
+            .iter()
+            .find(|request| request.is_ready(None))?;
 
         let (lane, _) = self
             .active(now)
@@ -145,11 +189,13 @@ impl<V> WorkQueue<V> {
     }
 
     fn active(&self, now: Instant) -> impl Iterator<Item = (usize, &LaneState)> {
+        let stalled_after =
+            (self.round_trip * STALLED_ROUND_TRIPS).clamp(STALLED_AFTER, STALLED_AFTER_MAX);
         let is_prompt = move |state: &LaneState| {
             state.retries == 0
                 && state
                     .busy_since
-                    .is_none_or(|since| now - since < STALLED_AFTER)
+                    .is_none_or(|since| now - since < stalled_after)
         };
         self.lanes
             .iter()
@@ -161,11 +207,14 @@ impl<V> WorkQueue<V> {
     /// Returns the content of a lane's next batch. With `None` its task must end.
     pub(super) fn next_batch(&mut self, lane: usize) -> Option<BatchWork<V>> {
         let now = Instant::now();
-        self.lanes.get_mut(lane)?.busy_since = Some(now);
+        let state = self.lanes.get_mut(lane)?;
+        state.busy_since = Some(now);
+        let carrying = (state.reports.len() <= OUTCOMES_MAX).then_some(lane);
 
+        // An active lane has no backlog, so each of its outcomes is in the log or in its queue.
         let is_active = self.active(now).any(|(active, _)| active == lane);
         let requests = if is_active {
-            self.take_requests(now)
+            self.take_requests(now, carrying)
         } else {
             Vec::new()
         };
@@ -185,8 +234,8 @@ impl<V> WorkQueue<V> {
         Some(BatchWork { reports, requests })
     }
 
-    /// Takes the oldest proposal, and those that can share its batch.
-    fn take_requests(&mut self, now: Instant) -> Vec<VerdictRequest<V>> {
+    /// Takes the oldest proposal that is ready, and those that can share its batch.
+    fn take_requests(&mut self, now: Instant, carrying: Option<usize>) -> Vec<VerdictRequest<V>> {
         let mut taken = Vec::<VerdictRequest<V>>::new();
         let mut bytes = 0;
         let mut deadlines: Option<(Instant, Instant)> = None;
@@ -209,7 +258,7 @@ impl<V> WorkQueue<V> {
                 .first()
                 .is_none_or(|oldest| has_room && !oldest.is_alone && !request.is_alone);
 
-            if can_join {
+            if can_join && request.is_ready(carrying) {
                 request.is_taken.store(true, Ordering::SeqCst);
                 bytes += request.proposal.event_bytes();
                 deadlines = Some((earliest, latest));
@@ -311,6 +360,49 @@ mod tests {
         drop(ask(&mut queue, 3_000, 1));
         tokio::time::advance(Duration::from_millis(10)).await;
         assert!(queue.next_batch(0).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_ledger_does_not_spread_the_batches() {
+        let mut queue = queue(5);
+        let _caller = ask(&mut queue, 3_000, 1);
+        (0..8).for_each(|_| queue.note_round_trip(Duration::from_millis(200)));
+        assert_eq!(
+            [queue.lane_to_start(), queue.lane_to_start()],
+            [Some(0), Some(1)]
+        );
+
+        tokio::time::advance(Duration::from_millis(400)).await;
+        assert_eq!(queue.lane_to_start(), None);
+        tokio::time::advance(Duration::from_millis(200)).await;
+        assert_eq!(queue.lane_to_start(), Some(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn proposal_follows_its_outcome_in_one_batch_or_waits_for_it() {
+        // The lane of the outcome, the proposal's size, and whether that lane has a backlog.
+        for (lane, bytes, has_backlog, is_shared) in [
+            (Some(0), 1, false, true),
+            (Some(0), EVENT_BYTES_MAX, false, false),
+            (Some(0), 1, true, false),
+            (Some(2), 1, false, false),
+            (None, 1, false, false),
+        ] {
+            let mut queue = queue(3);
+            let (sending, attempt) = watch::channel(());
+            let _caller = ask(&mut queue, 3_000, bytes);
+            queue.requests[0].after.push(Predecessor { lane, attempt });
+            if has_backlog {
+                queue.begin_retry(0);
+            }
+
+            assert_eq!(queue.lane_to_start(), None);
+            assert!(queue.next_batch(1).is_none());
+            assert_eq!(queue.next_batch(0).is_some(), is_shared);
+
+            drop(sending);
+            assert_eq!(queue.next_batch(1).is_some(), !is_shared);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,9 +1,12 @@
 //! The permission to run an allowed action, which ends with its outcome.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use proofline_proto::v1::{self, OutcomeStatus};
-use tokio::{runtime::Handle, sync::oneshot};
+use tokio::{
+    runtime::Handle,
+    sync::{oneshot, watch},
+};
 
 use super::Lane;
 use crate::ingest::{
@@ -24,6 +27,21 @@ pub struct Permit {
     payloads: Vec<v1::Commitment>,
     /// The status to report on drop.
     status_on_drop: Option<OutcomeStatus>,
+}
+
+/// An outcome that a later proposal can [follow](crate::Proposer::propose_after).
+#[derive(Clone, Debug)]
+pub struct ReportedOutcome {
+    pub(super) lane: Weak<Lane>,
+    pub(super) attempt: watch::Receiver<()>,
+}
+
+impl ReportedOutcome {
+    /// Returns whether the first attempt to deliver it is still under way.
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        self.attempt.has_changed().is_ok()
+    }
 }
 
 impl Permit {
@@ -63,6 +81,26 @@ impl Permit {
         self.lane
             .deliver(&Handle::current(), self.pending(outcome), Some(sender));
         async { first_attempt.await.unwrap_or(Err(AppendError::NotOpen)) }
+    }
+
+    /// As [`Self::start_report`], and names the outcome for the proposals that must follow it. It is
+    /// pending until the future is done or dropped.
+    pub fn start_followed_report(
+        self,
+        outcome: v1::ActionOutcome,
+    ) -> (
+        ReportedOutcome,
+        impl Future<Output = Result<(), AppendError>> + use<>,
+    ) {
+        let (pending, attempt) = watch::channel(());
+        let lane = Arc::downgrade(&self.lane);
+
+        let first_attempt = self.start_report(outcome);
+        let reporting = async move {
+            let _pending = pending;
+            first_attempt.await
+        };
+        (ReportedOutcome { lane, attempt }, reporting)
     }
 
     /// As [`Self::report`], without waiting.
