@@ -72,7 +72,7 @@ pub use draft::draft_map;
 pub use hints::ToolHints;
 pub use map::ToolMap;
 pub use name::without_server;
-pub use origin::{ResultText, SessionText, SessionTexts};
+pub use origin::{ResultText, SearchableText, SessionText, SessionTexts};
 pub use outline::is_harmless;
 pub use pseudonym::Pseudonyms;
 pub use renamed::*;

@@ -161,10 +161,32 @@ impl ResultText {
     }
 }
 
+/// A text that is prepared once for many searches.
+#[derive(Debug)]
+pub struct SearchableText {
+    text: SessionText,
+    folded: String,
+}
+
+impl SearchableText {
+    /// Returns the text as it was given.
+    #[must_use]
+    pub fn text(&self) -> &SessionText {
+        &self.text
+    }
+}
+
+impl From<SessionText> for SearchableText {
+    fn from(text: SessionText) -> Self {
+        let folded = folded(text.strings());
+        Self { text, folded }
+    }
+}
+
 /// A session's texts in their order, prepared for searching.
 #[derive(Debug)]
 pub struct SessionTexts<'a> {
-    texts: Vec<(&'a SessionText, String)>,
+    texts: Vec<(&'a SessionText, Cow<'a, str>)>,
 }
 
 impl<'a> SessionTexts<'a> {
@@ -173,7 +195,17 @@ impl<'a> SessionTexts<'a> {
         Self {
             texts: texts
                 .into_iter()
-                .map(|text| (text, folded(text.strings())))
+                .map(|text| (text, folded(text.strings()).into()))
+                .collect(),
+        }
+    }
+
+    /// Takes texts that are prepared already, oldest first.
+    pub fn of_searchable(texts: impl IntoIterator<Item = &'a SearchableText>) -> Self {
+        let texts = texts.into_iter();
+        Self {
+            texts: texts
+                .map(|text| (&text.text, text.folded.as_str().into()))
                 .collect(),
         }
     }

@@ -14,7 +14,11 @@ use serde_json::Value;
 use super::dependencies::Dependencies;
 use crate::{
     delivery::registration::Registration,
-    sessions::{Sessions, context::SessionTree, memory::TextSource},
+    sessions::{
+        Sessions,
+        context::SessionTree,
+        memory::{RememberedText, TextSource},
+    },
     storage::{TenantStorage, fault::Fault},
 };
 
@@ -39,7 +43,7 @@ pub(super) struct TracedTargets {
 struct TracedTarget<'a> {
     target: &'a Target,
     origin: ValueOrigin,
-    found_in: Option<&'a (SessionText, TextSource)>,
+    found_in: Option<&'a RememberedText>,
 }
 
 /// Searches a session's memory, and its agent's baseline, for the targets of a call.
@@ -80,10 +84,16 @@ impl TargetTracer {
             Vec::new()
         };
         if tree.state.has_unseen_text {
-            texts.insert(0, (SessionText::Unseen, TextSource::default()));
+            texts.insert(
+                0,
+                RememberedText::new(SessionText::Unseen, TextSource::default()),
+            );
         }
         if tree.state.has_gap {
-            texts.insert(0, (SessionText::Gap, TextSource::default()));
+            texts.insert(
+                0,
+                RememberedText::new(SessionText::Gap, TextSource::default()),
+            );
         }
 
         let agent = event
@@ -91,7 +101,7 @@ impl TargetTracer {
             .as_ref()
             .and_then(|attribution| attribution.agent.as_ref())
             .map_or("", |agent| &agent.agent_id);
-        let searchable = SessionTexts::new(texts.iter().map(|(text, _)| text));
+        let searchable = SessionTexts::of_searchable(texts.iter().map(|text| &text.searchable));
         let mut traced = Vec::new();
         let mut new_targets = Vec::new();
         for target in call.targets.iter().take(SEARCHED_MAX) {
@@ -111,7 +121,9 @@ impl TargetTracer {
                     found_in: None,
                 });
             } else {
-                let found_in = position.and_then(|position| texts.get(position));
+                let found_in = position
+                    .and_then(|position| texts.get(position))
+                    .map(Arc::as_ref);
                 traced.push(TracedTarget {
                     target,
                     origin,
@@ -143,7 +155,7 @@ impl TargetTracer {
                 origin: traced.origin.into(),
                 source_event_id: traced
                     .found_in
-                    .map(|(_, source)| source.event_id.clone())
+                    .map(|text| text.source.event_id.clone())
                     .unwrap_or_default(),
             });
             event.provenance = Some(v1::Provenance {
@@ -214,7 +226,7 @@ impl TargetTracer {
         let mut owners: BTreeSet<_> = untrusted
             .iter()
             .filter_map(|traced| traced.found_in)
-            .flat_map(|(_, source)| &source.owners)
+            .flat_map(|text| &text.source.owners)
             .collect();
         owners.extend(&call_owners);
         let shows_excerpts = owners.len() <= OWNERS_MAX;
@@ -234,11 +246,11 @@ impl TargetTracer {
             let escaped = quoted.trim_matches('"');
             let is_secret = exact.contains(escaped) && !redacted.contains(escaped);
 
-            let source = traced.found_in.map(|(text, source)| TargetSource {
-                tool: source.tool.clone(),
-                index: source.index,
+            let source = traced.found_in.map(|text| TargetSource {
+                tool: text.source.tool.clone(),
+                index: text.source.index,
                 excerpt: if shows_excerpts && !is_secret {
-                    self.excerpt(target, text)
+                    self.excerpt(target, text.searchable.text())
                 } else {
                     String::new()
                 },

@@ -2,13 +2,16 @@
 //! calls that are running.
 //!
 //! That is content, so each item is a sealed record, and is destroyed when it expires, when room is
-//! needed, and when a person or a session that it concerns is erased. Only an index is in memory.
+//! needed, and when a person or a session that it concerns is erased.
+//! Only an index is in memory, and the texts that were searched lately.
+
+mod parsed;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     hash::{BuildHasher as _, RandomState},
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use anyhow::{Context as _, Result};
@@ -18,6 +21,8 @@ use proofline_tools::SessionText;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::parsed::ParsedTexts;
+pub(crate) use self::parsed::RememberedText;
 use crate::{
     clock::now_s,
     sessions::tool_call::{ErasureScope, ToolCall},
@@ -105,6 +110,8 @@ struct MemoryIndex {
     by_age: BTreeMap<u64, String>,
     bytes: u64,
     hasher: RandomState,
+    /// Only of items that are in `trees`.
+    parsed: ParsedTexts,
 }
 
 /// What storing an item did to its tree.
@@ -200,21 +207,56 @@ impl SessionMemory {
     }
 
     /// Returns a tree's texts, oldest first. One that cannot be read leaves a gap.
-    pub(crate) async fn texts(&self, tree: &str) -> Vec<(SessionText, TextSource)> {
-        let items = self
-            .read(tree, |kind| {
-                !matches!(kind, ItemKind::Record(_) | ItemKind::Call(_))
-            })
+    pub(crate) async fn texts(&self, tree: &str) -> Vec<Arc<RememberedText>> {
+        let known: Vec<_> = {
+            let index = self.index();
+            index
+                .texts(tree)
+                .map(|item| (item.id, index.parsed.get(item.id)))
+                .collect()
+        };
+
+        let missing = known.iter().filter(|(_, text)| text.is_none());
+        let parsed = self
+            .parse_texts(tree, missing.map(|(id, _)| *id).collect())
             .await;
 
-        let text = |item| {
-            if let Some(MemoryItem::Text(text, source)) = item {
-                (text, source)
-            } else {
-                (SessionText::Gap, TextSource::default())
-            }
+        let gap = || RememberedText::new(SessionText::Gap, TextSource::default());
+        let texts = known.into_iter();
+        texts
+            .map(|(id, text)| {
+                text.or_else(|| parsed.get(&id.0).cloned())
+                    .unwrap_or_else(gap)
+            })
+            .collect()
+    }
+
+    /// Reads texts, and keeps those that their tree still has afterwards.
+    async fn parse_texts(
+        &self,
+        tree: &str,
+        ids: Vec<RecordId>,
+    ) -> HashMap<u64, Arc<RememberedText>> {
+        if ids.is_empty() {
+            return HashMap::new();
+        }
+
+        let items = self.read_records(ids.clone()).await;
+        let parse = |(id, item): (RecordId, _)| match item {
+            Some(MemoryItem::Text(text, source)) => Some((id.0, RememberedText::new(text, source))),
+            _ => None,
         };
-        items.into_iter().map(text).collect()
+        let parsed: HashMap<_, _> = ids.into_iter().zip(items).filter_map(parse).collect();
+
+        let mut index = self.index();
+        let kept: Vec<_> = index
+            .texts(tree)
+            .filter_map(|item| Some((*item, parsed.get(&item.id.0)?)))
+            .collect();
+        for (item, text) in kept {
+            index.parsed.insert(item.id, Arc::clone(text), item.bytes);
+        }
+        parsed
     }
 
     pub(crate) fn has_untrusted_result(&self, tree: &str) -> bool {
@@ -347,6 +389,10 @@ impl SessionMemory {
             return Vec::new();
         }
 
+        self.read_records(ids).await
+    }
+
+    async fn read_records(&self, ids: Vec<RecordId>) -> Vec<Option<MemoryItem>> {
         let records = self.store.read(ids).await.into_iter();
         records
             .map(|record| {
@@ -363,6 +409,15 @@ impl SessionMemory {
 }
 
 impl MemoryIndex {
+    fn texts(&self, tree: &str) -> impl Iterator<Item = &IndexedItem> {
+        let items = self
+            .trees
+            .get(tree)
+            .into_iter()
+            .flat_map(|tree| &tree.items);
+        items.filter(|item| !matches!(item.kind, ItemKind::Record(_) | ItemKind::Call(_)))
+    }
+
     fn kind(&self, item: &MemoryItem) -> ItemKind {
         match item {
             MemoryItem::Text(SessionText::Prompt(_), _) => ItemKind::Prompt,
@@ -400,6 +455,7 @@ impl MemoryIndex {
         while let Some(position) = tree.next_to_drop() {
             let item = tree.items.remove(position);
             self.bytes -= item.bytes;
+            self.parsed.remove(item.id);
             dropped.push(item);
         }
         dropped
@@ -423,7 +479,10 @@ impl MemoryIndex {
             return Vec::new();
         };
         self.by_age.remove(&tree.newest);
-        self.bytes -= tree.items.iter().map(|item| item.bytes).sum::<u64>();
+        for item in &tree.items {
+            self.bytes -= item.bytes;
+            self.parsed.remove(item.id);
+        }
         tree.items
     }
 }

@@ -18,7 +18,7 @@ async fn texts(memory: &SessionMemory, tree: &str) -> Vec<String> {
         .texts(tree)
         .await
         .iter()
-        .flat_map(|(text, _)| text.strings().cloned())
+        .flat_map(|text| text.searchable.text().strings().cloned())
         .collect()
 }
 
@@ -100,4 +100,32 @@ async fn limits_hold_and_lost_text_is_reported() {
     }
     assert!(memory.bytes() <= 3 << 20 && texts(&memory, "old").await.is_empty());
     assert_eq!(texts(&memory, "new").await.len(), 8);
+}
+
+#[tokio::test]
+async fn text_is_parsed_once_and_leaves_the_memory_with_its_record() {
+    let (directory, of) = (tempfile::tempdir().unwrap(), scope("dana", "s"));
+    let memory = SessionMemory::open(directory.path(), 16 << 20).unwrap();
+    let parsed = async |tree| Arc::downgrade(&memory.texts(tree).await[0]);
+
+    memory.remember("erased", &of, prompt("one"));
+    memory.remember("full", &scope("lee", "t"), prompt("two"));
+    let (erased, displaced) = (parsed("erased").await, parsed("full").await);
+    assert!(erased.upgrade().is_some() && erased.ptr_eq(&parsed("erased").await));
+
+    let erasure = v1::ErasureSummary {
+        subject: "dana".to_owned(),
+        ..Default::default()
+    };
+    memory.erase(&[erasure]).await.unwrap();
+    assert!(erased.upgrade().is_none() && displaced.upgrade().is_some());
+
+    for _ in 0..10 {
+        memory.remember(
+            "full",
+            &scope("lee", "t"),
+            prompt(&"x".repeat(TEXT_BYTES_MAX)),
+        );
+    }
+    assert!(displaced.upgrade().is_none());
 }
