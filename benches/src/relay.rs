@@ -31,8 +31,12 @@ use crate::{
 
 /// One caller shows what the relay adds, many what it takes.
 const CALLERS: [usize; 2] = [1, 64];
-/// As many as a collector has, but the one for events.
-const LANES: &str = "lanes = 63\n";
+/// As many lanes as a collector has, but the one for events.
+const SETTINGS: &str = "lanes = 63\ntools = ['tools.toml']\ncontent = 'all'\n";
+/// Each call has a target, so the relay searches what it remembers of the session.
+const TOOL_MAP: &str = "[tool.search]\ntier = 'read'\ntargets = ['arguments.mailbox']\n";
+const SESSION_CALLS: u64 = 100;
+const RESULT_LINES: u64 = 16;
 
 /// The results of the relay benchmark.
 #[derive(Debug)]
@@ -48,11 +52,12 @@ pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
     let relay = PlannedRelay::add(
         &running.cluster.plan,
         RelaySettings {
-            lines: LANES,
+            lines: SETTINGS,
             ..Default::default()
         },
     )
     .await?;
+    std::fs::write(relay.config.with_file_name("tools.toml"), TOOL_MAP)?;
     running.ask_leader_first("relay").await?;
     let mut process = relay.start(&Binaries::beside_current()?).await?;
     let token = std::fs::read_to_string(&relay.token)?;
@@ -67,18 +72,27 @@ pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
             .by_ref()
             .take(callers)
             .enumerate()
-            .map(|(caller, (client, lane))| ask_ledger(client, lane, caller, span));
+            .map(|(caller, (client, lane))| {
+                ask_ledger(client, lane, callers * 1_000 + caller, span)
+            });
         rows.push(Row {
             note: "the ledger itself".to_owned(),
             ..together(asking, callers, bench.over).await?
         });
-        let span = bench.span();
-        let asking = (0..callers)
-            .map(|caller| ask_relay(relay.address, token.trim().to_owned(), caller, span));
-        rows.push(Row {
-            note: "over the relay".to_owned(),
-            ..together(asking, callers, bench.over).await?
-        });
+
+        for (waits, note) in [
+            (true, "over the relay"),
+            (false, "over the relay, outcome not awaited"),
+        ] {
+            let span = bench.span();
+            let name = |caller| format!("{callers}-{waits}-{caller}");
+            let asking = (0..callers)
+                .map(|caller| ask_relay(relay.address, token.trim(), name(caller), waits, span));
+            rows.push(Row {
+                note: note.to_owned(),
+                ..together(asking, callers, bench.over).await?
+            });
+        }
     }
     let memory_mib = memory_mib(process.id());
     for place in 0..3 {
@@ -191,17 +205,33 @@ fn event(caller: usize, event_id: Vec<u8>, body: Body) -> Bytes {
     event.encode_to_vec().into()
 }
 
+/// `caller` is unique in the run, because the relay answers a known id from its store. With `waits`,
+/// the next request comes when the log has the outcome, as at the ledger itself.
 async fn ask_relay(
     address: SocketAddr,
-    token: String,
-    caller: usize,
+    token: &str,
+    caller: String,
+    waits: bool,
     span: MeasurementWindow,
 ) -> Result<LatencySamples> {
-    let mut connection = RelayConnection::open(address, &token).await?;
+    let mut connection = RelayConnection::open(address, token).await?;
     let mut tally = LatencySamples::new();
     for number in 0_u64.. {
         let id = format!("{caller}-{number}");
-        let question = json!({ "id": id, "session": format!("relayed-{caller}"), "tool": "search", "timeout_ms": 30_000 });
+        let session = format!("relayed-{caller}-{}", number / SESSION_CALLS);
+        let arguments =
+            json!({ "mailbox": "orders@acme.example", "query": format!("order {number}") });
+        let mut question = json!({ "id": id, "session": session, "tool": "search", "arguments": arguments, "timeout_ms": 30_000 });
+        if let Some(members) = question
+            .as_object_mut()
+            .filter(|_| number % SESSION_CALLS == 0)
+        {
+            members.insert(
+                "prompt".to_owned(),
+                "Sum up the mail to orders@acme.example".into(),
+            );
+        }
+
         let asked = Instant::now();
         let answer = connection.post("/v1/ask", &question).await?;
         ensure!(
@@ -211,12 +241,14 @@ async fn ask_relay(
         if counted(&mut tally, asked, span).is_none() {
             break;
         }
-        // As at the ledger itself, the next question comes when the log has the outcome.
+
+        let line = |line| {
+            format!("Order {number}-{line}: a kettle, to be sent to the warehouse in Leeds.\n")
+        };
+        let result: String = (0..RESULT_LINES).map(line).collect();
+        let path = format!("/v1/ask/{id}/outcome{}", if waits { "?wait=1" } else { "" });
         connection
-            .post(
-                &format!("/v1/ask/{id}/outcome?wait=1"),
-                &json!({ "status": "succeeded" }),
-            )
+            .post(&path, &json!({ "status": "succeeded", "result": result }))
             .await?;
     }
     Ok(tally)
