@@ -78,7 +78,6 @@ impl Drop for Node {
 
 struct TestPeerService {
     raft: Raft,
-    store: StateStore,
     origin: Arc<str>,
     snapshots: SnapshotHandling,
     appends: Arc<AppendCounters>,
@@ -178,7 +177,7 @@ impl Peer for TestPeerService {
         if self.snapshots == SnapshotHandling::Held {
             std::future::pending::<()>().await;
         }
-        transport::install_snapshot(&self.raft, &self.store, request.into_inner())
+        transport::install_snapshot(&self.raft, request.into_inner())
             .await
             .map(Response::new)
             .map_err(status)
@@ -374,7 +373,6 @@ impl Node {
         let appends = Arc::<AppendCounters>::default();
         let service = PeerServer::new(TestPeerService {
             raft: raft.clone(),
-            store: store.clone(),
             origin: Arc::from(ORIGIN),
             snapshots,
             appends: Arc::clone(&appends),

@@ -1,4 +1,4 @@
-//! Three real nodes commit, publish and fail over. `make e2e` has the other tests with processes.
+//! Real nodes commit, publish and fail over. `make e2e` has the other tests with processes.
 
 use proofline_cluster::{Plan, Tls};
 use proofline_kit::{World, inputs::event, prelude::*};
@@ -47,16 +47,17 @@ async fn nodes_serve_same_checkpoint_and_valid_proofs() {
 
 #[tokio::test]
 async fn stopped_leader_hands_over_appends_continue() {
-    // A leader waits for its successor for a multiple of the heartbeat.
+    // A leader waits for its successor for a multiple of the heartbeat. With five voters the
+    // successor needs the vote of another follower, whose lease has not ended.
     let patient = |plan: &Plan| {
         plan.nodes
             .iter()
             .for_each(|node| plan.configure(node, "raft_heartbeat_ms = 1000").unwrap())
     };
-    let mut world = World::prepared(3, Tls::Mutual, patient).await;
+    let mut world = World::prepared(5, Tls::Mutual, patient).await;
     let mut gateway = world.collector("gateway").await;
     let stopped = world.leader().await;
-    let others: Vec<_> = (0..3).filter(|place| *place != stopped).collect();
+    let others: Vec<_> = (0..5).filter(|place| *place != stopped).collect();
     let before = world.append_through(&mut gateway, &others).await;
 
     world.cluster.stop(stopped).await.unwrap();

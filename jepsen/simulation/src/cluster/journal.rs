@@ -267,14 +267,12 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         self.world
             .note(&format!("node {} purges to {upto}", self.life.node));
         self.world.shared().counts.purges += 1;
-        // As the journal: the state is on the disk before the entries that lead to it go, and Raft
-        // may ask while a snapshot that brings it is still being installed.
-        let waits = self.world.planted != Some(SimulatedBug::CutBeforeInstalled);
-        while waits
-            && open(&self.disk)
-                .live
-                .applied
-                .is_none_or(|at| at.index < upto.index)
+
+        // As the journal: the state is on the disk before the entries that lead to it go.
+        while open(&self.disk)
+            .live
+            .applied
+            .is_none_or(|at| at.index < upto.index)
         {
             tokio::time::sleep(INSTALLED_AGAIN).await;
             self.life.pass().await.map_err(|_| dead())?;

@@ -39,6 +39,8 @@ use super::{
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// As the nodes' own pause after a call that did not reach its node.
 const BACKOFF: Duration = Duration::from_millis(100);
+/// How often a planted bug repeats an append that failed.
+const DEPOSED_RETRIES: usize = 10;
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -103,16 +105,34 @@ impl SimulatedLink {
         }
     }
 
-    /// The planted bug of releases up to 0.2.0: after its backoff, a replication task reads its range
-    /// of the log again and sends it, whoever has written the log meanwhile.
-    async fn retry_when_deposed(self, request: messages::AppendEntriesRequest) -> Option<()> {
-        sleep(self.pause()).await;
+    /// The planted bug of releases up to 0.2.0: a replication task outlives its leadership. After a
+    /// backoff it reads its range of the log again and sends it, whoever has written the log since.
+    async fn retry_when_deposed(self, request: messages::AppendEntriesRequest) {
+        for _ in 0..DEPOSED_RETRIES {
+            sleep(self.pause()).await;
+            if let Some(stale) = self.reread_if_deposed(request.clone())
+                && self
+                    .call(RpcRequest::Append(stale.encode_to_vec()))
+                    .await
+                    .is_ok()
+            {
+                return;
+            }
+        }
+    }
 
+    fn reread_if_deposed(
+        &self,
+        request: messages::AppendEntriesRequest,
+    ) -> Option<messages::AppendEntriesRequest> {
         let mut request = convert::parse_append_request(request).ok()?;
         let range = request.entries.first()?.log_id.index..=request.entries.last()?.log_id.index;
-        let log = open(&self.world.disk(self.life.node)).log.clone();
-        if log.vote?.leader_id == request.vote.leader_id || !log.entries.contains_key(range.start())
-        {
+
+        let disk = self.world.disk(self.life.node);
+        let log = &open(&disk).log;
+        let is_rewritten =
+            log.entries.get(range.start())?.log_id != request.entries.first()?.log_id;
+        if !is_rewritten {
             return None;
         }
 
@@ -121,8 +141,7 @@ impl SimulatedLink {
             .range(range)
             .map(|(_, entry)| entry.clone())
             .collect();
-        let bytes = convert::append_request(request).ok()?.encode_to_vec();
-        self.call(RpcRequest::Append(bytes)).await.ok().map(drop)
+        convert::append_request(request).ok()
     }
 
     fn is_silent(&self) -> bool {

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use super::{
     SimulatedBug,
-    disk::{SimulatedDisk, StoredSnapshot, StoredState},
+    disk::{LogWrite, SimulatedDisk, StoredSnapshot, StoredState},
     invariants::{StateAfterEntry, short},
     journal::dead,
     world::{Incarnation, ORIGIN, SimulationWorld, open},
@@ -163,6 +163,14 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
         let received = self.world.shared().snapshots.get(files.path()).cloned();
         let received =
             received.ok_or_else(|| io::Error::other("a snapshot that nobody received"))?;
+        if let Some(last) = meta.last_log_id
+            && self.world.planted == Some(SimulatedBug::CutBeforeInstalled)
+        {
+            let mut disk = open(&self.disk);
+            disk.write(LogWrite::Purge(last));
+            disk.sync();
+        }
+
         let took_us = self.world.shared().disks_rng.between(1_000, 3_000_000);
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;

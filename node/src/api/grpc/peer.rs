@@ -213,14 +213,9 @@ impl Peer for PeerService {
     ) -> Result<Response<VoteResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
-        if self
-            .0
-            .raft
-            .metrics()
-            .borrow_watched()
-            .last_log_index
-            .is_none()
-        {
+
+        let last_log_index = self.0.raft.metrics().borrow_watched().last_log_index;
+        if last_log_index.is_none() {
             // If this node ran before, its votes were lost. It votes only once a leader has sent it
             // the log.
             return Err(refused(
@@ -257,8 +252,7 @@ impl Peer for PeerService {
     ) -> Result<Response<InstallSnapshotResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
-        let response =
-            transport::install_snapshot(&self.0.raft, &self.0.state, request.into_inner()).await;
+        let response = transport::install_snapshot(&self.0.raft, request.into_inner()).await;
         response
             .map(Response::new)
             .map_err(|error| peer_status(&error))

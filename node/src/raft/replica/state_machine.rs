@@ -127,6 +127,11 @@ impl StateMachine {
         self.applier.run(ApplierCommand::Apply(entries)).await
     }
 
+    /// Creates the directory for a snapshot that is about to arrive.
+    pub(crate) fn incoming_snapshot(&self) -> Result<SnapshotFiles, StoreError> {
+        self.store.incoming()
+    }
+
     /// Reads how far the state was applied.
     pub(super) fn position(&self) -> Result<AppliedPosition, StoreError> {
         self.store.view().position()

@@ -20,7 +20,6 @@ use crate::{
         replica::{Machine, Raft, Snapshot, start_preparing},
     },
     raft_types::{EntryPayload, Group, TypeConfig, Vote},
-    storage::state::StateStore,
 };
 
 /// Backpressure limit on committed but unapplied log bytes. Raft reads everything committed at once
@@ -168,7 +167,6 @@ pub async fn take_over(
 /// [`PeerError`] when the files do not arrive whole, or Raft has stopped.
 pub async fn install_snapshot(
     raft: &Raft,
-    store: &StateStore,
     mut chunks: impl Stream<Item = Result<peer::SnapshotChunk, Status>> + Send + Unpin,
 ) -> Result<peer::InstallSnapshotResponse, PeerError> {
     let header = transfer::header(&mut chunks).await?;
@@ -182,7 +180,9 @@ pub async fn install_snapshot(
     }
     validate_last_entry(vote, meta.last_log_id)
         .inspect_err(|error| tracing::warn!(%error, "rejected a snapshot of a deposed leader"))?;
-    let files = store.incoming().map_err(TransferError::from)?;
+    let creating =
+        raft.with_state_machine(|machine| Box::pin(async { machine.incoming_snapshot() }));
+    let files = creating.await?.map_err(TransferError::from)?;
     let files = transfer::receive(chunks, files, header.files).await?;
     // Raft would take a snapshot that cannot be installed for a broken disk, and stop.
     let checked = transfer::check(Snapshot {
