@@ -74,7 +74,7 @@ class Vault:
         wait_until("Vault is unsealed", lambda: responds(f"{self.url}/v1/sys/health"))
 
         self.run(f"vault audit enable file file_path={self.audit_log}")
-        self.run(guide_block("sh", "vault auth enable"))
+        self.run(guide_block("shell", "vault auth enable"))
 
     def run(self, commands: str) -> None:
         self.ledger.run("bash", "-euo", "pipefail", "-c", commands, environment=self.environment)

@@ -45,7 +45,7 @@ class Site:
             (ledger.root / name).touch(0o600)
             (ledger.root / name).write_text(token)
 
-        (ledger.root / "shop.toml").write_text(guide_block("toml", "[tool.") + MORE_TOOLS)
+        (ledger.root / "shop.toml").write_text(guide_block("sh", "cat > shop.toml").split("END")[1].removeprefix("'") + MORE_TOOLS)
         ledger.admin("rules", "activate", "proofline", "--tools", ledger.root / "shop.toml", "--reason", "a test", signers="alice bob")
 
         self.key = ledger.admin("access", "token-key", "generate", ledger.root / "token-key.pem")
@@ -62,7 +62,7 @@ class Site:
             url = "http://127.0.0.1:{self.mcp_port}/mcp"
             token_file = "proxy.token"
         """
-        port, _ = ledger.add_relay("issuing", tables, guide_block("toml", "tools = "))
+        port, _ = ledger.add_relay("issuing", tables, 'tools = ["log:shop"]\ntoken_key = "token-key.pem"')
         self.relay = f"http://127.0.0.1:{port}"
         self.issuer = f"{self.relay}/issuers/acme"
         self.register(self.key)
@@ -234,6 +234,6 @@ class Tokens(unittest.TestCase):
         wait_until("the old key has left the set", lambda: len(keys.get_signing_keys()) == 1)
         self.assertIsNotNone(site.login(old_token), "the guide's warning about the cache is outdated")
 
-        site.vault.run(guide_block("sh", "vault auth enable").splitlines()[1])
+        site.vault.run(guide_block("shell", "vault auth enable").splitlines()[1])
         self.assertIsNone(site.login(old_token))
         self.assertTrue(is_new())

@@ -67,6 +67,8 @@ run cluster outlet key pager.key.pem --kind ed25519
 # The node's own port for tiles speaks no TLS, so every delivery fails.
 tiles=$(sed -n 's/^tiles_listen = "\(.*\)"/\1/p' node-1.toml)
 run cluster outlet register webhook pager --endpoint "https://$tiles/" --key-id hook --approvals "${registrars[@]}"
+run access token-key generate token-key.pem
+run access token-key list
 run access operator register carol --key crm.key.pem --role responder "${alice[@]}" --sign-to carol.command
 run access command show carol.command
 run payload retention set 400 --reason test "${registrars[@]}"
