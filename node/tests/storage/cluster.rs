@@ -513,11 +513,11 @@ fn network() -> PeerNetwork {
     )
 }
 
-/// Streams an append for each index, as the leader of term 1.
+/// Streams an append for each index, as the leader of term 1. A failed call yields `None`.
 async fn append<'a>(
     over: &'a mut PeerConnection,
     indexes: impl IntoIterator<Item = u64>,
-) -> BoxStream<'a, AppendResult<TypeConfig>> {
+) -> BoxStream<'a, Option<AppendResult<TypeConfig>>> {
     let request = |index: u64| AppendEntriesRequest {
         vote: Vote::new_committed(1, 1),
         prev_log_id: index.checked_sub(1).map(|before| log_id(1, before)),
@@ -527,7 +527,7 @@ async fn append<'a>(
     let requests: Vec<_> = indexes.into_iter().map(request).collect();
 
     let opening = over.stream_append(stream::iter(requests), RPCOption::new(TIMEOUT.unwrap()));
-    opening.await.unwrap().map(Result::unwrap).boxed()
+    opening.await.unwrap().map(Result::ok).boxed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -539,10 +539,13 @@ async fn appends_share_one_stream_if_supported() {
             .store(knows_no_streams, Ordering::SeqCst);
         let mut connection = network().new_client(node.id, &node.member).await;
 
+        if knows_no_streams {
+            assert_eq!(append(&mut connection, 0..5).await.next().await, Some(None));
+        }
         let results: Vec<_> = append(&mut connection, 0..5).await.collect().await;
         assert_eq!(
             results,
-            [0, 1, 2, 3, 4].map(|index| Ok(Some(log_id(1, index))))
+            [0, 1, 2, 3, 4].map(|index| Some(Ok(Some(log_id(1, index)))))
         );
         assert_eq!(node.appends.begun(), begun);
     }
@@ -555,7 +558,7 @@ async fn abandoned_append_response_is_not_reused() {
 
     // The appends that are left in flight succeed, and the next one must not.
     append(&mut connection, 0..4).await.next().await;
-    let result = append(&mut connection, [7]).await.next().await;
+    let result = append(&mut connection, [7]).await.next().await.flatten();
     assert!(
         matches!(result, Some(Err(AppendError::Conflict { .. }))),
         "{result:?}"

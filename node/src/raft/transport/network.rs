@@ -1,6 +1,17 @@
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
+use futures::{
+    Stream, StreamExt as _, TryStreamExt as _,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
 use openraft::{
     RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -13,7 +24,7 @@ use openraft::{
 use proofline_proto::peer::{self, peer_client::PeerClient};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Response, Status, Streaming, transport::Channel};
 
 use super::{
     append_stream::pipeline,
@@ -85,6 +96,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
             directories: self.directories.clone(),
             reach: Arc::clone(reach),
             stream_timeout: Some(self.timeouts.quorum()),
+            lacks_streams: AtomicBool::new(false),
         }
     }
 
@@ -105,6 +117,8 @@ pub struct PeerConnection {
     reach: Arc<Reachability>,
     /// How long a stream of appends may stall. `None` for heartbeats, which are single calls.
     stream_timeout: Option<Duration>,
+    /// The node runs the first release, which has only the unary RPC. Its upgrade breaks a call.
+    lacks_streams: AtomicBool,
 }
 
 impl PeerConnection {
@@ -127,6 +141,28 @@ impl PeerConnection {
         let response = within(timeout, self.client()?.append_entries(request)).await;
         let response = response.map_err(|status| unreachable(&status))?;
         Ok(convert::parse_append_response(response, range).map_err(|error| unusable(&error))?)
+    }
+
+    /// The first appends go out with the call, and do not wait for it to be accepted.
+    async fn open_stream(
+        &self,
+        appends: mpsc::UnboundedReceiver<peer::AppendEntriesRequest>,
+    ) -> Result<Streaming<peer::AppendEntriesResponse>, Status> {
+        let mut client = self
+            .client()
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let request = self
+            .directories
+            .request(self.target, UnboundedReceiverStream::new(appends));
+
+        let opened = client.append_stream(request).await;
+        let is_unknown = matches!(&opened, Err(status) if status.code() == Code::Unimplemented);
+        self.lacks_streams.store(is_unknown, Ordering::Relaxed);
+        opened.map(Response::into_inner)
+    }
+
+    fn has_streams(&self) -> bool {
+        !self.lacks_streams.load(Ordering::Relaxed)
     }
 
     async fn request_vote(
@@ -169,6 +205,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     ) -> RpcResult<AppendResult<TypeConfig>> {
         let timeout = self.stream_timeout.unwrap_or(option.hard_ttl());
         let result = self.append(rpc, timeout).await;
+        *self.lacks_streams.get_mut() &= result.is_ok();
         self.note(&result);
         result
     }
@@ -181,33 +218,17 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        let Some(timeout) = self.stream_timeout else {
+        let Some(timeout) = self.stream_timeout.filter(|_| self.has_streams()) else {
             return stream_append_sequential(self, appends, option);
         };
 
-        Box::pin(async move {
-            let (requests, sent) = mpsc::unbounded_channel();
-            let request = self
-                .directories
-                .request(self.target, UnboundedReceiverStream::new(sent));
-            let opened = within(timeout, self.client()?.append_stream(request)).await;
+        let (requests, sent) = mpsc::unbounded_channel();
+        let connection = &*self;
+        let responses = stream::once(connection.open_stream(sent)).try_flatten();
 
-            match opened {
-                Ok(responses) => {
-                    let results = pipeline(appends, requests, responses, timeout);
-                    Ok(results.inspect(move |result| self.note(result)).boxed())
-                }
-                // The first release has only the unary RPC.
-                Err(status) if status.code() == Code::Unimplemented => {
-                    stream_append_sequential(self, appends, option).await
-                }
-                Err(status) => {
-                    let failure = Err(unreachable(&status).into());
-                    self.note(&failure);
-                    failure
-                }
-            }
-        })
+        let results = pipeline(appends, requests, responses.boxed(), timeout);
+        let results = results.inspect(move |result| connection.note(result));
+        Box::pin(async move { Ok(results.boxed()) })
     }
 
     async fn vote(
