@@ -424,6 +424,7 @@ impl Node {
     }
 
     async fn write(&self, groups: u64) {
+        leader(&[self]).await;
         for number in 0..groups {
             let group = Group::new(Bytes::from(format!("no group, but bytes {number}")));
             self.raft.client_write(group).await.unwrap();

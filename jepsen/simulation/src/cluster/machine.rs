@@ -26,16 +26,8 @@ use super::{
     disk::{LogWrite, SimulatedDisk, StoredSnapshot, StoredState},
     invariants::{StateAfterEntry, short},
     journal::dead,
-    world::{Incarnation, ORIGIN, SimulationWorld, open},
+    world::{Incarnation, ORIGIN, SimulatedMachine, SimulationWorld, open},
 };
-
-pub(super) struct SimulatedMachine {
-    world: Arc<SimulationWorld>,
-    life: Incarnation,
-    disk: Arc<Mutex<SimulatedDisk>>,
-    ledger: Ledger,
-    applied: watch::Sender<Option<u64>>,
-}
 
 pub(super) struct SimulatedBuilder {
     world: Arc<SimulationWorld>,

@@ -20,9 +20,11 @@ use super::{
     disk::LogWrite,
     journal::SimulatedJournal,
     link::LinkFactory,
-    machine::SimulatedMachine,
     network::{RpcRequest, admit, call, proposed},
-    world::{Incarnation, ORIGIN, RunningNode, SimulatedRaft, SimulationWorld, crash, open},
+    world::{
+        Incarnation, ORIGIN, RunningNode, SimulatedMachine, SimulatedRaft, SimulationWorld, crash,
+        open,
+    },
 };
 use crate::{
     history::{Mark, NodeId},

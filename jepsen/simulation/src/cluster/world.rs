@@ -11,7 +11,7 @@ use std::{
 };
 
 use ed25519_dalek::SigningKey;
-use proofline_ledger::UnixNanos;
+use proofline_ledger::{Ledger, UnixNanos};
 use proofline_node::raft::{
     clock_guard::WallClock, inbox::Inbox, leadership::Leadership, replica::Raft,
 };
@@ -22,7 +22,6 @@ use super::{
     Knobs, SimulatedBug,
     disk::{SimulatedDisk, StoredState},
     invariants::InvariantChecker,
-    machine::SimulatedMachine,
     trace::RunTrace,
 };
 use crate::{
@@ -83,6 +82,15 @@ impl Incarnation {
             Err(NodeCrashed)
         }
     }
+}
+
+/// The state machine of one incarnation. `machine` implements it.
+pub(super) struct SimulatedMachine {
+    pub(super) world: Arc<SimulationWorld>,
+    pub(super) life: Incarnation,
+    pub(super) disk: Arc<Mutex<SimulatedDisk>>,
+    pub(super) ledger: Ledger,
+    pub(super) applied: watch::Sender<Option<u64>>,
 }
 
 pub(super) type SimulatedRaft = Raft<SimulatedMachine>;
