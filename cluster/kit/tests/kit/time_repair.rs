@@ -417,7 +417,8 @@ async fn version_3_can_contain_then_upgrade_and_repair() {
         "the approval has ended"
     );
     timeline.kit.approve(&asked_again);
-    assert_eq!(timeline.verdict("approved", "refund").await["go"], true);
+    let approved = timeline.verdict("approved", "refund").await;
+    assert_eq!(approved["go"], true, "{approved}");
 
     let grant = [
         "approval",

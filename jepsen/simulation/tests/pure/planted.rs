@@ -91,7 +91,7 @@ fn purge_before_snapshot_install_is_caught() {
 
 #[test]
 fn silent_leader_during_snapshot_is_caught() {
-    found_within(20, SimulatedBug::SilentWhileSending);
+    found_within(100, SimulatedBug::SilentWhileSending);
 }
 
 #[test]

@@ -176,7 +176,7 @@ async fn token_says_what_its_entry_says() {
     let entries = site.kit.entries();
     let entry = entries
         .iter()
-        .find(|core| answer["index"] == core.index.to_string());
+        .find(|core| answer["index"].as_str() == Some(&core.index.to_string()));
     let issued_s = entry.unwrap().committed_unix_ns / 1_000_000_000;
     let expected = json!({
         "iss": ISSUER, "aud": "vault", "scope": "orders:read audit", "jti": site.granted()[0],
