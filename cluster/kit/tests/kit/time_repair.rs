@@ -404,6 +404,9 @@ async fn version_3_can_contain_then_upgrade_and_repair() {
         "--reason",
         "to repair time",
     ]);
+    // The relay must not learn of version 4, which describes a call in more detail, between a
+    // request and its approved repeat.
+    timeline.relay.restart();
     timeline.repair(&[]);
 
     assert_eq!(
