@@ -580,6 +580,9 @@ async fn pre_vote_ignores_the_term_and_changes_nothing() {
             .unwrap()
             .vote_granted
     );
+    let waiting = node.raft.wait(TIMEOUT);
+    waiting.vote(Vote::new(9, 3), "published").await.unwrap();
+
     for term in [2, 20] {
         let response = connection
             .pre_vote(request(term, 1), option())
