@@ -106,7 +106,7 @@ impl SimulatedLink {
     }
 
     /// The planted bug of releases up to 0.2.0: a replication task outlives its leadership. After a
-    /// backoff it reads its range of the log again and sends it, whoever has written the log since.
+    /// backoff it reads its range of the log again and sends it, even if a new leader rewrote it.
     async fn retry_when_deposed(self, request: messages::AppendEntriesRequest) {
         for _ in 0..DEPOSED_RETRIES {
             sleep(self.pause()).await;

@@ -362,7 +362,7 @@ fn request_digest(event: &v1::Event) -> Option<u64> {
 }
 
 /// Returns a call's row keys: by id, and by content. A retry must not get a second token, so the
-/// request id stands in for arguments that have no digest.
+/// request id is the key if the arguments have no digest.
 fn keys<S: Store>(
     writes: &WriteSet<'_, S>,
     scope: &[u8],
