@@ -2,38 +2,82 @@
 //! affects them equally.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
+    process::Command,
     time::Duration,
 };
 
 use anyhow::{Context as _, Result};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use proofline_cluster::{Binaries, Tls};
 use proofline_ledger::limits::APPLY_VERSION;
 
 use crate::{
     batches::KeyDiversity,
     conditions, etcd, immudb,
-    latency::Row,
+    latency::{LatencySamples, Row},
     load::{BenchOptions, PACK, RunningCluster, Scenario},
     questions::{LedgerSize, grow},
+    relay::RunningRelay,
     report,
+    restarts::SteadyCollector,
     usage::peak_mib,
 };
 
-/// Events in a batch, and batches in flight.
-const SHAPES: [(usize, usize); 3] = [(1, 1), (1, 64), (100, 64)];
+const LEDGER_DELAY: Duration = Duration::from_millis(200);
+const LEADER_STOPS: usize = 3;
 const ENTRIES_PER_SESSION: u64 = 50;
 const SESSIONS_AT_ONCE: u64 = 1_000;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+enum Load {
+    /// One event at a time
+    Serial,
+    /// Single events, 64 in flight
+    Single,
+    /// Batches of 100
+    Batches,
+    /// Decisions through a relay, each with its outcome: one caller
+    LoneCaller,
+    /// Decisions through a relay, each with its outcome: 64 callers
+    Relay,
+    /// The same with 64 callers, while the ledger's responses are delayed by 200 ms
+    SlowLedger,
+    /// The longest append while the leader is stopped and started
+    Handover,
+}
+
+impl Load {
+    fn title(self) -> String {
+        let help = self
+            .to_possible_value()
+            .and_then(|value| value.get_help().cloned());
+        help.unwrap_or_default().to_string()
+    }
+
+    /// Returns the events in a batch and the batches in flight, if it is a load of appends.
+    fn shape(self) -> Option<(usize, usize)> {
+        match self {
+            Self::Serial => Some((1, 1)),
+            Self::Single => Some((1, 64)),
+            Self::Batches => Some((100, 64)),
+            Self::LoneCaller | Self::Relay | Self::SlowLedger | Self::Handover => None,
+        }
+    }
+}
+
+/// What a system has reached in one turn.
+type Turn = Vec<(Load, Row)>;
+
 #[derive(Debug, Args)]
 pub(crate) struct Comparison {
-    /// Also measure the proofline-node in this directory; repeatable
-    #[arg(long, value_name = "DIR")]
+    /// Also measure the programs in this directory, under their newest apply version; repeatable
+    #[arg(long, alias = "build-v1", value_name = "DIR")]
     build: Vec<PathBuf>,
-    /// The same under apply version 1, which the first release needs
-    #[arg(long, value_name = "DIR")]
-    build_v1: Vec<PathBuf>,
+    /// What to measure. Other systems take only the first three
+    #[arg(long, value_delimiter = ',', default_value = "serial,single,batches")]
+    loads: Vec<Load>,
     /// Also measure this etcd; repeatable
     #[arg(long, value_name = "PROGRAM")]
     etcd: Vec<PathBuf>,
@@ -82,28 +126,27 @@ impl Comparison {
             .map_or_else(|| Ok(PACK.to_owned()), read)?;
         report::print_conditions(&conditions::measure(bench.data())?);
         let systems = self.systems(&bench, &rules).await?;
-        let mut rounds = Vec::new();
+
+        // By load, system and number in flight.
+        let mut measured = BTreeMap::<_, BTreeMap<_, Vec<Row>>>::new();
         for round in 1..=self.rounds {
             report::print_rows(&format!("round {round} of {}", self.rounds), &[]);
-            let mut rows = Vec::new();
-            for (name, system) in &systems {
-                let measured = system
-                    .measure(&bench, &rules)
-                    .await
-                    .with_context(|| name.clone())?;
-                rows.extend(
-                    measured
-                        .into_iter()
-                        .map(|row| Row {
-                            note: name.clone(),
-                            ..row
-                        })
-                        .inspect(report::print_row),
-                );
+            for (position, (name, system)) in systems.iter().enumerate() {
+                let turn = system.measure(&bench, &rules, &self.loads).await;
+                for (load, mut row) in turn.with_context(|| name.clone())? {
+                    row.note.clone_from(name);
+                    report::print_row(&row);
+
+                    let rows = measured.entry(load).or_default();
+                    rows.entry((position, row.in_flight)).or_default().push(row);
+                }
             }
-            rounds.push(rows);
         }
-        report::print_rows("medians", &medians(&rounds));
+
+        for (load, rows) in measured {
+            let medians: Vec<_> = rows.values().filter_map(|rounds| median(rounds)).collect();
+            report::print_rows(&format!("{} (medians)", load.title()), &medians);
+        }
         for (name, system) in &systems {
             if let SystemUnderTest::Grown(running) = system {
                 println!(
@@ -134,14 +177,13 @@ impl Comparison {
                 SystemUnderTest::Floor,
             )
         }));
-        for (builds, version) in [(&self.build, 2), (&self.build_v1, 1)] {
-            let system = |it: &PathBuf| {
-                (
-                    format!("{}, apply version {version}", it.display()),
-                    SystemUnderTest::Fresh(Binaries::in_directory(it), version),
-                )
-            };
-            systems.extend(builds.iter().map(system));
+        for directory in &self.build {
+            let build = Binaries::in_directory(directory);
+            let version = newest_apply_version(&build)?;
+            systems.push((
+                format!("{}, apply version {version}", directory.display()),
+                SystemUnderTest::Fresh(build, version),
+            ));
         }
         systems.extend(
             self.etcd
@@ -180,99 +222,134 @@ impl Comparison {
     }
 }
 
+/// Release 0.N has apply version N.
+fn newest_apply_version(build: &Binaries) -> Result<u32> {
+    let program = build.path("proofline-node");
+    let output = Command::new(&program).arg("--version").output();
+    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
+
+    let text = String::from_utf8_lossy(&output.stdout);
+    let minor = text.split('.').nth(1).and_then(|minor| minor.parse().ok());
+    minor.with_context(|| format!("{} names no version: {text}", program.display()))
+}
+
 impl SystemUnderTest<'_> {
-    async fn measure(&self, bench: &BenchOptions, rules: &str) -> Result<Vec<Row>> {
+    async fn measure(&self, bench: &BenchOptions, rules: &str, loads: &[Load]) -> Result<Turn> {
         match self {
-            Self::Fresh(build, version) => {
-                let running = bench
-                    .cluster_of(build.clone(), 3, Tls::Off, |plan| {
-                        plan.begin_under(*version)
-                    })
-                    .await?;
-                running.activate(&running.client("admin")?, rules).await?;
-                shapes(bench, &running, KeyDiversity::Narrow).await
-            }
+            Self::Fresh(build, version) => fresh(bench, (build, *version), rules, loads).await,
             Self::Floor => {
-                shapes(
-                    bench,
-                    &bench.cluster(3, Tls::Off).await?,
-                    KeyDiversity::Bare,
-                )
-                .await
+                let running = bench.cluster(3, Tls::Off).await?;
+                appends(bench, &running, KeyDiversity::Bare, loads).await
             }
             Self::Grown(running) => {
-                let rows = shapes(bench, running, KeyDiversity::Narrow).await?;
+                let turn = appends(bench, running, KeyDiversity::Narrow, loads).await?;
                 // It stays, and must not work during the next system's turn.
-                running
-                    .catch_up(&running.client("admin")?)
-                    .await
-                    .map(|_| rows)
+                running.catch_up(&running.client("admin")?).await?;
+                Ok(turn)
             }
             Self::Etcd(program) => {
-                etcd::measure(
-                    bench,
-                    program,
-                    &[(1, 1), (1, 64), (1, 256), (100, 16), (100, 64)],
-                )
-                .await
+                let (loads, shapes): (Vec<_>, Vec<_>) = loads
+                    .iter()
+                    .filter_map(|load| Some((*load, load.shape()?)))
+                    .unzip();
+                let rows = etcd::measure(bench, program, &shapes).await?;
+                Ok(loads.into_iter().zip(rows).collect())
             }
-            Self::Immudb(program) => Ok(vec![immudb::measure(bench, program, 100).await?]),
+            Self::Immudb(program) if loads.contains(&Load::Batches) => {
+                let row = immudb::measure(bench, program, 100).await?;
+                Ok(vec![(Load::Batches, row)])
+            }
+            Self::Immudb(_) => Ok(Vec::new()),
         }
     }
 }
 
-async fn shapes(
+/// The loads of appends share one cluster with rules. Each other load gets one with mutual TLS.
+async fn fresh(
+    bench: &BenchOptions,
+    (build, version): (&Binaries, u32),
+    rules: &str,
+    loads: &[Load],
+) -> Result<Turn> {
+    let cluster =
+        |tls| bench.cluster_of(build.clone(), 3, tls, move |plan| plan.begin_under(version));
+    let through_relay = async |callers, delay| {
+        let running = cluster(Tls::Mutual).await?;
+        let relay = RunningRelay::start(&running, build, delay).await?;
+        relay.load(bench, &running, callers, false).await
+    };
+
+    let mut turn = Vec::new();
+    if loads.iter().any(|load| load.shape().is_some()) {
+        let running = cluster(Tls::Off).await?;
+        running.activate(&running.client("admin")?, rules).await?;
+        turn = appends(bench, &running, KeyDiversity::Narrow, loads).await?;
+    }
+
+    for load in loads {
+        let row = match load {
+            Load::Serial | Load::Single | Load::Batches => continue,
+            Load::LoneCaller => through_relay(1, None).await?,
+            Load::Relay => through_relay(64, None).await?,
+            Load::SlowLedger => through_relay(64, Some(LEDGER_DELAY)).await?,
+            Load::Handover => handovers(cluster(Tls::Mutual).await?).await?,
+        };
+        turn.push((*load, row));
+    }
+    Ok(turn)
+}
+
+async fn appends(
     bench: &BenchOptions,
     running: &RunningCluster,
     breadth: KeyDiversity,
-) -> Result<Vec<Row>> {
-    let mut rows = Vec::new();
-    for (batch, in_flight) in SHAPES {
-        rows.push(
-            bench
-                .load(
-                    running,
-                    Scenario {
-                        batch,
-                        in_flight,
-                        breadth,
-                        ..Scenario::USUAL
-                    },
-                )
-                .await?,
-        );
+    loads: &[Load],
+) -> Result<Turn> {
+    let mut turn = Vec::new();
+    for load in loads {
+        if let Some((batch, in_flight)) = load.shape() {
+            let scenario = Scenario {
+                batch,
+                in_flight,
+                breadth,
+                ..Scenario::USUAL
+            };
+            turn.push((*load, bench.load(running, scenario).await?));
+        }
     }
-    Ok(rows)
+    Ok(turn)
 }
 
-/// Takes the median of each figure by itself, and puts rows of one shape together.
-fn medians(rounds: &[Vec<Row>]) -> Vec<Row> {
-    let row = |(place, first): (usize, &Row)| {
-        let median = |figure: fn(&Row) -> f64| {
-            let mut all: Vec<f64> = rounds
-                .iter()
-                .filter_map(|round| round.get(place))
-                .map(figure)
-                .collect();
-            all.sort_by(f64::total_cmp);
-            let at = |place: usize| all.get(place).copied().unwrap_or(f64::NAN);
-            f64::midpoint(at(all.len().saturating_sub(1) / 2), at(all.len() / 2))
-        };
-        Row {
-            events_per_second: median(|it| it.events_per_second),
-            p50_ms: median(|it| it.p50_ms),
-            p99_ms: median(|it| it.p99_ms),
-            processor_us: Some(median(|it| it.processor_us.unwrap_or(f64::NAN))),
-            ..first.clone()
-        }
+/// Returns a row whose latencies are the longest pauses, one for each stop of the leader.
+async fn handovers(mut running: RunningCluster) -> Result<Row> {
+    let mut collector = SteadyCollector::open(&running).await?;
+
+    let mut pauses = LatencySamples::new();
+    for _ in 0..LEADER_STOPS {
+        let leader = running.leader().await?;
+        pauses.add(collector.longest_pause(&mut running, leader).await?, 0);
+    }
+    Ok(pauses.row(3, 1, 1, Duration::from_secs(1)))
+}
+
+/// Takes the median of each figure by itself.
+fn median(rounds: &[Row]) -> Option<Row> {
+    let of = |figure: fn(&Row) -> Option<f64>| {
+        let mut all = rounds.iter().map(figure).collect::<Option<Vec<_>>>()?;
+        all.sort_by(f64::total_cmp);
+
+        let lower = all.get(all.len().checked_sub(1)? / 2)?;
+        Some(f64::midpoint(*lower, *all.get(all.len() / 2)?))
     };
-    let mut rows: Vec<Row> = rounds
-        .first()
-        .into_iter()
-        .flatten()
-        .enumerate()
-        .map(row)
-        .collect();
-    rows.sort_by_key(|it| (it.batch, it.in_flight));
-    rows
+    let mut batches: Vec<_> = rounds.iter().map(|row| row.batch).collect();
+    batches.sort_unstable();
+
+    Some(Row {
+        batch: *batches.get(batches.len() / 2)?,
+        events_per_second: of(|row| Some(row.events_per_second))?,
+        p50_ms: of(|row| Some(row.p50_ms))?,
+        p99_ms: of(|row| Some(row.p99_ms))?,
+        processor_us: of(|row| row.processor_us),
+        ..rounds.first()?.clone()
+    })
 }

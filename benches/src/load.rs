@@ -3,6 +3,7 @@
 
 use std::{
     collections::VecDeque,
+    net::SocketAddr,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -316,23 +317,21 @@ impl RunningCluster {
     }
 
     /// Puts the leader first in the profile of an identity, so that it is asked as
-    /// [`Self::at_leader`] asks it.
-    pub(crate) async fn ask_leader_first(&self, identity: &str) -> Result<()> {
+    /// [`Self::at_leader`] asks it. Returns its address.
+    pub(crate) async fn ask_leader_first(&self, identity: &str) -> Result<SocketAddr> {
         let (path, nodes) = (
             self.cluster.plan.profile(identity),
             &self.cluster.plan.nodes,
         );
-        let leader = nodes
-            .get(self.leader().await?)
-            .context("no leader")?
-            .client
-            .to_string();
+        let leader = nodes.get(self.leader().await?).context("no leader")?.client;
         let first = nodes.first().context("no nodes")?.client.to_string();
+
         let profile = std::fs::read_to_string(&path)?
-            .replace(&leader, "?")
-            .replace(&first, &leader)
+            .replace(&leader.to_string(), "?")
+            .replace(&first, &leader.to_string())
             .replace('?', &first);
-        Ok(std::fs::write(&path, profile)?)
+        std::fs::write(&path, profile)?;
+        Ok(leader)
     }
 
     /// Registers as many collectors as `count` lanes need and opens the lanes, each collector on a

@@ -6,6 +6,7 @@ mod batches;
 mod compare;
 mod conditions;
 mod content;
+mod delay;
 mod etcd;
 mod events;
 mod growing;

@@ -3,6 +3,7 @@
 
 use std::{
     net::SocketAddr,
+    process::Child,
     time::{Duration, Instant},
 };
 
@@ -12,8 +13,8 @@ use http::{Request, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use proofline_client::{Client, VolatileLane};
-use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT, Tls};
+use proofline_client::{Client, Epoch, LANES, LaneName, Sequence, VolatileLane};
+use proofline_cluster::{Binaries, ORIGIN, PlannedRelay, RelaySettings, TENANT, Tls};
 use proofline_proto::{
     clock,
     v1::{self, event::Body},
@@ -23,8 +24,9 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 use crate::{
+    delay::DelayedLink,
     latency::{LatencySamples, Row},
-    load::BenchOptions,
+    load::{BenchOptions, RunningCluster},
     telemetry,
     usage::{MeasurementWindow, memory_mib},
 };
@@ -35,6 +37,7 @@ const CALLERS: [usize; 2] = [1, 64];
 const SETTINGS: &str = "lanes = 63\ntools = ['tools.toml']\ncontent = 'all'\n";
 /// Each call has a target, so the relay searches what it remembers of the session.
 const TOOL_MAP: &str = "[tool.search]\ntier = 'read'\ntargets = ['arguments.mailbox']\n";
+const RELAY: &str = "relay";
 const SESSION_CALLS: u64 = 100;
 const RESULT_LINES: u64 = 16;
 
@@ -46,26 +49,128 @@ pub(crate) struct RelayResults {
     spans: Row,
 }
 
+/// A relay's process, which is killed on drop.
+pub(crate) struct RunningRelay {
+    process: Child,
+    address: SocketAddr,
+    token: String,
+    client: Client,
+    _link: Option<DelayedLink>,
+}
+
+impl RunningRelay {
+    /// Starts a relay that asks the leader, and gets each response after `delay`.
+    pub(crate) async fn start(
+        running: &RunningCluster,
+        build: &Binaries,
+        delay: Option<Duration>,
+    ) -> Result<Self> {
+        let settings = RelaySettings {
+            name: RELAY,
+            lines: SETTINGS,
+            events_per_hour: u64::MAX / 2,
+            payload_bytes_per_hour: u64::MAX / 2,
+            ..Default::default()
+        };
+        let relay = PlannedRelay::add(&running.cluster.plan, settings).await?;
+        std::fs::write(relay.config.with_file_name("tools.toml"), TOOL_MAP)?;
+
+        let leader = running.ask_leader_first(RELAY).await?;
+        let client = running.client(RELAY)?;
+        let mut link = None;
+        if let Some(delay) = delay {
+            let delayed = link.insert(DelayedLink::open(leader, delay).await?);
+            let path = running.cluster.plan.profile(RELAY);
+            let profile = std::fs::read_to_string(&path)?
+                .replace(&leader.to_string(), &delayed.address.to_string());
+            std::fs::write(path, profile)?;
+        }
+
+        Ok(Self {
+            token: std::fs::read_to_string(&relay.token)?.trim().to_owned(),
+            process: relay.start(build).await?,
+            address: relay.address,
+            client,
+            _link: link,
+        })
+    }
+
+    /// Measures decisions with their outcomes. The row has the mean size of the relay's batches, and
+    /// the processor time of the relay and the nodes.
+    pub(crate) async fn load(
+        &self,
+        bench: &BenchOptions,
+        running: &RunningCluster,
+        callers: usize,
+        waits: bool,
+    ) -> Result<Row> {
+        let span = bench.span();
+        let name = |caller| format!("{callers}-{waits}-{caller}");
+        let asking = (0..callers)
+            .map(|caller| ask_relay(self.address, &self.token, name(caller), waits, span));
+
+        let processes = [running.processes(), vec![self.process.id()]].concat();
+        let (total, batches, used) = tokio::join!(
+            together(asking),
+            self.batches_during(span),
+            span.processor_time(&processes)
+        );
+
+        let (total, batches) = (total?, batches?.max(1));
+        let events = 2 * total.events();
+        Ok(Row {
+            batch: usize::try_from((events + batches / 2) / batches)?,
+            processor_us: total.micros_each(used),
+            ..total.row(3, 1, callers, bench.over)
+        })
+    }
+
+    async fn batches_during(&self, span: MeasurementWindow) -> Result<u64> {
+        let before = self.lane_heads(span.from).await?;
+        let after = self.lane_heads(span.to).await?;
+
+        let mut batches = 0;
+        for ((first_epoch, first), (epoch, last)) in before.into_iter().zip(after) {
+            ensure!(
+                first_epoch == epoch || first.0 == 0,
+                "a lane was opened again, so its batches cannot be counted"
+            );
+            batches += last.0 - first.0;
+        }
+        Ok(batches)
+    }
+
+    async fn lane_heads(&self, at: Instant) -> Result<Vec<(Epoch, Sequence)>> {
+        let head = async |lane| {
+            let name = LaneName {
+                origin: ORIGIN.to_owned(),
+                collector_id: RELAY.to_owned(),
+                lane,
+            };
+            self.client.newest_batch(&name).await
+        };
+
+        tokio::time::sleep_until(at.into()).await;
+        Ok(try_join_all((1..LANES).map(head)).await?)
+    }
+}
+
+impl Drop for RunningRelay {
+    fn drop(&mut self) {
+        // It may have ended already.
+        drop(self.process.kill().and_then(|()| self.process.wait()));
+    }
+}
+
 pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
     let mut running = bench.cluster(3, Tls::Mutual).await?;
-    let admin = running.client("admin")?;
-    let relay = PlannedRelay::add(
-        &running.cluster.plan,
-        RelaySettings {
-            lines: SETTINGS,
-            ..Default::default()
-        },
-    )
-    .await?;
-    std::fs::write(relay.config.with_file_name("tools.toml"), TOOL_MAP)?;
-    running.ask_leader_first("relay").await?;
-    let mut process = relay.start(&Binaries::beside_current()?).await?;
-    let token = std::fs::read_to_string(&relay.token)?;
-    let mut rows = Vec::new();
+    let relay = RunningRelay::start(&running, &Binaries::beside_current()?, None).await?;
     let mut lanes = running
-        .lanes(&admin, CALLERS.iter().sum())
+        .lanes(&running.client("admin")?, CALLERS.iter().sum())
         .await?
         .into_iter();
+
+    let mut rows = Vec::new();
     for callers in CALLERS {
         let span = bench.span();
         let asking = lanes
@@ -77,47 +182,39 @@ pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
             });
         rows.push(Row {
             note: "the ledger itself".to_owned(),
-            ..together(asking, callers, bench.over).await?
+            ..together(asking).await?.row(3, 1, callers, bench.over)
         });
 
         for (waits, note) in [
             (true, "over the relay"),
             (false, "over the relay, outcome not awaited"),
         ] {
-            let span = bench.span();
-            let name = |caller| format!("{callers}-{waits}-{caller}");
-            let asking = (0..callers)
-                .map(|caller| ask_relay(relay.address, token.trim(), name(caller), waits, span));
             rows.push(Row {
                 note: note.to_owned(),
-                ..together(asking, callers, bench.over).await?
+                ..relay.load(bench, &running, callers, waits).await?
             });
         }
     }
-    let memory_mib = memory_mib(process.id());
+
+    let memory_mib = memory_mib(relay.process.id());
     for place in 0..3 {
         running.cluster.kill(place)?;
     }
-    let spans = telemetry::measure(bench, relay.address, token.trim()).await?;
-    process.kill()?;
-    process.wait()?;
     Ok(RelayResults {
         rows,
         memory_mib,
-        spans,
+        spans: telemetry::measure(bench, relay.address, &relay.token).await?,
     })
 }
 
 async fn together(
     asking: impl Iterator<Item = impl Future<Output = Result<LatencySamples>>>,
-    callers: usize,
-    over: Duration,
-) -> Result<Row> {
+) -> Result<LatencySamples> {
     let mut total = LatencySamples::new();
     for tally in try_join_all(asking).await? {
         total.merge(&tally);
     }
-    Ok(total.row(3, 1, callers, over))
+    Ok(total)
 }
 
 /// Counts an answer if it came within what is measured; `None` once that is over.

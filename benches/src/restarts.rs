@@ -11,43 +11,52 @@ use anyhow::Result;
 use proofline_client::{Collector, LaneName, LaneSigner, SourceEvent};
 use proofline_cluster::{ORIGIN, Tls};
 
-use crate::{events::EventTemplate, load::BenchOptions};
+use crate::{
+    events::EventTemplate,
+    load::{BenchOptions, RunningCluster},
+};
 
+const NAME: &str = "steady";
 /// Long enough for an election that follows a stop.
 const SETTLING: Duration = Duration::from_secs(2);
 
-pub(crate) async fn measure(bench: &BenchOptions, nodes: u64, rounds: usize) -> Result<()> {
-    let mut running = bench.cluster(nodes, Tls::Mutual).await?;
-    let name = LaneName {
-        origin: ORIGIN.to_owned(),
-        collector_id: "steady".to_owned(),
-        lane: 0,
-    };
-    let signer = LaneSigner::new(
-        name,
-        Arc::new(
-            running
-                .register(&running.client("admin")?, "steady")
-                .await?,
-        ),
-    );
-    let mut collector = Collector::open(
-        running.client("steady")?,
-        signer,
-        &running.cluster.plan.root.join("steady"),
-    )?;
-    let (template, mut sent) = (EventTemplate::new("steady"), 0);
-    collector.recover().await?;
-    println!("rolling restart of {nodes} nodes\n  node  was       longest pause");
-    for node in (0..running.cluster.plan.nodes.len())
-        .cycle()
-        .take(rounds * running.cluster.plan.nodes.len())
-    {
-        let (was_leader, is_over, mut longest) = (
-            running.leader().await? == node,
-            Cell::new(false),
-            Duration::ZERO,
-        );
+/// Appends one event at a time.
+pub(crate) struct SteadyCollector {
+    collector: Collector,
+    template: EventTemplate,
+    sent: u128,
+}
+
+impl SteadyCollector {
+    pub(crate) async fn open(running: &RunningCluster) -> Result<Self> {
+        let key = running.register(&running.client("admin")?, NAME).await?;
+        let name = LaneName {
+            origin: ORIGIN.to_owned(),
+            collector_id: NAME.to_owned(),
+            lane: 0,
+        };
+
+        let mut collector = Collector::open(
+            running.client(NAME)?,
+            LaneSigner::new(name, Arc::new(key)),
+            &running.cluster.plan.root.join(NAME),
+        )?;
+        collector.recover().await?;
+
+        Ok(Self {
+            collector,
+            template: EventTemplate::new(NAME),
+            sent: 0,
+        })
+    }
+
+    /// Restarts a node, and returns the longest append meanwhile.
+    pub(crate) async fn longest_pause(
+        &mut self,
+        running: &mut RunningCluster,
+        node: usize,
+    ) -> Result<Duration> {
+        let is_over = Cell::new(false);
         let restarting = async {
             running.cluster.stop(node).await?;
             running.cluster.start(node)?;
@@ -56,21 +65,35 @@ pub(crate) async fn measure(bench: &BenchOptions, nodes: u64, rounds: usize) -> 
             is_over.set(true);
             anyhow::Ok(())
         };
+
         let sending = async {
+            let mut longest = Duration::ZERO;
             while !is_over.get() {
+                self.sent += 1;
+                let event = SourceEvent {
+                    event: self.template.event(self.sent),
+                    source: None,
+                };
+
                 let began = Instant::now();
-                sent += 1;
-                collector
-                    .append(vec![SourceEvent {
-                        event: template.event(sent),
-                        source: None,
-                    }])
-                    .await?;
+                self.collector.append(vec![event]).await?;
                 longest = longest.max(began.elapsed());
             }
-            Ok(())
+            Ok(longest)
         };
-        tokio::try_join!(sending, restarting)?;
+        Ok(tokio::try_join!(sending, restarting)?.0)
+    }
+}
+
+pub(crate) async fn measure(bench: &BenchOptions, nodes: u64, rounds: usize) -> Result<()> {
+    let mut running = bench.cluster(nodes, Tls::Mutual).await?;
+    let mut collector = SteadyCollector::open(&running).await?;
+    let count = running.cluster.plan.nodes.len();
+
+    println!("rolling restart of {nodes} nodes\n  node  was       longest pause");
+    for node in (0..count).cycle().take(rounds * count) {
+        let was_leader = running.leader().await? == node;
+        let longest = collector.longest_pause(&mut running, node).await?;
         println!(
             "  {:<4}  {:<8}  {:>5} ms",
             node + 1,

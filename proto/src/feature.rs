@@ -72,6 +72,8 @@ features! {
         ExitCodes,
         /// An imported event can be marked as history.
         HistoryImports,
+        /// Every node lists the events of a lane, so a collector can ask what its journal has lost.
+        LaneListings,
         /// A collector reports the acknowledged events that an earlier log lost.
         LossReports,
         /// Erasures and holds also cover the payloads that a person owns.

@@ -38,7 +38,9 @@ use self::{
     verdicts::{Attempt, VerdictResolver},
 };
 pub(crate) use self::{
-    dependencies::Dependencies, idempotency::stored_outcome, outcome::OutcomeRecorder,
+    dependencies::Dependencies,
+    idempotency::{intents_with_stored_outcome, stored_outcome},
+    outcome::OutcomeRecorder,
 };
 use crate::{
     delivery::circuit_breaker::UNREACHABLE_TIMEOUT,

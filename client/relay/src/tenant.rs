@@ -72,6 +72,7 @@ impl Tenant {
         let store = directory.open_store(&collector).await?;
         let storage = directory.storage(&store);
         let staleness = StalenessCheck::prepare(&directory, &collector, &store)?;
+        let stored_outcomes = staleness.stored_outcomes().clone();
         let forwarder = Forwarder::new(
             collector,
             directory.client.clone(),
@@ -88,7 +89,12 @@ impl Tenant {
             &directory.lanes(),
             config.lanes,
             &forwarder.is_admitted(),
-            |lane| directory.content.configure(lane),
+            |lane| {
+                directory
+                    .content
+                    .configure(lane)
+                    .with_stored_outcomes(&stored_outcomes)
+            },
         )?;
 
         let policy = Arc::new(Policy::open(&registration, &store)?);

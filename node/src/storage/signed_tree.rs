@@ -2,9 +2,13 @@
 //!
 //! A node that forgot what it signed could sign a fork. So the file is written first, and a file
 //! that cannot be read ends the node instead of starting from nothing.
+//!
+//! The record is padded to one sector and overwritten in place, which takes one sync.
 
 use std::{
-    fs, io,
+    fs::{self, File},
+    io,
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
@@ -13,6 +17,9 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::{failure::damage::REPLACE, storage::durable};
+
+/// A disk writes this much whole or not at all.
+const SECTOR_BYTES: usize = 512;
 
 /// A size and the root that was signed for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,12 +152,25 @@ impl SignedTreeFile {
             path: self.path.clone(),
             source,
         };
-        let bytes = serde_json::to_vec(&SignedTreeRecord::of(tree))
+        let mut bytes = serde_json::to_vec(&SignedTreeRecord::of(tree))
             .map_err(|error| failed(error.into()))?;
-        durable::replace(&self.path, &bytes).map_err(failed)?;
+        bytes.resize(SECTOR_BYTES, b' ');
+
+        write_sector(&self.path, &bytes).map_err(failed)?;
         self.newest = tree;
         Ok(())
     }
+}
+
+/// Replaces a file that is missing, or that has the unpadded record of an earlier release.
+fn write_sector(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    if !fs::metadata(path).is_ok_and(|file| file.len() == bytes.len() as u64) {
+        return durable::replace(path, bytes);
+    }
+
+    let file = File::options().write(true).open(path)?;
+    file.write_all_at(bytes, 0)?;
+    file.sync_data()
 }
 
 fn parse(bytes: &[u8]) -> Option<SignedTree> {
@@ -184,6 +204,28 @@ mod tests {
         file.advance(tree).unwrap();
         SignedTreeFile::create(&path).unwrap();
         assert_eq!(SignedTreeFile::open(&path).unwrap().newest(), tree);
+    }
+
+    #[test]
+    fn unpadded_record_of_earlier_releases_continues() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("signed-tree");
+        let tree = |size| SignedTree {
+            size: TreeSize(size),
+            root: Hash([9; 32]),
+        };
+        fs::write(
+            &path,
+            serde_json::to_vec(&SignedTreeRecord::of(tree(7))).unwrap(),
+        )
+        .unwrap();
+
+        let mut file = SignedTreeFile::open(&path).unwrap();
+        assert_eq!(file.newest(), tree(7));
+        for size in [8, 10, u64::MAX] {
+            file.advance(tree(size)).unwrap();
+            assert_eq!(SignedTreeFile::open(&path).unwrap().newest(), tree(size));
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! The directory has two files: `lock`, held while the journal is open, and `journal`, an
 //! append-only file of checksummed records whose fold is the [`JournalState`]. Invariants: a batch
-//! and its source keys are on disk before the batch is sent, and an intent is on disk before its
-//! verdict is returned. A batch stays until its receipt, or the ledger's proof that it can no
+//! and its source keys are on disk before the batch is sent, unless its caller has stored the
+//! events, and an intent is on disk before its verdict is returned. A batch stays until its receipt, or the ledger's proof that it can no
 //! longer be accepted, is written after it. The journal makes no requests and signs nothing.
 
 mod boot;
@@ -280,15 +280,26 @@ impl Journal {
         sources: &[SourceKey],
         purpose: &Purpose,
     ) -> Result<(), JournalError> {
+        self.signed_without_sync(submission, batch, sources, purpose)?;
+        self.health = Health::Unsynced;
+        Ok(())
+    }
+
+    /// As [`Self::signed`], for a batch that [`Self::sync`] need not wait for.
+    pub(crate) fn signed_without_sync(
+        &mut self,
+        submission: Submission,
+        batch: v1::Batch,
+        sources: &[SourceKey],
+        purpose: &Purpose,
+    ) -> Result<(), JournalError> {
         let boot = if purpose.first_intent(batch.events.len()).is_some() {
             self.boot.clone()
         } else {
             Vec::new()
         };
 
-        self.append(Step::signed(submission, batch, sources, purpose, boot))?;
-        self.health = Health::Unsynced;
-        Ok(())
+        self.append(Step::signed(submission, batch, sources, purpose, boot))
     }
 
     /// Writes the ledger's receipt. Not synced: after a crash the batch is retried, and gets the

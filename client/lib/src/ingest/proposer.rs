@@ -59,6 +59,7 @@ struct LanePool {
     /// Whether the lanes have a content queue, which then uploads the arguments for approvers.
     has_content_queue: bool,
     lanes: Lanes,
+    backlogs: Vec<ReportedOutcome>,
     /// The journals in the directory that the pool does not need.
     unused: Vec<(LaneSigner, PathBuf)>,
 }
@@ -134,12 +135,10 @@ impl Proposer {
         is_granted: &watch::Receiver<bool>,
         configure: impl Fn(Collector) -> Collector,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
-        Self::take(client, signer, directory, lanes, |mut collector| {
+        Self::take(client, signer, directory, lanes, |collector| {
+            let mut collector = configure(collector).once_granted(is_granted.clone());
             let intents = collector.adopt_intents(0);
-            Some((
-                configure(collector).once_granted(is_granted.clone()),
-                intents,
-            ))
+            Some((collector, intents))
         })
     }
 
@@ -194,13 +193,13 @@ impl Proposer {
         if taken.all().is_empty() {
             return Err(ProposeError::NoLaneFree(Duration::ZERO));
         }
-        taken.deliver_backlogs();
 
         let pool = LanePool {
             client,
             collector_id: signer.name().collector_id.clone(),
             privacy,
             has_content_queue,
+            backlogs: taken.deliver_backlogs(),
             lanes: taken,
             unused,
         };
@@ -259,6 +258,13 @@ impl Proposer {
             // time.
             until = approval_deadline.max(Instant::now() + proposal.within);
         }
+    }
+
+    /// Returns what an earlier process left undelivered, for the proposals that must
+    /// [follow](Self::propose_after) it.
+    pub fn pending_backlogs(&self) -> impl Iterator<Item = ReportedOutcome> {
+        let backlogs = self.0.backlogs.iter();
+        backlogs.filter(|backlog| backlog.is_pending()).cloned()
     }
 
     /// Returns how many outcomes were reported and are not in the log yet.

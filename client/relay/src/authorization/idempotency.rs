@@ -1,7 +1,9 @@
 //! The idempotency records that are stored on disk under a caller's request id.
 
-use proofline_client::ProposalDecision;
-use proofline_proto::v1;
+use std::collections::HashSet;
+
+use proofline_client::{JournalBacklog, LaneName, ProposalDecision};
+use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -147,6 +149,31 @@ pub(crate) fn stored_outcome(
     let outcome =
         v1::ActionOutcome::decode(outcome.as_slice()).map_err(|error| unreadable(key, &error))?;
     Ok(Some((outcome, result)))
+}
+
+/// Returns the ids of the intents whose outcomes the store has and their lanes' journals lack.
+pub(crate) fn intents_with_stored_outcome(
+    records: &RelayStore,
+    lanes: &[(LaneName, JournalBacklog)],
+) -> Result<HashSet<Vec<u8>>, Fault> {
+    let events = lanes
+        .iter()
+        .flat_map(|(_, backlog)| backlog.missing_outcomes.iter().chain(&backlog.unanswered));
+
+    let mut ids = HashSet::new();
+    for event in events {
+        let id = match &event.body {
+            Some(Body::ActionOutcome(outcome)) => &outcome.intent_event_id,
+            _ => &event.event_id,
+        };
+
+        // A request may have had several intents, of which only one ran.
+        if stored_outcome(records, event)?.is_some_and(|(stored, _)| stored.intent_event_id == *id)
+        {
+            ids.insert(id.clone());
+        }
+    }
+    Ok(ids)
 }
 
 pub(super) fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {

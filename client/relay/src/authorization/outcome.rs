@@ -10,7 +10,7 @@ mod stopped;
 use std::{sync::Arc, time::Duration};
 
 use proofline_client::{Permit, outcome_event};
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 
 use self::result::EndedCall;
@@ -100,9 +100,10 @@ impl OutcomeRecorder {
             call: running.call.as_deref(),
         };
         let mut update = self.sessions.update(caller.name());
-        let outcome = self
+        let mut outcome = self
             .read_result(&mut update, ended, &report, result.as_ref())
             .await?;
+        outcome.intent_event_id = running.event_id();
         let tree = update.tree(&running.session)?;
         update.commit().await?;
 
@@ -133,7 +134,10 @@ impl OutcomeRecorder {
             return Ok(Durability::OnDisk);
         };
 
-        let permit = commitment.into_iter().fold(permit, Permit::with_payload);
+        let mut permit = commitment.into_iter().fold(permit, Permit::with_payload);
+        if Feature::LaneListings.is_in(self.policy.maps.active().apply_version) {
+            permit = permit.with_stored_outcome();
+        }
         let delivery = self.requests.outcomes.report(&tree.key, permit, outcome);
 
         if wait && matches!(delivery.await, Ok(Ok(()))) {
@@ -176,24 +180,22 @@ impl OutcomeRecorder {
     /// Resumes the calls that had been allowed when the relay stopped.
     pub(crate) async fn resume(&self, unfinished: Vec<(v1::Event, Permit)>) -> Result<(), Fault> {
         for (intent, permit) in unfinished {
-            match stored_outcome(&self.storage.store, &intent)? {
-                Some((outcome, result)) => result
-                    .into_iter()
-                    .fold(permit, Permit::with_payload)
-                    .report_in_background(outcome),
-                None => self.reopen(&intent, permit).await?,
-            }
+            let Some((outcome, result)) = stored_outcome(&self.storage.store, &intent)? else {
+                self.reopen(&intent, permit).await?;
+                continue;
+            };
+
+            let (_, caller, _) = request_of(&intent);
+            let tree = self.sessions.tree(caller, session_id(&intent))?;
+            let permit = result.into_iter().fold(permit, Permit::with_payload);
+            drop(self.requests.outcomes.report(&tree.key, permit, outcome));
         }
         Ok(())
     }
 
     /// Opens the request of a call that may still be running.
     async fn reopen(&self, intent: &v1::Event, permit: Permit) -> Result<(), Fault> {
-        let key = intent
-            .correlation
-            .as_ref()
-            .map_or("", |correlation| &correlation.request_id);
-        let (caller, id) = key.rsplit_once('/').unwrap_or_default();
+        let (key, caller, id) = request_of(intent);
         let record = IdempotencyRecord::read(&self.storage.store, key)?;
         let fingerprint = record
             .as_ref()
@@ -280,4 +282,14 @@ impl OutcomeRecorder {
             .iter()
             .all(|status| status.containments.is_empty() && !status.too_wide))
     }
+}
+
+/// Returns the key of an intent's request, and its parts: the caller and the id.
+fn request_of(intent: &v1::Event) -> (&str, &str, &str) {
+    let key = intent
+        .correlation
+        .as_ref()
+        .map_or("", |correlation| &correlation.request_id);
+    let (caller, id) = key.rsplit_once('/').unwrap_or_default();
+    (key, caller, id)
 }

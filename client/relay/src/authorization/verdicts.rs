@@ -215,7 +215,8 @@ impl VerdictResolver {
         }
 
         let proposal = self.proposal(&pending, deadline)?;
-        let outcomes = self.requests.outcomes.pending(&tree.key);
+        let mut outcomes = self.requests.outcomes.pending(&tree.key);
+        outcomes.extend(self.proposer.pending_backlogs());
         let result = self.proposer.propose_after(&proposal, &outcomes).await;
         self.observe(&pending, &result);
 

@@ -4,18 +4,23 @@
 //! The collector of lane 0 guards itself at each opening. This covers what it cannot see: the
 //! authorization lanes, and a queue that was copied before its journal had signed anything.
 
+use std::collections::HashSet;
+
 use anyhow::Result;
 use futures::future::try_join_all;
 use proofline_client::{
     CallError, Client, Collector, Epoch, LaneCursor, LaneEventReader, LaneName, Sequence,
 };
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use prost::Message as _;
 
-use crate::storage::{
-    directory::TenantDirectory,
-    fault::Fault,
-    store::{BatchLimit, RelayStore},
+use crate::{
+    authorization::intents_with_stored_outcome,
+    storage::{
+        directory::TenantDirectory,
+        fault::Fault,
+        store::{BatchLimit, RelayStore},
+    },
 };
 
 /// What the directory held when the process started.
@@ -25,6 +30,8 @@ pub(crate) struct StalenessCheck {
     first_unsigned_event: Option<Vec<u8>>,
     /// Each authorization lane, with the newest batch in its journal.
     authorization_lanes: Vec<(LaneName, LaneCursor)>,
+    /// The ids of the intents whose outcomes only the store has.
+    stored_outcomes: HashSet<Vec<u8>>,
 }
 
 impl StalenessCheck {
@@ -45,11 +52,12 @@ impl StalenessCheck {
             _ => None,
         };
 
+        let lanes = directory.authorization_lanes()?;
         Ok(Self {
             queue_lane: directory.signer.name().clone(),
             first_unsigned_event,
-            authorization_lanes: directory
-                .authorization_lanes()?
+            stored_outcomes: intents_with_stored_outcome(records, &lanes)?,
+            authorization_lanes: lanes
                 .into_iter()
                 .map(|(lane, backlog)| (lane, backlog.signed))
                 .collect(),
@@ -60,11 +68,15 @@ impl StalenessCheck {
         &self.queue_lane.collector_id
     }
 
+    pub(crate) fn stored_outcomes(&self) -> &HashSet<Vec<u8>> {
+        &self.stored_outcomes
+    }
+
     pub(crate) async fn run(&self, client: &Client) -> Result<(), Fault> {
         let lanes = self
             .authorization_lanes
             .iter()
-            .map(|(lane, signed)| has_foreign_batches(client, lane, *signed));
+            .map(|(lane, signed)| self.has_foreign_batches(client, lane, *signed));
         let is_stale =
             try_join_all(lanes).await?.contains(&true) || self.is_queue_in_log(client).await?;
         if is_stale {
@@ -96,38 +108,67 @@ impl StalenessCheck {
             }
         }
     }
-}
 
-/// An intent is sent while its journal is being synced, so after a power cut the ledger may have
-/// one that the journal lacks. Anything more, or an outcome, came from another directory.
-async fn has_foreign_batches(
-    client: &Client,
-    lane: &LaneName,
-    signed: LaneCursor,
-) -> Result<bool, CallError> {
-    let newest = client.newest_batch(lane).await?;
-    if newest <= signed.batch {
-        return Ok(false);
-    }
+    /// After a power cut the ledger may have batches that the journal lacks: those of stored
+    /// outcomes, which are not synced, and a last one of intents, which is sent while it is being
+    /// synced. Anything else came from another directory.
+    async fn has_foreign_batches(
+        &self,
+        client: &Client,
+        lane: &LaneName,
+        signed: LaneCursor,
+    ) -> Result<bool, CallError> {
+        let newest = client.newest_batch(lane).await?;
+        if newest <= signed.batch {
+            return Ok(false);
+        }
 
-    let mut reader = LaneEventReader::new(client, lane, signed);
-    let mut unknown = Vec::new();
-    while unknown.len() < 2 {
-        match reader.next_page().await {
-            Ok(Some(page)) => unknown.extend(page),
-            Ok(None) => {
-                return Ok(unknown
-                    .iter()
-                    .any(|event| !event.intent_event_id.is_empty()));
-            }
+        match self.first_unknown_event(client, lane, signed).await {
+            Ok(None) => Ok(false),
+            Ok(Some(event)) if !event.intent_event_id.is_empty() => Ok(true),
+            Ok(Some(intent)) => Ok(!is_in_batch(client, lane, &intent, newest).await?),
             Err(error) if LaneEventReader::is_unlistable(&error) => {
                 // The events cannot be read, so only the very next batch counts as our own.
                 let (epoch, sequence) = signed.batch;
-                return Ok(newest != (epoch, Sequence(sequence.0 + 1))
-                    && newest != (Epoch(epoch.0 + 1), Sequence(1)));
+                Ok(newest != (epoch, Sequence(sequence.0 + 1))
+                    && newest != (Epoch(epoch.0 + 1), Sequence(1)))
             }
-            Err(error) => return Err(error),
+            Err(error) => Err(error),
         }
     }
-    Ok(true)
+
+    /// Returns the first event after `signed` that is not a stored outcome.
+    async fn first_unknown_event(
+        &self,
+        client: &Client,
+        lane: &LaneName,
+        signed: LaneCursor,
+    ) -> Result<Option<v1::LaneEvent>, CallError> {
+        let is_unknown =
+            |event: &v1::LaneEvent| !self.stored_outcomes.contains(&event.intent_event_id);
+
+        let mut reader = LaneEventReader::new(client, lane, signed);
+        while let Some(page) = reader.next_page().await? {
+            if let Some(event) = page.into_iter().find(is_unknown) {
+                return Ok(Some(event));
+            }
+        }
+        Ok(None)
+    }
+}
+
+async fn is_in_batch(
+    client: &Client,
+    lane: &LaneName,
+    event: &v1::LaneEvent,
+    (epoch, sequence): (Epoch, Sequence),
+) -> Result<bool, CallError> {
+    let before = LaneCursor {
+        log: logs::log_of(event.index),
+        batch: (epoch, Sequence(sequence.0.saturating_sub(1))),
+    };
+
+    let mut reader = LaneEventReader::new(client, lane, before);
+    let page = reader.next_page_until((epoch, sequence)).await?;
+    Ok(page.is_some_and(|events| events.contains(event)))
 }

@@ -11,7 +11,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use proofline_client::{JournalBacklog, LaneEventReader, LaneName, is_outcome_redundant};
+use proofline_client::{
+    JournalBacklog, LaneEventReader, LaneName, is_outcome_redundant, outcome_event,
+};
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 
@@ -202,6 +204,20 @@ impl UndeliveredEvents {
                 };
             }
             outcomes.push(event);
+        }
+
+        // A power cut may have taken the verdict too.
+        for intent in &backlog.unanswered {
+            let stored = stored_outcome(records, intent)?;
+            if let Some((outcome, result)) =
+                stored.filter(|(outcome, _)| outcome.intent_event_id == intent.event_id)
+            {
+                outcomes.push(outcome_event(
+                    intent.clone(),
+                    outcome,
+                    Vec::from_iter(result),
+                ));
+            }
         }
 
         for event in outcomes {

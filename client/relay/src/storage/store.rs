@@ -5,12 +5,13 @@
 //! write does not keep later ones from working, and a damaged record is never returned.
 
 mod database;
+mod deferred;
 mod legacy;
 mod salvage;
 mod table;
 mod writer;
 
-use std::{ops::Bound, path::Path, sync::Arc, thread::JoinHandle};
+use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc, thread::JoinHandle};
 
 use anyhow::Result;
 use prost::Message as _;
@@ -19,6 +20,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use self::{
     database::Database,
+    deferred::DeferredWrites,
     table::{DOCUMENTS, EVENTS, IDEMPOTENCY_RECORDS, MARKS, ReadTable, Row, WATCHES, number},
     writer::{StoreWriter, WriteRequest},
 };
@@ -99,6 +101,7 @@ pub(crate) struct BatchLimit {
 #[derive(Debug)]
 pub(crate) struct RelayStore {
     database: Arc<Database>,
+    deferred: Arc<DeferredWrites>,
     requests: mpsc::Sender<WriteRequest>,
     /// The position of the newest event.
     newest: watch::Receiver<u64>,
@@ -127,13 +130,15 @@ impl RelayStore {
         let (newest, newest_seen) = watch::channel(gaps.read_to.max(database.reopen(&gaps)?));
 
         let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let writer = StoreWriter::new(Arc::clone(&database), newest, gaps);
+        let deferred = Arc::default();
+        let writer = StoreWriter::new(Arc::clone(&database), Arc::clone(&deferred), newest, gaps);
         let thread = std::thread::Builder::new()
             .name("records".to_owned())
             .spawn(move || writer.run(receiver))?;
 
         Ok(Self {
             database,
+            deferred,
             requests,
             newest: newest_seen,
             waiting_max,
@@ -209,27 +214,43 @@ impl RelayStore {
     /// Applies the operations atomically. On return they are on disk.
     pub(crate) async fn write(&self, writes: Vec<WriteOp>) -> Result<(), Fault> {
         let (done, is_done) = oneshot::channel();
-        self.requests
-            .send(WriteRequest {
-                writes,
-                done: Some(done),
-            })
-            .await
-            .map_err(|_| writer_ended())?;
+        self.submit(writes, Some(done)).await?;
         is_done.await.map_err(|_| writer_ended())?
     }
 
-    /// Queues writes that may be lost in a crash or on a full disk. Even an empty list lets the
-    /// writer recover from a failure.
+    /// Queues writes that may be lost in a crash or on a full disk. Idempotency records can be read
+    /// at once, and wait for the next commit. An empty list causes one, and lets the writer recover
+    /// from a failure.
     pub(crate) async fn write_best_effort(&self, writes: Vec<WriteOp>) {
         let count = writes.len();
-        let request = WriteRequest { writes, done: None };
+        if self.deferred.push(writes) {
+            return;
+        }
 
         // Callers can do nothing about a writer that has ended. `check_disk` fails from then on, so
         // no further call is allowed.
-        if self.requests.send(request).await.is_err() && count > 0 {
+        if self.submit(Vec::new(), None).await.is_err() && count > 0 {
             tracing::error!(count, "writes were lost: {}", writer_ended());
         }
+    }
+
+    /// Sends writes to the writer thread, after the deferred ones.
+    async fn submit(
+        &self,
+        more: Vec<WriteOp>,
+        done: Option<oneshot::Sender<Result<(), Fault>>>,
+    ) -> Result<(), Fault> {
+        let slot = self.requests.reserve().await.map_err(|_| writer_ended())?;
+
+        self.deferred.hand_over(|number, mut writes| {
+            writes.extend(more);
+            slot.send(WriteRequest {
+                number,
+                writes,
+                done,
+            });
+        });
+        Ok(())
     }
 
     /// Stores an idempotency record. On return it is on disk.
@@ -245,6 +266,10 @@ impl RelayStore {
 
     /// Returns the idempotency record under a key.
     pub(crate) fn idempotency_record(&self, key: &str) -> Result<Option<Vec<u8>>, Fault> {
+        if let Some(record) = self.deferred.record(key) {
+            return Ok(Some(record));
+        }
+
         self.database
             .read(|read| ReadTable::open(read, IDEMPOTENCY_RECORDS)?.get(key.as_bytes()))
     }
@@ -264,8 +289,9 @@ impl RelayStore {
 
     /// Returns the rest of each key of an idempotency record that has a prefix.
     pub(crate) fn idempotency_keys(&self, prefix: &str) -> Result<Vec<String>, Fault> {
+        let mut keys = BTreeSet::from_iter(self.deferred.keys(prefix));
+
         self.database.read(|read| {
-            let mut keys = Vec::new();
             for row in ReadTable::open(read, IDEMPOTENCY_RECORDS)?
                 .rows((Bound::Included(prefix.as_bytes()), Bound::Unbounded))?
             {
@@ -273,9 +299,9 @@ impl RelayStore {
                 let Some(rest) = key.strip_prefix(prefix.as_bytes()) else {
                     break;
                 };
-                keys.push(String::from_utf8_lossy(rest).into_owned());
+                keys.insert(String::from_utf8_lossy(rest).into_owned());
             }
-            Ok(keys)
+            Ok(keys.into_iter().collect())
         })
     }
 

@@ -17,6 +17,7 @@ mod mcp_calls;
 mod mcp_http;
 mod observing;
 mod ordinary_input;
+mod outcomes;
 mod outlines;
 mod prompt_authors;
 mod provenance;

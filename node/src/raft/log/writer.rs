@@ -6,7 +6,7 @@
 //! because the disk's content is then unknown: the thread reports the failure and ends, and `main`
 //! exits the process.
 //!
-//! Two writes are deferred briefly, to batch them over many appends: the sync of the mark after an
+//! Two writes are deferred, to batch them over many appends: the sync of the mark after an
 //! append, and the commit position. Appends that queue up during an fsync share the next one.
 
 use std::{
@@ -33,9 +33,10 @@ use crate::{
     raft_types::{Entry, LogId, TypeConfig, Vote},
 };
 
-/// How long the mark stays unsynced, and the commit position unwritten. A command in progress
-/// finishes first.
-const DEFERRED_WRITE_DELAY: Duration = Duration::from_millis(10);
+/// How long the commit position stays unwritten. A command in progress finishes first.
+const COMMITTED_DELAY: Duration = Duration::from_millis(10);
+/// How long the mark stays unsynced: a decision, its outcome and their checkpoints share one sync.
+const MARK_SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// Waits until the state holds everything up to an index, and makes it durable, so that the log up
 /// to there can be purged.
@@ -67,7 +68,8 @@ pub(super) struct RaftLogWriter {
     failures: FailureReporter,
     requests: RaftLogQueue,
     /// When the deferred writes are due.
-    settles_at: Option<Instant>,
+    saves_committed_at: Option<Instant>,
+    syncs_mark_at: Option<Instant>,
     state: WriterState,
 }
 
@@ -139,7 +141,8 @@ impl RaftLogWriter {
                 flush_state,
                 failures,
                 requests,
-                settles_at: None,
+                saves_committed_at: None,
+                syncs_mark_at: None,
                 state,
             },
             handle,
@@ -158,10 +161,12 @@ impl RaftLogWriter {
     /// Runs the next command, or the deferred writes if they are due first. Returns whether the
     /// thread continues.
     fn serve(&mut self) -> bool {
-        let next = match self
-            .settles_at
-            .map(|at| at.saturating_duration_since(Instant::now()))
-        {
+        let due = self
+            .saves_committed_at
+            .into_iter()
+            .chain(self.syncs_mark_at)
+            .min();
+        let next = match due.map(|at| at.saturating_duration_since(Instant::now())) {
             None => self.requests.next.recv().map_err(RecvTimeoutError::from),
             Some(Duration::ZERO) => Err(RecvTimeoutError::Timeout),
             Some(left) => self.requests.next.recv_timeout(left),
@@ -170,6 +175,9 @@ impl RaftLogWriter {
 
         let (result, done) = match next {
             Ok(RaftLogRequest { command, done }) => (self.execute(command), done),
+            Err(RecvTimeoutError::Timeout) if due != self.syncs_mark_at => {
+                (self.save_committed(), None)
+            }
             Err(_) => (self.settle(), None),
         };
         self.publish_bounds();
@@ -203,25 +211,26 @@ impl RaftLogWriter {
             RaftLogCommand::Truncate(since) => self.truncate(since),
             RaftLogCommand::Purge(upto) => self.settle().and_then(|()| self.purge(&upto)),
             RaftLogCommand::Settle => {
-                self.settle_soon();
+                self.saves_committed_at
+                    .get_or_insert_with(|| Instant::now() + COMMITTED_DELAY);
                 Ok(())
             }
         }
     }
 
-    fn settle_soon(&mut self) {
-        self.settles_at
-            .get_or_insert_with(|| Instant::now() + DEFERRED_WRITE_DELAY);
-    }
-
     /// On return: the mark is durable, and the commit position is written.
     fn settle(&mut self) -> Result<(), RaftLogError> {
-        self.settles_at = None;
+        self.syncs_mark_at = None;
+        self.save_committed()?;
+        self.high_water.sync()
+    }
+
+    fn save_committed(&mut self) -> Result<(), RaftLogError> {
+        self.saves_committed_at = None;
         self.requests
             .committed
             .swap(None)
-            .map_or(Ok(()), |committed| self.records.save_committed(&committed))?;
-        self.high_water.sync()
+            .map_or(Ok(()), |committed| self.records.save_committed(&committed))
     }
 
     fn sync(&mut self, end: u64, callback: IOFlushed<TypeConfig>) -> Result<(), RaftLogError> {
@@ -258,7 +267,8 @@ impl RaftLogWriter {
             self.state.sizes.push(bytes);
         }
         self.high_water.raise(&self.state.mark())?;
-        self.settle_soon();
+        self.syncs_mark_at
+            .get_or_insert_with(|| Instant::now() + MARK_SYNC_DELAY);
 
         // In this order, so that readers find each entry in one place or the other.
         self.publish_bounds();
@@ -513,7 +523,7 @@ mod tests {
             let log_id = |index| LogId::new(leader_id(1, 1), index);
             (newest - 2..=newest).for_each(|index| handle.queue_committed(log_id(index)).unwrap());
             // One iteration for the command that wakes it, and one for the deferred writes.
-            assert!(writer.serve() && writer.settles_at.is_some() && writer.serve());
+            assert!(writer.serve() && writer.saves_committed_at.is_some() && writer.serve());
             assert_eq!(writer.records.committed().unwrap(), Some(log_id(newest)));
         }
     }

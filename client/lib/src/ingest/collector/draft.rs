@@ -23,6 +23,8 @@ pub(super) struct DraftBatch {
     /// For each event, whose share of the payload quota pays for commitments whose content is not
     /// queued. Missing ones are unnamed.
     pub(super) callers: Vec<String>,
+    /// Its caller has all of its events on disk, and reports them again after a crash.
+    pub(super) is_stored: bool,
 }
 
 impl DraftBatch {

@@ -43,6 +43,8 @@ pub struct JournalBacklog {
     pub unacknowledged: Vec<Bytes>,
     /// For each allowed intent without an outcome, the default outcome if none is reported.
     pub missing_outcomes: Vec<v1::Event>,
+    /// Intents that were signed and have no verdict. A power cut may have taken it.
+    pub unanswered: Vec<v1::Event>,
 }
 
 impl Collector {
@@ -122,6 +124,10 @@ impl Collector {
             },
             unacknowledged: waiting.cloned().collect(),
             missing_outcomes: missing.collect(),
+            unanswered: self
+                .unanswered_intents()
+                .map(|(_, intent)| intent)
+                .collect(),
         }
     }
 

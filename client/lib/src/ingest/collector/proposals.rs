@@ -5,7 +5,7 @@
 //! CANCELLED means that no caller received the verdict; UNKNOWN, that a caller received it and
 //! never reported.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use proofline_proto::{
     clock,
@@ -14,7 +14,7 @@ use proofline_proto::{
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::{ChainState, Collector, DraftBatch, delivery::check_receipt};
+use super::{ChainState, Collector, DraftBatch, delivery::check_receipt, ownership::Ownership};
 use crate::{
     connection::{client::Link, retry::CallError},
     ingest::{
@@ -56,6 +56,8 @@ pub(crate) struct PendingOutcome {
     pub(crate) intent: Submission,
     pub(crate) outcome: v1::ActionOutcome,
     pub(crate) payloads: Vec<v1::Commitment>,
+    /// The caller has it on disk: see [`crate::Permit::with_stored_outcome`].
+    pub(crate) is_stored: bool,
 }
 
 impl Collector {
@@ -198,7 +200,7 @@ impl Collector {
         until: Instant,
     ) -> Result<(Submission, v1::AppendResponse), AppendError> {
         let draft = DraftBatch::of_calls(self.outcome_events(outcomes)?, intents);
-        let has_outcomes = draft.events.len() > intents.len();
+        let has_only_copy = draft.events.len() > intents.len() && !self.are_stored(outcomes);
         let is_shared = draft.events.len() > 1;
 
         let submission = self.write_signed(draft)?;
@@ -206,9 +208,9 @@ impl Collector {
             self.permitted.remove(&outcome.intent);
         }
 
-        // An outcome that the log has and the disk lacks would be reported again. Intents alone are
-        // synced while the ledger decides.
-        if has_outcomes {
+        // An outcome that the log has and the disk lacks would be reported again, as UNKNOWN. Other
+        // batches are synced while the ledger decides.
+        if has_only_copy {
             self.journal.sync().await?;
         }
 
@@ -260,6 +262,7 @@ impl Collector {
             intent: allowed.submission,
             outcome,
             payloads: allowed.payloads,
+            is_stored: false,
         };
 
         self.record_outcomes(&[pending]).await?;
@@ -292,6 +295,7 @@ impl Collector {
             intent: submission,
             outcome,
             payloads: Vec::new(),
+            is_stored: false,
         };
         self.record_outcomes(&[pending]).await?;
         Ok(self.flush().await.map(drop)?)
@@ -307,20 +311,54 @@ impl Collector {
             .any(|(_, allowed)| allowed.told_until_unix_s > now)
     }
 
-    /// Adopts and returns the intents whose outcome deadline is after `due_after_unix_s`: this
-    /// process now reports on them.
+    /// Names intents that have run, by their event ids, because the caller has
+    /// [stored their outcomes](crate::Permit::with_stored_outcome). A proposer then resumes them even
+    /// if a power cut has taken their verdicts from the journal.
+    #[must_use]
+    pub fn with_stored_outcomes(mut self, intent_ids: &HashSet<Vec<u8>>) -> Self {
+        let have_run: Vec<_> = self
+            .unanswered_intents()
+            .filter(|(_, intent)| intent_ids.contains(&intent.event_id))
+            .map(|(submission, _)| submission)
+            .collect();
+
+        self.permitted.extend(have_run);
+        self
+    }
+
+    /// Returns the intents that were signed and have no verdict.
+    pub(super) fn unanswered_intents(&self) -> impl Iterator<Item = (Submission, v1::Event)> {
+        self.journal.state().waiting().flat_map(|(batch, waiting)| {
+            let (recorded, intents) = waiting.split();
+
+            // Always decodes: `Journal::open` checks the stored intents.
+            (recorded.len()..)
+                .zip(intents)
+                .filter_map(move |(offset, intent)| {
+                    Some((
+                        batch.of_event(offset),
+                        v1::Event::decode(intent.clone()).ok()?,
+                    ))
+                })
+        })
+    }
+
+    /// Adopts and returns the intents whose outcome deadline is after `due_after_unix_s`, and those
+    /// with stored outcomes: this process now reports on them.
     pub(crate) fn adopt_intents(&mut self, due_after_unix_s: u64) -> Vec<(Submission, v1::Event)> {
-        let open = self
+        let allowed = self
             .journal
             .state()
             .allowed()
-            .filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
-        let open: Vec<_> = open
+            .filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s)
             .filter_map(|(submission, allowed)| {
                 let event = v1::Event::decode(allowed.event.clone()).ok()?;
                 Some((submission, event))
-            })
-            .collect();
+            });
+        let have_run = self
+            .unanswered_intents()
+            .filter(|(submission, _)| self.permitted.contains(submission));
+        let open: Vec<_> = allowed.chain(have_run).collect();
 
         self.permitted
             .extend(open.iter().map(|(submission, _)| *submission));
@@ -340,13 +378,21 @@ impl Collector {
 
         let events = self.outcome_events(outcomes)?;
         if !events.is_empty() {
-            self.sign(DraftBatch::of_calls(events, &[])).await?;
+            let mut draft = DraftBatch::of_calls(events, &[]);
+            draft.is_stored = self.are_stored(outcomes);
+            self.sign(draft).await?;
         }
 
         for outcome in outcomes {
             self.permitted.remove(&outcome.intent);
         }
         Ok(())
+    }
+
+    /// Only a granted lane looks for its outcomes in the log when it is opened.
+    fn are_stored(&self, outcomes: &[PendingOutcome]) -> bool {
+        matches!(self.ownership, Ownership::Granted(_))
+            && outcomes.iter().all(|outcome| outcome.is_stored)
     }
 
     /// Builds the events for those outcomes whose intents have none yet.
@@ -359,6 +405,7 @@ impl Collector {
             intent,
             outcome,
             payloads,
+            ..
         } in outcomes
         {
             // A copy of the journal has logged a placeholder already, and a second adds nothing.

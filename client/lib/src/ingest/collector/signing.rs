@@ -3,7 +3,7 @@
 use super::{ChainState, Collector, DraftBatch};
 use crate::ingest::{
     append_error::AppendError,
-    journal::Submission,
+    journal::{Journal, Submission},
     lane::{ChainPosition, new_nonce},
 };
 
@@ -63,9 +63,19 @@ impl Collector {
         } else {
             ChainState::Open(next)
         };
-        Ok(self
-            .journal
-            .signed(submission, batch, &draft.sources, &draft.purpose)?)
+
+        let write = if draft.is_stored {
+            Journal::signed_without_sync
+        } else {
+            Journal::signed
+        };
+        Ok(write(
+            &mut self.journal,
+            submission,
+            batch,
+            &draft.sources,
+            &draft.purpose,
+        )?)
     }
 
     /// Reopens the lane, which fences every earlier epoch.

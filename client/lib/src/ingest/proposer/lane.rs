@@ -14,7 +14,7 @@ use std::{
 use proofline_proto::{Reason, backoff::Backoff};
 use tokio::{
     runtime::Handle,
-    sync::{MappedMutexGuard, oneshot},
+    sync::{MappedMutexGuard, oneshot, watch},
     time::{Instant, timeout_at},
 };
 
@@ -97,20 +97,26 @@ impl Lanes {
         lane
     }
 
-    /// Starts to deliver what an earlier process left in the journals.
-    pub(super) fn deliver_backlogs(&self) {
-        for lane in &self.all {
-            let backlog = lane.collector.try_lock().ok().and_then(|guard| {
-                let collector = guard.as_ref()?;
-                collector.has_backlog().then(|| collector.backlog())
-            });
+    /// Starts to deliver what an earlier process left in the journals, and names each backlog.
+    pub(super) fn deliver_backlogs(&self) -> Vec<ReportedOutcome> {
+        let deliver = |lane: &Arc<Lane>| {
+            let guard = lane.collector.try_lock().ok()?;
+            let backlog = guard.as_ref().filter(|it| it.has_backlog())?.backlog();
+            let outcomes = backlog.unacknowledged.len() as u64;
+            lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
+            drop(guard);
 
-            if let Some(backlog) = backlog {
-                let outcomes = backlog.unacknowledged.len() as u64;
-                lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
-                lane.retry(&Handle::current(), Vec::new(), Vec::new(), outcomes);
-            }
-        }
+            let (sender, first_attempt) = oneshot::channel();
+            lane.retry(&Handle::current(), Vec::new(), vec![sender], outcomes);
+
+            let (pending, attempt) = watch::channel(());
+            tokio::spawn(async move { drop((first_attempt.await, pending)) });
+            Some(ReportedOutcome {
+                lane: Arc::downgrade(lane),
+                attempt,
+            })
+        };
+        self.all.iter().filter_map(deliver).collect()
     }
 
     /// Queues a proposal, and waits for its verdict. A lane's task sends it, so a caller that

@@ -104,6 +104,51 @@ async fn damaged_record_is_an_error_not_absent() {
     assert!(store.json_record::<Vec<u64>>("damaged").is_err());
 }
 
+#[tokio::test]
+async fn records_read_as_last_written_with_or_without_a_commit() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("records.redb");
+    let mut store = RelayStore::open(&path, 1_000, gaps()).unwrap();
+    let mut expected = std::collections::BTreeMap::new();
+
+    for step in 0..600_u32 {
+        let [name, kind, ..] = crc32fast::hash(&step.to_be_bytes()).to_be_bytes();
+        let key = format!("call/{}", name % 16);
+        let record = step.to_be_bytes().to_vec();
+        expected.insert(key.clone(), record.clone());
+
+        let put = vec![WriteOp::PutIdempotencyRecord {
+            key,
+            record,
+            at_s: 5,
+        }];
+        match kind % 4 {
+            0 => store.write(put).await.unwrap(),
+            _ => store.write_best_effort(put).await,
+        }
+        match kind % 23 {
+            0 => {
+                drop(store);
+                store = RelayStore::open(&path, 1_000, gaps()).unwrap();
+            }
+            1..5 => store.write_best_effort(Vec::new()).await,
+            _ => (),
+        }
+
+        let read = |rest: String| {
+            let key = format!("call/{rest}");
+            let record = store.idempotency_record(&key).unwrap().unwrap();
+            (key, record)
+        };
+        let found = store.idempotency_keys("call/").unwrap().into_iter();
+        assert_eq!(
+            found.map(read).collect::<Vec<_>>(),
+            Vec::from_iter(expected.clone()),
+            "step {step}"
+        );
+    }
+}
+
 #[test]
 fn unreadable_free_space_is_a_disk_error() {
     let directory = tempfile::tempdir().unwrap();

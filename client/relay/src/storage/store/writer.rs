@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::{
     RESERVE_BYTES, WriteOp,
     database::{Backlog, Database},
+    deferred::DeferredWrites,
     salvage::GapPolicy,
     table::{AGES, DOCUMENTS, EVENTS, IDEMPOTENCY_RECORDS, MARKS, WATCHES, WriteTable, age_key},
 };
@@ -28,6 +29,8 @@ const REOPEN_INTERVAL: Duration = Duration::from_millis(250);
 const COMPACTION_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 pub(super) struct WriteRequest {
+    /// Requests are numbered in order.
+    pub(super) number: u64,
     pub(super) writes: Vec<WriteOp>,
     /// Receives the result once the write is durable. Without it, the commit need not sync.
     pub(super) done: Option<oneshot::Sender<Result<(), Fault>>>,
@@ -35,6 +38,7 @@ pub(super) struct WriteRequest {
 
 pub(super) struct StoreWriter {
     database: Arc<Database>,
+    deferred: Arc<DeferredWrites>,
     newest: watch::Sender<u64>,
     gaps: GapPolicy,
     /// The greatest [`WriteOp::Settled`] so far. Every commit applies it, since a failure rolls
@@ -49,11 +53,13 @@ pub(super) struct StoreWriter {
 impl StoreWriter {
     pub(super) fn new(
         database: Arc<Database>,
+        deferred: Arc<DeferredWrites>,
         newest: watch::Sender<u64>,
         gaps: GapPolicy,
     ) -> Self {
         Self {
             database,
+            deferred,
             newest,
             gaps,
             settled: 0,
@@ -65,21 +71,37 @@ impl StoreWriter {
     pub(super) fn run(mut self, mut queue: mpsc::Receiver<WriteRequest>) {
         let mut requests = Vec::new();
         while queue.blocking_recv_many(&mut requests, GROUP_COMMIT_MAX) > 0 {
-            for write in requests.iter().flat_map(|request| &request.writes) {
-                if let WriteOp::Settled(position) = write {
-                    self.settled = self.settled.max(*position);
-                }
-            }
+            self.serve(std::mem::take(&mut requests));
+        }
 
-            let written = self.recover().and_then(|()| self.commit(&requests));
-            for done in requests.drain(..).filter_map(|request| request.done) {
-                // The caller may have stopped waiting.
-                let _ = done.send(written.clone());
-            }
+        let last = self.deferred.hand_over(|number, writes| WriteRequest {
+            number,
+            writes,
+            done: None,
+        });
+        if !last.writes.is_empty() {
+            self.serve(vec![last]);
+        }
+    }
 
-            if written.is_ok() {
-                self.shrink_if_needed();
+    fn serve(&mut self, requests: Vec<WriteRequest>) {
+        for write in requests.iter().flat_map(|request| &request.writes) {
+            if let WriteOp::Settled(position) = write {
+                self.settled = self.settled.max(*position);
             }
+        }
+
+        let written = self.recover().and_then(|()| self.commit(&requests));
+        if let Some(last) = requests.last() {
+            self.deferred.forget_through(last.number);
+        }
+
+        for done in requests.into_iter().filter_map(|request| request.done) {
+            // The caller may have stopped waiting.
+            let _ = done.send(written.clone());
+        }
+        if written.is_ok() {
+            self.shrink_if_needed();
         }
     }
 

@@ -25,6 +25,7 @@ pub struct Permit {
     submission: Submission,
     decided: ProposalDecision,
     payloads: Vec<v1::Commitment>,
+    is_outcome_stored: bool,
     /// The status to report on drop.
     status_on_drop: Option<OutcomeStatus>,
 }
@@ -55,6 +56,18 @@ impl Permit {
     /// returned for the result.
     pub fn with_payload(mut self, commitment: v1::Commitment) -> Self {
         self.payloads.push(commitment);
+        self
+    }
+
+    /// Says that the caller has the outcome on its own disk, so the lane sends it without a sync. It
+    /// has an effect only under [`Proposer::resume_once_granted`](crate::Proposer::resume_once_granted).
+    ///
+    /// After a crash the caller must name the intent to
+    /// [`Collector::with_stored_outcomes`](crate::Collector::with_stored_outcomes), and report again
+    /// on the permit that it gets. The log then has the outcome once, if every node is of release
+    /// 0.3.0 or later.
+    pub fn with_stored_outcome(mut self) -> Self {
+        self.is_outcome_stored = true;
         self
     }
 
@@ -128,6 +141,7 @@ impl Permit {
             submission,
             decided,
             payloads: Vec::new(),
+            is_outcome_stored: false,
             status_on_drop: Some(OutcomeStatus::Cancelled),
         }
     }
@@ -156,6 +170,7 @@ impl Permit {
             submission,
             decided,
             payloads: Vec::new(),
+            is_outcome_stored: false,
             status_on_drop: None,
         }
     }
@@ -165,6 +180,7 @@ impl Permit {
             intent: self.submission,
             outcome,
             payloads: self.payloads.clone(),
+            is_stored: self.is_outcome_stored,
         }
     }
 
