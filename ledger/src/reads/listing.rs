@@ -103,6 +103,15 @@ pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
     })
 }
 
+/// Returns the size alone, which takes no hashing.
+///
+/// # Errors
+/// As [`head`].
+pub fn size(store: &impl Store) -> Result<TreeSize, StoreFault> {
+    let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
+    Ok(TreeSize(head.size))
+}
+
 /// Returns an entry's commit time; `None` if the entry is missing.
 ///
 /// # Errors

@@ -1,13 +1,14 @@
 //! Reads the log tree from its tiles: roots, paths and tiles at any past size.
 //!
 //! A full level-0 tile is one row, the hashes of higher levels are a row each, and the tile that is
-//! not full is hashed from its entries: so a proof reads a handful of rows, and an append adds a
+//! not full yet is hashed from its entries: so a proof reads a handful of rows, and an append adds a
 //! 256th of a row.
 
 use std::collections::HashMap;
 
 use crate::crypto::hash::{Hash, LogHash, TreeHash};
 use crate::ids::{EntryIndex, TreeSize};
+use crate::reads::listing;
 use crate::reads::set_proof::{Subtree, set_proof};
 use crate::state::log::{TILE_HASHES, leaf_hashes};
 use crate::storage::key;
@@ -223,12 +224,16 @@ impl<'a, S: Store> LogTree<'a, S> {
     }
 
     fn load_leaves(&self, number: u64, from: u64, to: u64) -> Result<Vec<Hash>, StoreFault> {
-        if to - from == TILE_HASHES {
+        let count = to - from;
+        if count == TILE_HASHES || self.has_filled_since(from)? {
             let tile = self
                 .store
                 .get(Table::LogTiles, &number.to_be_bytes())?
                 .unwrap_or_default();
-            return Ok(row::split(&tile).unwrap_or_default());
+
+            let mut leaves = row::split(&tile).unwrap_or_default();
+            leaves.truncate(usize::try_from(count).unwrap_or(usize::MAX));
+            return Ok(leaves);
         }
 
         leaf_hashes(
@@ -236,6 +241,12 @@ impl<'a, S: Store> LogTree<'a, S> {
             EntryIndex(self.first + from),
             EntryIndex(self.first + to),
         )
+    }
+
+    /// Returns whether the store has the whole tile that begins at a leaf.
+    fn has_filled_since(&self, from: u64) -> Result<bool, StoreFault> {
+        let stored = listing::size(self.store)?;
+        Ok(stored.start().0 == self.first && stored.leaves() >= from + TILE_HASHES)
     }
 
     fn load_nodes(&self, level: u8, from: u64, to: u64) -> Result<Vec<Hash>, StoreFault> {

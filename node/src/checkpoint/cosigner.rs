@@ -26,7 +26,7 @@ use crate::{
         recheck::RecheckError,
         snapshot_check::{
             ConsistencyCheckError, SnapshotAuthenticator, SnapshotAuthenticity, UnverifiedSnapshot,
-            extends,
+            extends, extends_in,
         },
     },
     failure::{Failure, FailureReporter},
@@ -448,7 +448,8 @@ fn check(
     signed: SignedTree,
     checked: SignedTree,
 ) -> Result<(), CosignError> {
-    let computed = LogTree::new(state, requested.size).root()?;
+    let mut tree = LogTree::new(state, requested.size);
+    let computed = tree.root()?;
     if computed != requested.root {
         return Err(CosignError::OtherRoot {
             size: requested.size,
@@ -464,13 +465,19 @@ fn check(
         });
     }
 
-    extends(state, signed, requested).map_err(|error| inconsistent(requested.size, error))?;
-    let (older, newer) = if requested.size < checked.size {
-        (requested, checked)
-    } else {
-        (checked, requested)
+    let mut follows = |older| {
+        extends_in(state, &mut tree, older, requested)
+            .map_err(|error| inconsistent(requested.size, error))
     };
-    extends(state, older, newer).map_err(|error| inconsistent(newer.size, error))
+    follows(signed)?;
+
+    if requested.size < checked.size {
+        extends(state, requested, checked).map_err(|error| inconsistent(checked.size, error))
+    } else if checked == signed {
+        Ok(())
+    } else {
+        follows(checked)
+    }
 }
 
 fn inconsistent(size: TreeSize, error: ConsistencyCheckError) -> CosignError {

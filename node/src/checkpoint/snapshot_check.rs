@@ -265,13 +265,21 @@ pub(crate) fn extends(
     older: SignedTree,
     newer: SignedTree,
 ) -> Result<(), ConsistencyCheckError> {
+    extends_in(state, &mut LogTree::new(state, newer.size), older, newer)
+}
+
+/// As [`extends`], with the tiles that were read already of the `newer` tree.
+pub(crate) fn extends_in(
+    state: &StateDb,
+    tree: &mut LogTree<'_, StateDb>,
+    older: SignedTree,
+    newer: SignedTree,
+) -> Result<(), ConsistencyCheckError> {
     if older.size.log() < newer.size.log() {
         return ends_after(state, older);
     }
 
-    let path = LogTree::new(state, newer.size)
-        .consistency_path(older.size)?
-        .unwrap_or_default();
+    let path = tree.consistency_path(older.size)?.unwrap_or_default();
     let path: Vec<LogHash> = path
         .iter()
         .map(|hash| LogHash::from_bytes(hash.0))

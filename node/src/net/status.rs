@@ -7,8 +7,10 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 const DOMAIN: &str = "proofline";
-/// The retry delay suggested to clients after a full inbox or a missing leader.
+/// The retry delay that is usually suggested to clients.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The same when the leader changes. It is short, because a node holds a write during an election.
+pub(crate) const FAILOVER_DELAY: Duration = Duration::from_millis(10);
 
 /// Builds a `Status`: a code, and the details that a program needs to act on it.
 pub(crate) struct StatusBuilder {

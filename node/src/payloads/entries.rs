@@ -32,7 +32,7 @@ impl Vault {
         state: &impl Store,
         index: EntryIndex,
     ) -> Result<Option<Vec<u8>>, VaultError> {
-        if index.0 >= listing::head(state)?.size.start().0 {
+        if index.0 >= listing::size(state)?.start().0 {
             return Ok(listing::entry(state, index)?);
         }
         match self

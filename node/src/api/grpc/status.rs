@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 pub(super) use crate::net::status::retryable_status;
 use crate::{
     context::QueryLimitError,
-    net::status::{RETRY_DELAY, StatusBuilder},
+    net::status::{FAILOVER_DELAY, RETRY_DELAY, StatusBuilder},
     payloads::VaultError,
     raft::inbox::{AdmissionError, SubmissionError},
 };
@@ -229,7 +229,7 @@ impl From<SubmissionError> for Status {
             }
             SubmissionError::FateUnknown => {
                 StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown)
-                    .retry(RETRY_DELAY)
+                    .retry(FAILOVER_DELAY)
                     .status(why.to_string())
             }
             SubmissionError::ShuttingDown => shutting_down(why.to_string()),
@@ -239,14 +239,14 @@ impl From<SubmissionError> for Status {
 
 pub(super) fn shutting_down(message: String) -> Status {
     StatusBuilder::new(Code::Unavailable, Reason::ShuttingDown)
-        .retry(RETRY_DELAY)
+        .retry(FAILOVER_DELAY)
         .status(message)
 }
 
 /// No leader can accept a write now; nothing was appended. Retryable.
 pub(super) fn no_leader(message: &str) -> Status {
     StatusBuilder::new(Code::Unavailable, Reason::NoLeader)
-        .retry(RETRY_DELAY)
+        .retry(FAILOVER_DELAY)
         .status(message.to_owned())
 }
 
@@ -259,7 +259,7 @@ pub(super) fn leader_unreachable(leader: u64, status: &Status) -> Status {
         status.message()
     );
     StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown)
-        .retry(RETRY_DELAY)
+        .retry(FAILOVER_DELAY)
         .status(message)
 }
 
@@ -306,7 +306,7 @@ pub(crate) fn request_timed_out(within: Duration) -> Status {
         within.as_secs()
     );
     StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown)
-        .retry(RETRY_DELAY)
+        .retry(FAILOVER_DELAY)
         .status(message)
 }
 
