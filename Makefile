@@ -275,5 +275,5 @@ bench: ## measure beside etcd and PostgreSQL (under 15 minutes), write bench-res
 
 bench-compare: ## measure in turns with etcd, or with what WITH names (docs/internals/performance.md)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
-	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node
+	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node --bin proofline-relay
 	$(CARGO_TARGET_DIR)/release/proofline-bench compare $(or $(WITH),--etcd etcd)
