@@ -1,8 +1,8 @@
 //! The collector: appends each event exactly once and returns receipts, across crashes.
 //!
 //! It owns one lane: its journal, and the position of the next batch in its chain. Invariants:
-//! every event is on disk in a signed batch before it is sent, and a chain position is never signed
-//! twice with different content. Each process starts a new epoch, which the ledger assigns, so even
+//! every event is in the journal, in a signed batch, before it is sent, and a chain position is never
+//! signed twice with different content. Each process starts a new epoch, which the ledger assigns, so even
 //! a journal restored from a copy never signs a position twice. The new epoch fences the earlier
 //! ones. Their unacknowledged batches are retried byte for byte, and the ledger then either has a
 //! batch or proves that it never will. Only in that case are its events signed again. A permanently

@@ -7,7 +7,6 @@ use std::{
 };
 
 use futures::future::join_all;
-use proofline_kit::prelude::*;
 use proofline_proto::v1::{self, event::Body};
 use serde_json::{Value, json};
 
