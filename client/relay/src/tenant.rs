@@ -14,7 +14,7 @@ use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    authorization::{Authorizer, Dependencies, OutcomeRecorder},
+    authorization::{Authorizer, Dependencies, OutcomeRecorder, intents_with_stored_outcome},
     config::{Config, TenantConfig},
     delivery::{forwarder::Forwarder, registration::Registration, staleness::StalenessCheck},
     issuing::TokenIssuer,
@@ -71,8 +71,17 @@ impl Tenant {
         let collector = directory.open_lane(0)?;
         let store = directory.open_store(&collector).await?;
         let storage = directory.storage(&store);
-        let staleness = StalenessCheck::prepare(&directory, &collector, &store)?;
-        let stored_outcomes = staleness.stored_outcomes().clone();
+
+        // The other journals are read before the proposer locks them.
+        let lanes = directory.authorization_lanes()?;
+        let stored_outcomes = intents_with_stored_outcome(&store, &lanes)?;
+        let staleness = StalenessCheck::prepare(
+            &directory,
+            &collector,
+            &store,
+            lanes,
+            stored_outcomes.clone(),
+        )?;
         let forwarder = Forwarder::new(
             collector,
             directory.client.clone(),

@@ -9,18 +9,16 @@ use std::collections::HashSet;
 use anyhow::Result;
 use futures::future::try_join_all;
 use proofline_client::{
-    CallError, Client, Collector, Epoch, LaneCursor, LaneEventReader, LaneName, Sequence,
+    CallError, Client, Collector, Epoch, JournalBacklog, LaneCursor, LaneEventReader, LaneName,
+    Sequence,
 };
 use proofline_proto::{logs, v1};
 use prost::Message as _;
 
-use crate::{
-    authorization::intents_with_stored_outcome,
-    storage::{
-        directory::TenantDirectory,
-        fault::Fault,
-        store::{BatchLimit, RelayStore},
-    },
+use crate::storage::{
+    directory::TenantDirectory,
+    fault::Fault,
+    store::{BatchLimit, RelayStore},
 };
 
 /// What the directory held when the process started.
@@ -35,11 +33,12 @@ pub(crate) struct StalenessCheck {
 }
 
 impl StalenessCheck {
-    /// Reads the journals, so it must come before the proposer locks them.
     pub(crate) fn prepare(
         directory: &TenantDirectory,
         collector: &Collector,
         records: &RelayStore,
+        lanes: Vec<(LaneName, JournalBacklog)>,
+        stored_outcomes: HashSet<Vec<u8>>,
     ) -> Result<Self> {
         let one_event = BatchLimit {
             events: 1,
@@ -52,11 +51,10 @@ impl StalenessCheck {
             _ => None,
         };
 
-        let lanes = directory.authorization_lanes()?;
         Ok(Self {
             queue_lane: directory.signer.name().clone(),
             first_unsigned_event,
-            stored_outcomes: intents_with_stored_outcome(records, &lanes)?,
+            stored_outcomes,
             authorization_lanes: lanes
                 .into_iter()
                 .map(|(lane, backlog)| (lane, backlog.signed))
@@ -66,10 +64,6 @@ impl StalenessCheck {
 
     pub(crate) fn collector_id(&self) -> &str {
         &self.queue_lane.collector_id
-    }
-
-    pub(crate) fn stored_outcomes(&self) -> &HashSet<Vec<u8>> {
-        &self.stored_outcomes
     }
 
     pub(crate) async fn run(&self, client: &Client) -> Result<(), Fault> {

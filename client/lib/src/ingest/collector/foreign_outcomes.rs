@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use proofline_proto::v1::{self, OutcomeStatus, event::Body};
 use prost::Message as _;
 
-use super::{Collector, ownership::Ownership, proposals::is_placeholder};
+use super::{Collector, proposals::is_placeholder};
 use crate::{
     connection::retry::CallError,
     ingest::{
@@ -37,10 +37,7 @@ impl Collector {
         let state = self.journal.state();
         let acknowledged = state.acknowledged().unwrap_or(LaneCursor::START.batch);
         let has_pending = state.allowed().next().is_some() || state.waiting_count() > 0;
-        if !matches!(self.ownership, Ownership::Granted(_))
-            || !has_pending
-            || opened.last() <= acknowledged
-        {
+        if !self.is_granted_lane() || !has_pending || opened.last() <= acknowledged {
             return Ok(());
         }
 

@@ -141,6 +141,10 @@ impl Collector {
             .fold((state.epoch(), Sequence(0)), Ord::max)
     }
 
+    pub(super) fn is_granted_lane(&self) -> bool {
+        matches!(self.ownership, Ownership::Granted(_))
+    }
+
     fn is_guarded(&self) -> bool {
         matches!(self.ownership, Ownership::Exclusive)
             && self.newest_known() > LaneCursor::START.batch

@@ -14,7 +14,7 @@ use proofline_proto::{
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::{ChainState, Collector, DraftBatch, delivery::check_receipt, ownership::Ownership};
+use super::{ChainState, Collector, DraftBatch, delivery::check_receipt};
 use crate::{
     connection::{client::Link, retry::CallError},
     ingest::{
@@ -391,8 +391,7 @@ impl Collector {
 
     /// Only a granted lane looks for its outcomes in the log when it is opened.
     fn are_stored(&self, outcomes: &[PendingOutcome]) -> bool {
-        matches!(self.ownership, Ownership::Granted(_))
-            && outcomes.iter().all(|outcome| outcome.is_stored)
+        self.is_granted_lane() && outcomes.iter().all(|outcome| outcome.is_stored)
     }
 
     /// Builds the events for those outcomes whose intents have none yet.
