@@ -206,6 +206,7 @@ check: setup ## what CI runs: format, lints, each package by itself, `test`, `e2
 ifdef FROM
 released: setup build
 	@test -d $(FROM) || { echo "released: $(FROM) is no directory" >&2; exit 1; }
+	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-jepsen
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
 else
 released: setup ## build the releases from their commits, and try them with today's programs; FROM=DIRECTORY names prebuilt ones
