@@ -41,6 +41,9 @@ pub(crate) async fn hand_over(
         return;
     }
 
+    // Else it would campaign as soon as it has yielded, and could depose a slow successor.
+    raft.runtime_config().elect(false);
+
     is_handing_over.send_replace(true);
     let transferring = transfer(raft, &mut leadership, candidates);
     match timeout(RaftTimeouts::of(raft).handover(), transferring).await {

@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::{
     NodeContext,
-    repair_survey::RepairSurvey,
+    repair_survey::{RepairSurvey, UPLOAD_GRACE},
     status::{deadline_exceeded, no_leader, refused, retryable_status},
     submit::Route,
     version,
@@ -453,7 +453,7 @@ impl NodeContext {
         let new: BTreeSet<u64> = added.difference(&voters).copied().collect();
         if let PayloadPolicy::RepairedBy(until) = payloads {
             let meanwhile = format!("node {new:?} is a learner");
-            self.wait_repaired(until, &meanwhile, |survey| {
+            self.wait_repaired(until, UPLOAD_GRACE, &meanwhile, |survey| {
                 survey.are_complete(&new, &voters)
             })
             .await?;
@@ -471,21 +471,29 @@ impl NodeContext {
         let leaving: BTreeSet<u64> = voters.intersection(&node_ids).copied().collect();
 
         if !leaving.is_empty() {
-            // Raft itself refuses to remove all voters.
-            if let PayloadPolicy::RepairedBy(until) = payloads
-                && !staying.is_empty()
-            {
-                let enough = |survey: &RepairSurvey| survey.majority_is_complete(&staying, &voters);
-                self.wait_repaired(until, "no voter was removed", enough)
-                    .await?;
-            }
-
             // A leader that removes itself steps down, so it could not perform a second step.
             let removed = if leaving.contains(&self.peers.node_id()) {
                 RemovalMode::Leave
             } else {
                 RemovalMode::DemoteToLearner
             };
+
+            // If a majority leaves at once, it may take the only copies of the newest payloads.
+            let grace = if removed == RemovalMode::Leave && leaving.len() > staying.len() {
+                Duration::ZERO
+            } else {
+                UPLOAD_GRACE
+            };
+
+            // Raft itself refuses to remove all voters.
+            if let PayloadPolicy::RepairedBy(until) = payloads
+                && !staying.is_empty()
+            {
+                let enough = |survey: &RepairSurvey| survey.majority_is_complete(&staying, &voters);
+                self.wait_repaired(until, grace, "no voter was removed", enough)
+                    .await?;
+            }
+
             self.change(ChangeMembers::RemoveVoters(leaving), removed)
                 .await?;
         }
@@ -502,7 +510,7 @@ impl NodeContext {
 
         if let PayloadPolicy::RepairedBy(until) = payloads {
             let meanwhile = format!("node {learners:?} is no longer a voter, but still a learner");
-            self.wait_repaired(until, &meanwhile, |survey| {
+            self.wait_repaired(until, UPLOAD_GRACE, &meanwhile, |survey| {
                 survey.have_nothing_left(&learners, &staying)
             })
             .await?;

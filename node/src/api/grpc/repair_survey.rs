@@ -3,9 +3,12 @@
 //! An acknowledged payload is on a majority of the voters of that time. So a node has all of them,
 //! whichever voter is down, once it has scanned the lists of enough voters to intersect every
 //! majority.
+//!
+//! Under steady uploads no node has ever scanned the very end of a list. So a change usually waits
+//! for what the lists held a little earlier, and the rest is fetched after it.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -19,6 +22,8 @@ use super::{NodeContext, status::refused};
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between surveys.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long before its end a wait may stop following new uploads.
+pub(super) const UPLOAD_GRACE: Duration = Duration::from_secs(10);
 
 /// The members' repair progress. Unreachable members are absent.
 #[derive(Clone, Debug, Default)]
@@ -85,20 +90,55 @@ impl RepairSurvey {
     }
 }
 
+/// The surveys of one wait, as far back as its grace period.
+#[derive(Debug)]
+struct RecentSurveys {
+    grace: Duration,
+    surveys: VecDeque<(Instant, RepairSurvey)>,
+}
+
+impl RecentSurveys {
+    fn new(grace: Duration) -> Self {
+        Self {
+            grace,
+            surveys: VecDeque::new(),
+        }
+    }
+
+    /// Returns `survey` with each list ending where it did when the grace period began.
+    fn add(&mut self, now: Instant, mut survey: RepairSurvey) -> RepairSurvey {
+        self.surveys.retain(|(at, _)| now - *at < self.grace);
+        self.surveys.push_back((now, survey.clone()));
+
+        for (node, progress) in &mut survey.0 {
+            let oldest = self
+                .surveys
+                .iter()
+                .filter_map(|(_, earlier)| earlier.0.get(node))
+                .find(|earlier| earlier.incarnation == progress.incarnation);
+            progress.last = oldest.map_or(progress.last, |oldest| oldest.last);
+        }
+        survey
+    }
+}
+
 impl NodeContext {
-    /// Waits until the members' payloads are where a change needs them.
+    /// Waits until the members' payloads are where a change needs them, but for those that arrived
+    /// during the wait and within `grace` of its end.
     ///
     /// # Errors
     /// `PAYLOADS_NOT_REPAIRED` on timeout; `meanwhile` describes the membership at that point.
     pub(super) async fn wait_repaired(
         &self,
         until: Instant,
+        grace: Duration,
         meanwhile: &str,
         enough: impl Fn(&RepairSurvey) -> bool,
     ) -> Result<(), Status> {
+        let mut recent = RecentSurveys::new(grace);
         loop {
             let (survey, silent) = self.survey().await;
-            if enough(&survey) {
+            if enough(&recent.add(Instant::now(), survey)) {
                 return Ok(());
             }
 
@@ -223,6 +263,26 @@ mod tests {
             "one of two is no majority"
         );
         assert!(!behind.have_nothing_left(&set(&[2]), &set(&[1])));
+    }
+
+    /// Returns the first second at which node 2 counts as complete, if it is `lag` seconds behind
+    /// node 1, which stores a payload each second.
+    fn completes_at(lag: u64, grace: Duration) -> Option<u64> {
+        let (began, mut recent) = (Instant::now(), RecentSurveys::new(grace));
+        (0..60).find(|second| {
+            let last = 100 + second;
+            let now = survey(&[(1, says(last, &[])), (2, says(0, &[(1, last - lag)]))]);
+            let survey = recent.add(began + Duration::from_secs(*second), now);
+            survey.are_complete(&set(&[2]), &set(&[1]))
+        })
+    }
+
+    #[test]
+    fn steady_uploads_do_not_block_a_change() {
+        assert_eq!(completes_at(3, UPLOAD_GRACE), Some(3));
+        assert_eq!(completes_at(11, UPLOAD_GRACE), None, "too far behind");
+        assert_eq!(completes_at(1, Duration::ZERO), None);
+        assert_eq!(completes_at(0, Duration::ZERO), Some(0));
     }
 
     #[test]
