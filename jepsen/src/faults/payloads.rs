@@ -11,8 +11,8 @@ use super::{Damage, FaultOutcome, NodeLane, corruption::NOTICED};
 use crate::{nodes::Place, random::Random, schedule::Planned};
 
 impl NodeLane<'_> {
-    /// A node that serves keeps its damaged disk until the end of the run, when it must return
-    /// every payload.
+    /// A node that serves keeps its damaged disk until it finds the damage, or until the end of the
+    /// run, when it must return every payload.
     pub(super) async fn damage_payloads(
         &mut self,
         planned: &Planned,
@@ -40,14 +40,13 @@ impl NodeLane<'_> {
         let bytes = Damage::BitFlip.apply(largest, &mut random)?;
 
         self.fleet.at(slot)?.expected.extend(NOTICED);
+        self.fleet.at(slot)?.has_damaged_payloads = true;
         self.fleet.start(slot).await?;
         self.fleet.hold(planned.duration).await?;
-        let has_stopped = !self.fleet.runs(slot);
-        if has_stopped {
-            // The runbook's remedy: the node fetches everything again.
-            fs::remove_dir_all(&root)?;
-            self.fleet.start(slot).await?;
+        if !self.fleet.runs(slot) {
+            self.fleet.fetch_payloads_again(slot).await?;
         }
+        let has_stopped = !self.fleet.at(slot)?.has_damaged_payloads;
 
         let name = largest.strip_prefix(&root)?.display();
         Ok(FaultOutcome::counted(

@@ -1,6 +1,7 @@
 //! All nodes of a run, and the state of their processes.
 
 mod logs;
+mod payloads;
 mod preparation;
 pub(crate) mod replacement;
 mod snapshots;
@@ -71,6 +72,8 @@ pub struct NodeHost {
     namespace: Namespace,
     /// Exit codes that the faults of the moment explain.
     pub expected: Vec<i32>,
+    /// Whether its payload store was damaged. The node finds that only when it reads the place.
+    pub has_damaged_payloads: bool,
     /// Set until the new node is a member and its predecessors are not.
     pub(super) replacing: Option<Replacement>,
     /// How the last process ended; `None` when a signal ended it, or none ran.
@@ -429,7 +432,9 @@ impl Fleet {
                     .code()
                     .is_some_and(|code| station.expected.contains(&code));
                 self.mark_end(slot, status).await?;
-                if !is_expected {
+                if self.has_found_damaged_payloads(slot)? {
+                    self.fetch_payloads_again(slot).await?;
+                } else if !is_expected {
                     self.surprise(slot, status)?;
                 }
             }

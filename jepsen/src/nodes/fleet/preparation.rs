@@ -138,6 +138,7 @@ impl Fleet {
             namespace,
             process: None,
             expected: Vec::new(),
+            has_damaged_payloads: false,
             replacing: None,
             last_code: None,
             snapshots: SnapshotWatch::default(),

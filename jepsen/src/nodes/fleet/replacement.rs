@@ -303,6 +303,7 @@ impl Fleet {
         let directory = self.data_of(slot)?;
         let station = self.at(slot)?;
         station.expected.clear();
+        station.has_damaged_payloads = false;
         station.last_code = None;
         station.disk.wipe(&directory)?;
         self.initialise(slot, StartMode::Joiner)?;
