@@ -46,7 +46,7 @@ pub(crate) use self::{
     keys::KeyCache,
     transfer::{encode_status, fetch_entry, fetch_from, store_on, with_peer_timeout},
 };
-use crate::failure::Failure;
+use crate::failure::{Failure, FailureReporter};
 
 /// An error storing, reading or destroying a payload.
 #[derive(Debug, Error)]
@@ -93,6 +93,15 @@ pub enum VaultError {
 }
 
 impl VaultError {
+    /// Ends the node. [`Self::Stopped`] is only a consequence, and must not hide the cause that the
+    /// store's thread is about to report.
+    pub(crate) fn report(&self, failures: &FailureReporter) {
+        if !matches!(self, Self::Stopped) {
+            tracing::error!(error = %self, "the payload store stopped");
+            failures.report(self.into());
+        }
+    }
+
     /// Returns whether the error affects only one payload (it cannot be decrypted or read), so the
     /// store can continue.
     #[must_use]

@@ -78,8 +78,8 @@ impl PayloadRepair {
             .run_until_cancelled(async { tokio::try_join!(self.work(), self.scrub()) })
             .await
         {
-            tracing::error!(%error, "the payload store stopped");
-            self.failures.report((&error).into());
+            error.report(&self.failures);
+            shutdown.cancelled().await;
         }
     }
 

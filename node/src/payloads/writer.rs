@@ -155,8 +155,7 @@ impl PayloadWriter {
             .and_then(|()| self.vault.save_retention_clock());
         rewriter.stop(&self.vault);
         if let Err(error) = worked {
-            tracing::error!(%error, "the payload store stopped");
-            self.failures.report((&error).into());
+            error.report(&self.failures);
         }
     }
 
