@@ -140,7 +140,7 @@ impl Ledger {
         group: &PreparedGroup,
         memory: &mut RowCache,
     ) -> Result<Vec<Outcome>, StoreFault> {
-        let mut writes = WriteSet::new(store, memory);
+        let mut writes = WriteSet::of_apply(store, memory, self.log.next());
         let mut outcomes = Vec::with_capacity(group.items.len());
         self.sessions.trim();
 

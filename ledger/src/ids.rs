@@ -74,3 +74,11 @@ impl TreeSize {
         self.start().0 <= index.0 && index.0 < self.0
     }
 }
+
+impl UnixNanos {
+    /// Returns the number of whole days since 1970.
+    pub(crate) fn day(self) -> u32 {
+        const DAY_NS: u64 = 86_400 * 1_000_000_000;
+        u32::try_from(self.0 / DAY_NS).unwrap_or(u32::MAX)
+    }
+}

@@ -54,6 +54,7 @@ pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
     PreparedGroup, PreparedItem, PreparedOpenLane,
 };
+pub use reads::completeness::received as received_index;
 pub use reads::completeness::{
     CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, TenantRecord,
     attestations, confirmed_commitment, count_keys, first_at, indexed_commitment,
@@ -78,4 +79,7 @@ pub use storage::store::{
     Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault,
     Table, WritableStore,
 };
-pub use succession::{ChunkHasher, Inheritance, LogEnd, SuccessionError, Sweep, close_log};
+pub use succession::{
+    ChunkHasher, Inheritance, LogEnd, StartingState, SuccessionError, Sweep, SweptRowsError,
+    check_swept, close_log,
+};

@@ -87,7 +87,10 @@ pub const MEMBERS_PER_EVENT_MAX: usize = 128;
 pub const FINDINGS_MAX: usize = 40;
 /// Largest facts stored alongside the log, in bytes. Larger ones are recovered by replay.
 pub const FACTS_KEPT_BYTES_MAX: usize = 4_096;
-/// Most resources, tools, servers and credentials stored per agent, over all its sessions.
+/// Days without an event after which a session loses its sets when its log ends.
+pub const SESSION_IDLE_DAYS: u32 = 90;
+/// Most resources that an agent is known to have used, and as many tools, servers and credentials.
+/// The oldest make room for new ones. Before apply version 4, the limit of all four together.
 pub const AGENT_SET_MAX: u64 = 65_536;
 /// Most tools, servers, tags and refused actions stored per session.
 pub const SESSION_LIST_MAX: usize = 64;

@@ -260,6 +260,12 @@ pub fn is_strong_key(public_key: &[u8]) -> bool {
         .is_some_and(|key| !key.is_weak() && key.to_edwards().compress().as_bytes() == public_key)
 }
 
+/// Returns whether a checkpoint has the cosignature of a node.
+#[must_use]
+pub fn is_cosigned_by(checkpoint: &[u8], node: &v1::NodeKey) -> bool {
+    note::Note::parse(checkpoint).is_some_and(|note| note.is_cosigned_by(node))
+}
+
 // The name in earlier releases.
 #[doc(hidden)]
 pub use self::SignatureCheck as Signed;

@@ -1,6 +1,7 @@
 //! The state machine's in-memory state between applies.
 
 pub(crate) mod approval_scope;
+pub(crate) mod idle_sessions;
 pub(crate) mod log;
 pub(crate) mod session;
 
@@ -63,6 +64,14 @@ impl Ledger {
         if self.log.incomplete() >= HASH_BATCH_ENTRIES {
             self.log.complete(writes, &mut self.sessions);
         }
+    }
+
+    /// Empties the cache of rows. With `always_asks`, lookups then go to the store even if the row
+    /// must be absent. Neither changes any result, which is what tests use it for.
+    #[doc(hidden)]
+    pub fn evict_rows(&mut self, always_asks: bool) {
+        self.memory = RowCache::default();
+        self.memory.always_asks = always_asks;
     }
 
     /// Starts collecting the keys that new entries carry.

@@ -7,6 +7,7 @@
 mod chunks;
 mod inheritance;
 mod picked;
+mod starting_state;
 mod sweep;
 mod time_repair;
 
@@ -17,6 +18,7 @@ use v1::entry_core::Body;
 
 pub use self::chunks::ChunkHasher;
 pub use self::inheritance::Inheritance;
+pub use self::starting_state::{StartingState, SweptRowsError, check_swept};
 pub use self::sweep::Sweep;
 use crate::apply::note_size;
 use crate::commands::{self, ending, passkeys, registry};
@@ -29,9 +31,9 @@ use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommand;
 use crate::reads::completeness::{KeyIndex, newest_commitment};
 use crate::reads::{listing, outlets};
-use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::state::session::SessionCache;
+use crate::state::{Ledger, idle_sessions};
 use crate::storage::key;
 use crate::storage::store::{Change, Changes, Store, StoreFault, Table, WritableStore};
 use crate::storage::writes::{RowCache, WriteSet};
@@ -152,6 +154,7 @@ impl Ledger {
             self.log.misdated.push(stretch);
             time_repair::redate_rows(&mut writes, stretch)?;
         }
+        idle_sessions::begin(&self.log, &mut writes);
         self.begin_successor(&mut writes, end, predecessor)?;
 
         writes.finish();

@@ -116,16 +116,25 @@ features! {
         /// An event can name its collector's memory of the session, and the ledger notices a second
         /// one.
         CollectorMemory,
+        /// A node stores the lists of its key index as deltas.
+        CompactKeyIndex,
         /// A rule can let the person that a call is made for confirm it.
         Confirmations,
         /// An amount can name its currency.
         Currencies,
         /// An event can ask to be rejected if its id is in the log already.
         EventDeduplication,
+        /// After a log's end, sessions that had long been idle lose their sets.
+        IdleSessionsForget,
+        /// A node that gets a snapshot cosigns from a quorum's checkpoint on, and checks the history
+        /// before it later.
+        JoinFromCheckpoint,
         /// A write that names no record does not clear the taint of its memory store.
         LastingStoreTaint,
         /// A call that an observing rule would have stopped adds nothing to its agent's baseline.
         ObservedCallsTeachNothing,
+        /// The rows of a new session are ordered by the time when it began.
+        OrderedSessionRows,
         /// An intent can have an outline, and rules can read it.
         Outlines,
         /// A passkey's client data is read as JSON, in any form.
@@ -135,6 +144,8 @@ features! {
         /// An outcome which shows that a denied or held call ran gets a finding, whichever rules
         /// are active.
         RanDespiteBlock,
+        /// Each set of an agent has its own limit, and drops its oldest members when it is full.
+        RollingAgentSets,
         /// An intent can be marked as a self-test.
         SelfTests,
     }

@@ -185,6 +185,20 @@ impl crate::v1::Loss {
 }
 
 impl crate::v1::BackupHead {
+    /// Returns the genesis of the log, which is the first of the registrations.
+    #[must_use]
+    pub fn genesis(&self) -> Option<crate::v1::Genesis> {
+        use prost::Message as _;
+
+        use crate::v1::{Entry, EntryCore, entry_core::Body};
+
+        let entry = Entry::decode(self.registrations.first()?.entry.clone()).ok()?;
+        match EntryCore::decode(entry.core).ok()?.body? {
+            Body::Genesis(genesis) => Some(genesis),
+            _ => None,
+        }
+    }
+
     /// Returns every node that the log registered, including retired ones.
     #[must_use]
     pub fn nodes(&self) -> Vec<crate::v1::NodeKey> {

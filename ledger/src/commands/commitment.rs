@@ -10,6 +10,7 @@ use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommitment;
 use crate::state::Ledger;
+use crate::state::idle_sessions;
 use crate::state::log::{EntryDraft, Log};
 use crate::storage::key;
 use crate::storage::store::{Store, Table};
@@ -35,6 +36,9 @@ pub(crate) fn commit<S: Store>(
 
     ledger.log.committed = commitment.size;
     commitment.clock_unix_ns = end_misdated_stretch(&mut ledger.log, commitment.clock_unix_ns);
+    if ledger.log.end.is_none() {
+        idle_sessions::advance(writes)?;
+    }
 
     writes.put_bytes(
         Table::StateCommitments,

@@ -7,7 +7,7 @@
 use proofline_proto::v1;
 
 use crate::ids::EntryIndex;
-use crate::storage::key::RowKey;
+use crate::storage::key::{self, RowKey};
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -17,8 +17,8 @@ pub(crate) const TABLE: Table = Table::Intents;
 
 pub(crate) fn row_key(collector_id: &str, session_id: &str, event_id: &[u8]) -> RowKey {
     // No tenant has such a name, because ids have no control characters.
-    let scope = format!("{collector_id}\0event ids");
-    sets::intent(&scope, session_id, event_id, IntentAllowed::No)
+    let scope = key::scoped(&format!("{collector_id}\0event ids"), session_id);
+    sets::intent(&scope, event_id, IntentAllowed::No)
 }
 
 /// Returns the entry that a row names. Nodes sweep the rows before `kept_from` at different times,
@@ -67,7 +67,7 @@ pub(super) fn remember<S: Store>(
     }
 }
 
-fn key_of(collector_id: &str, event: &v1::Event) -> RowKey {
+pub(crate) fn key_of(collector_id: &str, event: &v1::Event) -> RowKey {
     let session_id = event
         .session
         .as_ref()

@@ -41,8 +41,6 @@ mod intents;
 mod session;
 mod settle;
 
-use std::borrow::Cow;
-
 use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 
@@ -74,8 +72,6 @@ const SECOND_NS: u64 = 1_000_000_000;
 pub(crate) struct Observation<'a> {
     pub(crate) facts: Box<v1::Facts>,
     event: &'a v1::Event,
-    /// See [`facts_tenant`].
-    tenant: Cow<'a, str>,
     pub(crate) inherited: InheritedContext,
     session: Option<SessionState>,
     agent: Option<TrackedRow<AgentCounts>>,
@@ -92,6 +88,8 @@ pub(crate) struct Observation<'a> {
     may_teach: bool,
     /// The key of the agent within its tenant.
     scope: RowKey,
+    /// See [`crate::storage::session_scope`].
+    session_scope: RowKey,
     has_failed: bool,
     ends_turn: bool,
     /// For an outcome, the intent that it takes off the list of unresolved ones.
@@ -129,8 +127,15 @@ pub(crate) fn observe<'a, S: Store>(
     let tenant = facts_tenant(event);
 
     // 1. Earlier events of the same call.
-    let intent = intents::of_outcome(ledger, writes, event, &tenant)?;
-    let first = calls::first_report(ledger, writes, event, &tenant, intent.as_ref())?;
+    let session_id = event.session.as_ref().map_or("", |it| &it.session_id);
+    let session_key = key::scoped(&tenant, session_id);
+    let session_scope = match slot {
+        Some(_) => session::open_scope(&ledger.log, writes, &session_key, 0)?,
+        None => session_key,
+    };
+    let own = (&*tenant, &session_scope[..]);
+    let intent = intents::of_outcome(ledger, writes, event, own)?;
+    let first = calls::first_report(ledger, writes, event, own, intent.as_ref())?;
     let act = summarize(event, intent.as_ref(), first.as_ref(), version);
     let has_run = matches!(&event.body, Some(v1::event::Body::ActionOutcome(outcome)) if calls::has_run(outcome));
 
@@ -206,7 +211,6 @@ pub(crate) fn observe<'a, S: Store>(
         facts,
         event,
         inherited: context.into_inherited(event),
-        tenant,
         session,
         agent: agent_counts,
         agent_row,
@@ -216,6 +220,7 @@ pub(crate) fn observe<'a, S: Store>(
         first_uses,
         may_teach: intent.as_ref().is_none_or(|intent| intent.teaches_baseline),
         scope,
+        session_scope,
         has_failed: act.has_failed() && !act.is_duplicate,
         ends_turn: act.ends_turn,
         ran_despite_block: has_run && intent.as_ref().is_some_and(|intent| intent.was_blocked),

@@ -107,6 +107,8 @@ pub struct Replay<S = MapStore> {
     /// derived entries.
     pushed: u64,
     deferred: Option<(RecentKeys, Vec<MapCheck>)>,
+    /// False while the store has only the starting state of the next log.
+    has_key_index: bool,
 }
 
 /// A batch whose entries are not all pushed yet.
@@ -127,22 +129,6 @@ impl Replay {
     pub fn new() -> Result<Self, Divergence> {
         Self::over(MapStore::default())
     }
-
-    /// As [`new`](Self::new), and keeps the facts of each event for [`observed`](Self::observed).
-    pub(crate) fn observing() -> Result<Self, Divergence> {
-        let mut replay = Self::new()?;
-        replay.ledger.observed = Some(Vec::new());
-        Ok(replay)
-    }
-
-    /// Returns the facts of the events that were applied since the last call.
-    pub(crate) fn observed(&mut self) -> Vec<(EntryIndex, v1::Facts)> {
-        self.ledger
-            .observed
-            .as_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
-    }
 }
 
 impl<S: WritableStore> Replay<S> {
@@ -160,7 +146,35 @@ impl<S: WritableStore> Replay<S> {
             signatures: None,
             pushed: 0,
             deferred: None,
+            has_key_index: true,
         })
+    }
+
+    /// Continues from a [`crate::StartingState`]. The next entry must be the successor's genesis,
+    /// which checks the inherited rows.
+    ///
+    /// # Errors
+    /// [`Divergence::Store`] when the store fails.
+    pub fn after_ended_log(store: S) -> Result<Self, Divergence> {
+        let mut replay = Self::over(store)?;
+        replay.pushed = replay.ledger.tree_size().0;
+        replay.has_key_index = false;
+        Ok(replay)
+    }
+
+    /// Keeps the facts of each event from now on, for [`observed`](Self::observed).
+    pub(crate) fn observing(mut self) -> Self {
+        self.ledger.observed = Some(Vec::new());
+        self
+    }
+
+    /// Returns the facts of the events that were applied since the last call.
+    pub(crate) fn observed(&mut self) -> Vec<(EntryIndex, v1::Facts)> {
+        self.ledger
+            .observed
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
     }
 
     /// Supplies the signatures of the next batches. From now on each batch needs one, which is
@@ -363,7 +377,8 @@ impl<S: WritableStore> Replay<S> {
         self.check_next(end)?;
 
         let index = EntryIndex(logs::first(logs::log_of(end.0) + 1));
-        if let Some(loss) = predecessor.loss() {
+        let has_key_index = std::mem::replace(&mut self.has_key_index, true);
+        if let Some(loss) = predecessor.loss().filter(|_| has_key_index) {
             let recorded = Hash::from_slice(&loss.map_root).ok_or(Divergence::Unreadable(index))?;
             let computed = close_log(&mut self.store, predecessor.checkpoint.clone(), true)?;
             if computed != recorded {

@@ -14,6 +14,7 @@ use crate::entry;
 use crate::ids::EntryIndex;
 use crate::offline::replay::{Divergence, Replay};
 use crate::rules::RuleSet;
+use crate::storage::store::{MapStore, WritableStore};
 
 /// Example entries kept per rule difference.
 const EXAMPLES_MAX: usize = 10;
@@ -34,9 +35,9 @@ pub struct RuleDifference {
 /// A simulation in progress. All entries of a log are pushed in order; those in the window are
 /// evaluated.
 #[derive(Debug)]
-pub struct Simulation<'a> {
+pub struct Simulation<'a, S = MapStore> {
     comparison: RuleComparison<'a>,
-    replay: Replay,
+    replay: Replay<S>,
     window: std::ops::Range<u64>,
     /// The recorded findings of events in the window, held until their batch is complete and their
     /// facts are known.
@@ -49,9 +50,23 @@ impl<'a> Simulation<'a> {
     /// # Errors
     /// None in practice: the store is a map in memory.
     pub fn new(candidate: &'a RuleSet, window: std::ops::Range<u64>) -> Result<Self, Divergence> {
+        Self::over(MapStore::default(), candidate, window)
+    }
+}
+
+impl<'a, S: WritableStore> Simulation<'a, S> {
+    /// As [`Simulation::new`], and keeps the state in an empty store.
+    ///
+    /// # Errors
+    /// [`Divergence::Store`] when the store fails.
+    pub fn over(
+        store: S,
+        candidate: &'a RuleSet,
+        window: std::ops::Range<u64>,
+    ) -> Result<Self, Divergence> {
         Ok(Self {
             comparison: RuleComparison::new(candidate),
-            replay: Replay::observing()?,
+            replay: Replay::over(store)?.observing(),
             window,
             found: BTreeMap::new(),
         })

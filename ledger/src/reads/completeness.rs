@@ -10,12 +10,14 @@ mod attestations;
 mod commitment;
 mod counts;
 mod index;
+mod indexes;
 mod lineage;
 mod list;
 mod map;
 mod page;
 mod pending;
 mod reach;
+pub mod received;
 mod tenant_record;
 
 pub use self::{

@@ -20,6 +20,7 @@ use crate::reads::listing;
 pub use crate::reads::sub_agents::with_sub_agents;
 use crate::storage::key;
 use crate::storage::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
+use crate::storage::session_scope;
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
@@ -170,13 +171,9 @@ impl CommittedPayload {
             .session
             .as_ref()
             .map_or("", |session| &session.session_id);
+        let scope = session_scope::read(store, &facts_tenant(&self.event), session)?;
         for allowed in [IntentAllowed::Yes, IntentAllowed::No] {
-            let key = sets::intent(
-                &facts_tenant(&self.event),
-                session,
-                &outcome.intent_event_id,
-                allowed,
-            );
+            let key = sets::intent(&scope, &outcome.intent_event_id, allowed);
             if let Some(index) = store.get(Table::Intents, &key)? {
                 let intent = store
                     .get(Table::Entries, &index)?

@@ -119,6 +119,15 @@ pub(crate) struct InSession<'a> {
     pub(crate) session: &'a mut OpenSession,
 }
 
+/// Returns the first entry that is kept after a log of this size.
+pub(crate) fn next_kept_from(size: u64, kept_from: u64) -> u64 {
+    if logs::within(size) > RECENT_ENTRIES_INHERITED {
+        size - RECENT_ENTRIES_INHERITED
+    } else {
+        kept_from
+    }
+}
+
 impl Log {
     pub(crate) fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
@@ -175,9 +184,7 @@ impl Log {
     /// Switches to the next log, before its genesis. The counters and the state digest continue.
     pub(crate) fn succeed(&mut self, origin: &str, now: UnixNanos) {
         debug_assert!(self.appended.is_empty(), "a log ends between two applies");
-        if self.tree.size() > RECENT_ENTRIES_INHERITED {
-            self.kept_from = self.size().0 - RECENT_ENTRIES_INHERITED;
-        }
+        self.kept_from = next_kept_from(self.size().0, self.kept_from);
 
         origin.clone_into(&mut self.origin);
         self.first = logs::first(logs::number(origin));

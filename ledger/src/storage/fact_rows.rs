@@ -66,6 +66,21 @@ pub(crate) struct SessionCounts {
     pub(crate) outside_development: u64,
     #[prost(uint64, tag = "27")]
     pub(crate) reach_outside_development: u64,
+    /// See [`crate::storage::session_scope`]. This and the later fields are of apply version 4.
+    #[prost(bytes = "vec", tag = "28")]
+    pub(crate) scope: Vec<u8>,
+    /// The day of the last event of the session, or of a confirmed descendant.
+    #[prost(uint32, optional, tag = "29")]
+    pub(crate) active_day: Option<u32>,
+    /// What `active_day` was when its sets were last removed.
+    #[prost(uint32, optional, tag = "30")]
+    pub(crate) forgotten_day: Option<u32>,
+    /// The turn in which it last lost members.
+    #[prost(uint64, optional, tag = "31")]
+    pub(crate) forgotten_turn: Option<u64>,
+    /// Whether it or a descendant lost members, so that its counters may be too high.
+    #[prost(bool, tag = "32")]
+    pub(crate) overcounts: bool,
 }
 
 /// A row of [`Table::SessionTraits`]: the session state that rarely changes.
@@ -155,9 +170,24 @@ pub(crate) struct AgentCounts {
     pub(crate) new_resources: u64,
     #[prost(uint64, tag = "7")]
     pub(crate) new_credentials: u64,
-    /// The agent's all-time number of set members.
+    /// The members that its sets got before apply version 4.
     #[prost(uint64, tag = "8")]
     pub(crate) seen: u64,
+    /// The members that each set got since. See [`crate::storage::agent_sets`].
+    #[prost(message, optional, tag = "9")]
+    pub(crate) added: Option<AddedMembers>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct AddedMembers {
+    #[prost(uint64, tag = "1")]
+    pub(crate) resources: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) tools: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) servers: u64,
+    #[prost(uint64, tag = "4")]
+    pub(crate) credentials: u64,
 }
 
 /// A row of [`Table::CredentialsSeen`].

@@ -108,7 +108,8 @@ impl RowMap {
     }
 
     /// Returns the approximate memory use of the rows.
-    pub(crate) fn bytes(&self) -> usize {
+    #[must_use]
+    pub fn bytes(&self) -> usize {
         self.bytes.len() + self.rows.len() * (size_of::<Extent>() + 2 * size_of::<RowId>())
     }
 

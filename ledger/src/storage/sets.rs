@@ -6,51 +6,9 @@ use crate::crypto::hash::Member;
 use crate::ids::EntryIndex;
 use crate::limits::{AGENT_SET_MAX, ID_BYTES_MAX, SESSION_SET_MAX};
 use crate::storage::key::{self, RowKey};
+pub(crate) use crate::storage::prefixes::Set;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
-
-/// The kind of set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(crate) enum Set {
-    /// Resources of a session and its descendants.
-    SessionResources = 1,
-    /// Systems of a session and its descendants.
-    SessionSystems = 2,
-    SessionCredentials = 3,
-    SessionScopes = 4,
-    /// Resources that were read, each with the turn that read it first.
-    SessionReads = 5,
-    AgentResources = 6,
-    AgentTools = 7,
-    AgentServers = 8,
-    AgentCredentials = 9,
-    /// Sessions that were seen with a credential or an agent instance; each is a target of
-    /// containments.
-    IdentitySessions = 10,
-    /// Calls of a session by id and by content, with their reporters.
-    SessionCalls = 11,
-    /// Rules for which a notice was sent in a session.
-    SessionNotices = 12,
-    /// Tools and resources that approvals cover for an agent, each with its expiry.
-    AgentApprovals = 13,
-    /// Resources of a session and its descendants that are not in development.
-    SessionOutsideDevelopment = 14,
-    /// One row without a member: the credential that a session is bound to.
-    SessionCredential = 15,
-    /// One row for each vantage: the collector that remembers a session.
-    SessionCollectors = 16,
-    /// One row without a member: the keys that a tenant's collectors use.
-    TenantKeys = 17,
-    /// One row without a member: the keys that may sign a tenant's access tokens.
-    TokenKeys = 18,
-    /// The issuers and keys of access tokens that were ever registered, each with its tenant.
-    TokenNames = 19,
-}
-
-const _: () = assert!(
-    matches!(crate::storage::store::CALLS.1.from, [set] if *set == Set::SessionCalls as u8)
-);
 
 /// Whether a session or only its descendants accessed a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +62,16 @@ pub(crate) fn touch<S: Store>(
     member: Member,
     by: AccessScope,
 ) {
-    writes.put_bytes(Table::Members, row_key(set, scope, member), vec![by.byte()]);
+    writes.put_bytes(Table::Members, row_key(set, scope, member), [by.byte()]);
+}
+
+pub(crate) fn remove<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+) {
+    writes.remove(Table::Members, row_key(set, scope, member));
 }
 
 /// Returns every member of a set of a session.
@@ -188,7 +155,7 @@ pub(crate) fn enter<S: Store>(
 }
 
 /// The sentinel turn for a resource that the session only knows from its own write, and never read.
-const OWN_WRITE: u64 = u64::MAX;
+pub(crate) const OWN_WRITE: u64 = u64::MAX;
 
 /// Returns the turn in which a session first read a resource, or `OWN_WRITE`.
 pub(crate) fn turn_of_read<S: Store>(
@@ -319,21 +286,9 @@ pub(crate) enum IntentAllowed {
     Yes = 1,
 }
 
-/// The key of an intent.
-pub(crate) fn intent(
-    tenant: &str,
-    session: &str,
-    event_id: &[u8],
-    granted: IntentAllowed,
-) -> RowKey {
-    key::join(&[
-        &key::length(tenant),
-        tenant.as_bytes(),
-        &key::length(session),
-        session.as_bytes(),
-        event_id,
-        &[granted as u8],
-    ])
+/// The key of an intent, under the scope of its session.
+pub(crate) fn intent(scope: &[u8], event_id: &[u8], granted: IntentAllowed) -> RowKey {
+    key::join(&[scope, event_id, &[granted as u8]])
 }
 
 pub(crate) fn unresolved(tenant: &str, index: EntryIndex) -> RowKey {

@@ -176,9 +176,9 @@ tables! {
     ToolDefinitions = 34 "tool_definitions" Digested Absent Held Inherited;
     /// Tenant, store and record -> who wrote a memory last.
     MemoryRecords = 35 "memory_records" Digested Absent Read Inherited;
-    /// Tenant, session and event id of an intent, and whether it was allowed -> its entry. Also
+    /// Session and event id of an intent, and whether it was allowed -> its entry. Also
     /// collector, session and id of an event that is deduplicated -> its entry.
-    Intents = 36 "intents" Digested Absent Read Swept;
+    Intents = 36 "intents" Digested Absent Held Swept;
     /// Tenant and entry index of an intent that was allowed and has no outcome -> when it was
     /// committed.
     Unresolved = 37 "unresolved" Omitted Present Read Inherited;
@@ -205,7 +205,7 @@ tables! {
     Deliveries = 47 "deliveries" Omitted Present Read Inherited;
     /// Entry index of a state commitment -> what it committed to; the last is the newest.
     StateCommitments = 48 "state_commitments" Digested Present Read Left;
-    /// One node-local row: the log size that the tables below cover.
+    /// The log size that the tables below cover, and how far a received index is checked.
     KeyIndex = 49 "key_index" Omitted Present Read Left;
     /// Hash of a key -> its count, the frontier of its list, and the indexes of the block that is
     /// not full.
@@ -233,8 +233,8 @@ tables! {
 }
 
 impl Table {
-    /// The tables that each node builds locally from the entries, and never accepts from another
-    /// node.
+    /// The tables that each node builds locally from the entries. It takes them from another node
+    /// only through [`crate::received_index`].
     pub const OF_ONE_NODE: [Self; 5] = [
         Self::KeyIndex,
         Self::KeyHeads,
@@ -242,6 +242,12 @@ impl Table {
         Self::KeyHashes,
         Self::KeyMap,
     ];
+
+    /// Returns the table of this [name](Self::name).
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|table| table.name() == name)
+    }
 
     /// Returns whether the state digest covers the rows of the table.
     pub(crate) const fn is_digested(self) -> bool {

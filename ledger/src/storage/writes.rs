@@ -12,6 +12,7 @@ use prost::Message;
 
 pub(crate) use self::cache::RowCache;
 use crate::crypto::hash::Member;
+use crate::ids::EntryIndex;
 use crate::storage::key;
 use crate::storage::row;
 use crate::storage::row_map::RowId;
@@ -44,6 +45,14 @@ impl<'a, S: Store> WriteSet<'a, S> {
             members: BTreeSet::new(),
             encoded: Vec::new(),
         }
+    }
+
+    /// Like [`Self::new`], for the apply that appends entry `next`. The cache must see every write
+    /// to the store from now on.
+    pub(crate) fn of_apply(store: &'a S, memory: &'a mut RowCache, next: EntryIndex) -> Self {
+        let mut writes = Self::new(store, memory);
+        writes.memory.get_mut().note_next(next);
+        writes
     }
 
     pub(crate) fn store(&self) -> &'a S {
@@ -84,6 +93,7 @@ impl<'a, S: Store> WriteSet<'a, S> {
         let known = self.memory.borrow().of(table).map.find(key);
         let found = match known {
             Some(row_id) => RowHandle(table, row_id),
+            None if self.memory.borrow().has_all_like(table, key) => return see(None),
             None if table.is_cached() => self.load(table, key)?,
             None => return see(self.store.get(table, key)?.as_deref()),
         };
@@ -204,8 +214,29 @@ impl<'a, S: Store> WriteSet<'a, S> {
         Ok(rows)
     }
 
-    /// Returns the member keys under a prefix in order, including uncommitted writes. Members are
-    /// never removed.
+    /// Returns the first keys of a table from `from` on, including uncommitted writes. The table's
+    /// rows must never be removed.
+    pub(crate) fn keys_from(
+        &self,
+        table: Table,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, StoreFault> {
+        let range = KeyRange {
+            from,
+            to: &key::prefix_end(&[]),
+        };
+        let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
+        let mut keys: BTreeSet<_> = committed.into_iter().map(|row| row.key).collect();
+
+        let memory = self.memory.borrow();
+        let written = memory.of(table).written().map(|(key, _)| key);
+        keys.extend(written.filter(|key| *key >= from).map(<[u8]>::to_vec));
+        Ok(keys.into_iter().take(limit).collect())
+    }
+
+    /// Returns the member keys under a prefix in order, including uncommitted writes. If members of
+    /// this set are ever removed, `limit` must be at least their number.
     pub(crate) fn members_under(
         &self,
         prefix: &[u8],
@@ -222,10 +253,14 @@ impl<'a, S: Store> WriteSet<'a, S> {
             .members
             .range(prefix.to_vec()..key::prefix_end(prefix).into_vec())
             .cloned();
+
+        let memory = self.memory.borrow();
+        let cached = &memory.of(Table::Members).map;
         Ok(committed
             .into_iter()
             .map(|row| row.key)
             .chain(staged)
+            .filter(|key| cached.get(key) != Some(None))
             .collect())
     }
 

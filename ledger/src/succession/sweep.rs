@@ -44,6 +44,11 @@ impl Sweep {
     pub fn of(store: &impl Store) -> Result<Self, StoreFault> {
         let HeadRow { kept_from, .. } =
             row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
+        Self::before(store, kept_from)
+    }
+
+    /// Like [`Self::of`], as if the entries from `kept_from` on were the ones that are kept.
+    pub(super) fn before(store: &impl Store, kept_from: u64) -> Result<Self, StoreFault> {
         let mut referred: Vec<u64> = (0..=logs::log_of(kept_from)).map(logs::first).collect();
 
         for table in REFERRING
@@ -92,11 +97,30 @@ impl Sweep {
         }
     }
 
+    pub(super) fn keeps_entry(&self, index: u64) -> bool {
+        index >= self.kept_from || self.referred.binary_search(&index).is_ok()
+    }
+
+    /// Returns the older entries that are kept.
+    pub(super) fn referred(&self) -> impl Iterator<Item = u64> {
+        let referred = self.referred.iter().copied();
+        referred.filter(|index| *index < self.kept_from)
+    }
+
+    /// Returns the least key, from `from` on, under which an entry may be kept.
+    pub(super) fn first_kept_entry(&self, from: &[u8]) -> Vec<u8> {
+        let key_of = |index: u64| key::entry(EntryIndex(index)).to_vec();
+        let recent = key_of(self.kept_from).max(from.to_vec());
+
+        let at = self.referred.partition_point(|it| key_of(*it)[..] < *from);
+        let referred = self.referred.get(at).copied().map(key_of);
+        referred.into_iter().fold(recent, Ord::min)
+    }
+
     /// Returns whether a row may be dropped. An unreadable row is kept.
     #[must_use]
     pub fn drops(&self, table: Table, key: &[u8], value: &[u8]) -> bool {
-        let is_gone =
-            |index: u64| index < self.kept_from && self.referred.binary_search(&index).is_err();
+        let is_gone = |index: u64| !self.keeps_entry(index);
         match table {
             Table::Entries => key.try_into().map(u64::from_be_bytes).is_ok_and(is_gone),
             Table::Intents => value.try_into().map(u64::from_be_bytes).is_ok_and(is_gone),

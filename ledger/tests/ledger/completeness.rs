@@ -36,7 +36,7 @@ pub fn commitment(world: &World) -> v1::StateCommitment {
 }
 
 /// Commits to the state as it is, and has the map written. Returns what it committed to.
-fn commit(world: &mut World) -> v1::StateCommitment {
+pub fn commit(world: &mut World) -> v1::StateCommitment {
     let (said, mut index) = (commitment(world), index(world));
     let Outcome::Committed(at) = world.apply(peer::item::Item::Commitment(said.clone())) else {
         panic!("not committed")

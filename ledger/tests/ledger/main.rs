@@ -9,6 +9,7 @@
 )]
 
 mod approval_scope;
+mod bounded_state;
 mod bundles;
 mod canonical;
 mod chains;
@@ -32,12 +33,15 @@ mod outlets;
 mod passkeys;
 mod pinned;
 mod proofs;
+mod received_index;
 mod replays;
+mod row_cache;
 mod rules;
 mod second_report;
 mod second_version;
 mod session_search;
 mod sessions;
+mod starting_state;
 mod succession;
 mod third_version;
 mod time_repair;

@@ -355,6 +355,19 @@ impl<H: TreeHash> Frontier<H> {
         })
     }
 
+    /// Continues a tree from its [peaks](Self::peaks); `None` if a tree of this size has another
+    /// number of them. Nothing is verified: compare the root with a trusted one.
+    #[must_use]
+    pub fn from_peaks(size: TreeSize, peaks: Vec<H>) -> Option<Self> {
+        (peaks.len() as u64 == u64::from(size.0.count_ones())).then_some(Self { size, peaks })
+    }
+
+    /// Returns the roots of its complete subtrees, the largest first.
+    #[must_use]
+    pub fn peaks(&self) -> &[H] {
+        &self.peaks
+    }
+
     /// Adds a leaf hash.
     pub fn push(&mut self, leaf: H) {
         // As with the carry of a binary counter, the new leaf merges with one peak for each

@@ -86,6 +86,7 @@ bugs! {
     EvilUnappliedRevoke = "evil-unapplied-revoke",
     EvilHiddenRevoke = "evil-hidden-revoke",
     EvilFalsePath = "evil-false-path",
+    EvilForgedHistory = "evil-forged-history",
 }
 
 /// Chooses the bug that the environment names, before anything else runs; [`NONE`] chooses none.

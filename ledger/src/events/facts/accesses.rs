@@ -3,7 +3,7 @@
 use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
-use super::ancestors::spread;
+use super::ancestors::{overflow, spread};
 use super::session::SessionState;
 use super::{SECOND_NS, add};
 use crate::crypto::hash::Member;
@@ -127,15 +127,20 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         let Some(session) = &mut self.session else {
             return Ok(InsertOutcome::New);
         };
-        let before = sets::touched(self.writes, set, &session.key, member)?;
+        let before = sets::touched(self.writes, set, &session.scope, member)?;
         if before == Some(AccessScope::Here) {
             return Ok(InsertOutcome::Known);
         }
 
-        let counts = &mut session.counts.now;
-        let (own, reach) = counts.counters(set);
+        let overcounts = session.counts.now.overcounts;
+        let (own, reach) = session.counts.now.counters(set);
         if *reach >= SESSION_SET_MAX || self.budget == 0 {
-            counts.overflow = true;
+            overflow(
+                self.writes,
+                set,
+                &mut session.counts.now,
+                &session.ancestors,
+            )?;
             return Ok(InsertOutcome::Full);
         }
 
@@ -144,11 +149,19 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         self.budget -= 1;
         *own = add(*own, 1);
         *reach = add(*reach, u64::from(before.is_none()));
-        sets::touch(self.writes, set, &session.key, member, AccessScope::Here);
+        sets::touch(self.writes, set, &session.scope, member, AccessScope::Here);
 
         if before.is_none() {
-            let remaining = spread(self.writes, set, member, &session.ancestors, self.budget)?;
-            session.counts.now.overflow |= remaining.is_none();
+            let above = (&session.ancestors[..], overcounts);
+            let remaining = spread(self.writes, set, member, above, self.budget)?;
+            if remaining.is_none() {
+                overflow(
+                    self.writes,
+                    set,
+                    &mut session.counts.now,
+                    &session.ancestors,
+                )?;
+            }
             self.budget = remaining.unwrap_or(0);
         }
 
@@ -557,7 +570,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
             let entered = sets::enter(
                 self.writes,
                 Set::SessionCredentials,
-                &session.key,
+                &session.scope,
                 member,
                 counts.credentials,
             )?;
@@ -567,7 +580,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 let entered = sets::enter(
                     self.writes,
                     Set::SessionScopes,
-                    &session.key,
+                    &session.scope,
                     self.writes.member(scope),
                     counts.scopes,
                 )?;

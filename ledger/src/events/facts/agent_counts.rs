@@ -20,12 +20,13 @@ impl AgentCounts {
     ) -> Result<TrackedRow<Self>, StoreFault> {
         let mut row = TrackedRow::<Self>::read(writes, Table::AgentCounts, scope)?;
 
-        // `seen` is the size of the agent's sets, which outlast the hour.
+        // The sizes of the agent's sets outlast the hour.
         let hour = now.0 / HOUR_NS;
         if row.now.hour != hour {
             row.now = Self {
                 hour,
                 seen: row.now.seen,
+                added: row.now.added,
                 ..Self::default()
             };
         }

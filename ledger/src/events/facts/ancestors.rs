@@ -15,6 +15,10 @@ use crate::storage::writes::WriteSet;
 pub(super) struct Ancestor {
     pub(super) id: String,
     pub(super) key: RowKey,
+    /// See [`crate::storage::session_scope`].
+    pub(super) scope: RowKey,
+    /// See [`SessionCounts::overcounts`].
+    pub(super) overcounts: bool,
     pub(super) tainted: bool,
     pub(super) classification: u64,
     /// The link to the child is confirmed: this session recorded the spawn, has the same agent, or
@@ -23,16 +27,17 @@ pub(super) struct Ancestor {
 }
 
 /// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it.
-/// Returns the remaining budget; `None` if it ran out.
+/// `overcounts` is that of the session below them. Returns the remaining budget; `None` if it ran
+/// out.
 pub(super) fn spread<S: Store>(
     writes: &mut WriteSet<'_, S>,
     set: Set,
     member: Member,
-    ancestors: &[Ancestor],
+    (ancestors, overcounts): (&[Ancestor], bool),
     mut budget: usize,
 ) -> Result<Option<usize>, StoreFault> {
     for ancestor in ancestors.iter().take_while(|ancestor| ancestor.is_vouched) {
-        if sets::touched(writes, set, &ancestor.key, member)?.is_some() {
+        if sets::touched(writes, set, &ancestor.scope, member)?.is_some() {
             break;
         }
         if budget == 0 {
@@ -42,12 +47,13 @@ pub(super) fn spread<S: Store>(
 
         let mut counts =
             TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &ancestor.key)?;
+        counts.now.overcounts |= overcounts;
         let (_, reach) = counts.now.counters(set);
         if *reach >= SESSION_SET_MAX {
             counts.now.overflow = true;
         } else {
             *reach = add(*reach, 1);
-            sets::touch(writes, set, &ancestor.key, member, AccessScope::Below);
+            sets::touch(writes, set, &ancestor.scope, member, AccessScope::Below);
         }
 
         counts.write(writes);
@@ -59,24 +65,79 @@ pub(super) fn spread<S: Store>(
 /// When a session starts after its descendants, propagates their accesses to its ancestors.
 pub(super) fn reach_from_below<S: Store>(
     writes: &mut WriteSet<'_, S>,
-    key: &[u8],
+    scope: &[u8],
+    counts: &SessionCounts,
     ancestors: &[Ancestor],
 ) -> Result<(), StoreFault> {
-    if ancestors.is_empty() || !writes.has(Table::SessionCounts, key)? {
-        return Ok(());
-    }
-
-    for set in [
-        Set::SessionResources,
-        Set::SessionSystems,
-        Set::SessionOutsideDevelopment,
+    for (set, reach) in [
+        (Set::SessionResources, counts.reach_resources),
+        (Set::SessionSystems, counts.reach_systems),
+        (
+            Set::SessionOutsideDevelopment,
+            counts.reach_outside_development,
+        ),
     ] {
-        for member in sets::members(writes, set, key)? {
-            spread(writes, set, member, ancestors, ancestors.len())?;
+        if reach == 0 {
+            continue;
+        }
+
+        let members = sets::members(writes, set, scope)?;
+        for member in &members {
+            let above = (ancestors, counts.overcounts);
+            spread(writes, set, *member, above, ancestors.len())?;
+        }
+
+        let forgotten = reach.saturating_sub(members.len() as u64);
+        if counts.overcounts && forgotten > 0 {
+            overcount(writes, set, ancestors, forgotten)?;
         }
     }
 
     Ok(())
+}
+
+/// Adds to the reach of the confirmed ancestors, for members that cannot be named.
+fn overcount<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    set: Set,
+    ancestors: &[Ancestor],
+    members: u64,
+) -> Result<(), StoreFault> {
+    for ancestor in ancestors.iter().take_while(|ancestor| ancestor.is_vouched) {
+        let mut counts =
+            TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &ancestor.key)?;
+        let (_, reach) = counts.now.counters(set);
+        *reach = add(*reach, members).min(SESSION_SET_MAX);
+        counts.now.overcounts = true;
+        counts.now.overflow = true;
+        counts.write(writes);
+    }
+    Ok(())
+}
+
+/// Notes that a member did not fit into a set of a session, or into the event's budget.
+///
+/// After sets were forgotten, old members use up the room that this one would have had. So it is
+/// counted all the same.
+pub(super) fn overflow<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    set: Set,
+    counts: &mut SessionCounts,
+    ancestors: &[Ancestor],
+) -> Result<(), StoreFault> {
+    counts.overflow = true;
+
+    let mut confirmed = ancestors.iter().take_while(|it| it.is_vouched);
+    counts.overcounts |= confirmed.any(|ancestor| ancestor.overcounts);
+    if !counts.overcounts {
+        return Ok(());
+    }
+
+    let (own, reach) = counts.counters(set);
+    for counter in [own, reach] {
+        *counter = add(*counter, 1).min(SESSION_SET_MAX);
+    }
+    overcount(writes, set, ancestors, 1)
 }
 
 impl SessionCounts {

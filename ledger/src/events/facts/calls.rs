@@ -18,6 +18,7 @@ use crate::model::act;
 use crate::model::event::{TELEMETRY, is_self_test};
 use crate::state::Ledger;
 use crate::storage::key::{self, RowKey};
+use crate::storage::session_scope;
 use crate::storage::sets;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -135,7 +136,7 @@ pub(super) fn first_report<S: Store>(
     ledger: &Ledger,
     writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
-    tenant: &str,
+    (tenant, scope): (&str, &[u8]),
     intent: Option<&IntentRecord>,
 ) -> Result<Option<FirstReport>, StoreFault> {
     if let Some(intent) = intent {
@@ -150,25 +151,15 @@ pub(super) fn first_report<S: Store>(
 
     // Old telemetry may repeat a call that was recorded live. History must not change the rows of
     // live events, so they are only searched.
-    if event.history
-        && let Some(live) = first_of_intent(
-            ledger,
-            writes,
-            event,
-            (&event.tenant_id, &session.session_id),
-            Recording::No,
-        )?
-    {
-        return Ok(Some(live));
+    if event.history {
+        let live = key::scoped(&event.tenant_id, &session.session_id);
+        let live = (&*event.tenant_id, &session_scope::find(writes, &live)?[..]);
+        if let Some(first) = first_of_intent(ledger, writes, event, live, Recording::No)? {
+            return Ok(Some(first));
+        }
     }
 
-    first_of_intent(
-        ledger,
-        writes,
-        event,
-        (tenant, &session.session_id),
-        Recording::Yes,
-    )
+    first_of_intent(ledger, writes, event, (tenant, scope), Recording::Yes)
 }
 
 /// An outcome is a duplicate if its intent was one, and the call's first report no longer awaits an
@@ -198,7 +189,7 @@ fn first_of_intent<S: Store>(
     ledger: &Ledger,
     writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
-    (tenant, session): (&str, &str),
+    (tenant, scope): (&str, &[u8]),
     recording: Recording,
 ) -> Result<Option<FirstReport>, StoreFault> {
     let Some(Body::ActionIntent(intent)) = &event.body else {
@@ -233,7 +224,7 @@ fn first_of_intent<S: Store>(
         }
         Ok((key, CallsRow { calls }))
     };
-    let keys = keys(writes, &key::scoped(tenant, session), event, intent);
+    let keys = keys(writes, scope, event, intent);
     let [id_row, content_row] = keys.map(|key| key.map(open).transpose());
     let id_row = id_row?;
     let content_row = content_row?;

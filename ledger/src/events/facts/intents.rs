@@ -63,17 +63,13 @@ pub(super) fn of_outcome<S: Store>(
     ledger: &Ledger,
     writes: &WriteSet<'_, S>,
     event: &v1::Event,
-    tenant: &str,
+    (tenant, scope): (&str, &[u8]),
 ) -> Result<Option<IntentRecord>, StoreFault> {
     let Some(Body::ActionOutcome(outcome)) = &event.body else {
         return Ok(None);
     };
-    let session = event
-        .session
-        .as_ref()
-        .map_or("", |session| session.session_id.as_str());
 
-    let Some(index) = find(ledger, writes, tenant, session, &outcome.intent_event_id)? else {
+    let Some(index) = find(ledger, writes, tenant, scope, &outcome.intent_event_id)? else {
         return Ok(None);
     };
     let Some(intent) = read(ledger, writes, index)? else {
@@ -161,11 +157,11 @@ fn find<S: Store>(
     ledger: &Ledger,
     writes: &WriteSet<'_, S>,
     tenant: &str,
-    session: &str,
+    scope: &[u8],
     event_id: &[u8],
 ) -> Result<Option<EntryIndex>, StoreFault> {
     for granted in [IntentAllowed::No, IntentAllowed::Yes] {
-        let key = sets::intent(tenant, session, event_id, granted);
+        let key = sets::intent(scope, event_id, granted);
         let Some(stored) = writes.bytes(Table::Intents, &key)? else {
             continue;
         };

@@ -1,6 +1,6 @@
 //! Facts about a session and its ancestors.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
 use super::ancestors::{Ancestor, reach_from_below};
@@ -10,20 +10,52 @@ use crate::limits::{RECENT_NS, SESSION_DEPTH_MAX, SESSION_LIST_MAX};
 use crate::model::act::EventSummary;
 use crate::model::event::is_identifier;
 use crate::state::Ledger;
+use crate::state::log::Log;
 use crate::state::session::{SessionClaim, Slot};
 use crate::storage::fact_rows::{
     CachedTraits, RefusedTool, SessionCounts, SessionTraits, TrackedRow,
 };
 use crate::storage::key::{self, RowKey};
+use crate::storage::prefixes;
 use crate::storage::row::{SessionRow, SpawnsRow};
+use crate::storage::session_scope;
 use crate::storage::sets;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
+
+/// Returns the [`session_scope`] of a session that the next entry uses, and notes that use. `depth`
+/// is its distance from the entry's own session.
+pub(super) fn open_scope<S: Store>(
+    log: &Log,
+    writes: &mut WriteSet<'_, S>,
+    session: &[u8],
+    depth: u8,
+) -> Result<RowKey, StoreFault> {
+    if !Feature::OrderedSessionRows.is_in(log.version) {
+        return Ok(RowKey::from_slice(session));
+    }
+
+    let mut counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, session)?;
+    let today = log.now().day();
+    if counts.now.active_day != Some(today) {
+        let is_new =
+            counts.now == SessionCounts::default() && !writes.has(Table::SessionTraits, session)?;
+        if is_new {
+            counts.now.scope = prefixes::ordered_scope(log.next(), depth);
+        }
+        counts.now.active_day = Some(today);
+        counts.write(writes);
+    }
+
+    Ok(session_scope::of(session, &counts.now.scope))
+}
 
 /// A session's rows and its ancestors, nearest first.
 #[derive(Debug)]
 pub(super) struct SessionState {
     pub(super) key: RowKey,
+    /// See [`session_scope`].
+    pub(super) scope: RowKey,
     pub(super) counts: TrackedRow<SessionCounts>,
     pub(super) known: Box<CachedTraits>,
     pub(super) ancestors: Vec<Ancestor>,
@@ -58,13 +90,20 @@ impl SessionState {
             traits.above = parent_of(writes, claim, &key, agent)?;
         }
 
-        let ancestors = load_ancestors(writes, claim, (tenant, agent), &traits.above)?;
+        let mut ancestors = load_ancestors(writes, claim, (tenant, agent), &traits.above)?;
+        let confirmed = ancestors.iter_mut().take_while(|it| it.is_vouched);
+        for (depth, ancestor) in (1..).zip(confirmed) {
+            ancestor.scope = open_scope(&ledger.log, writes, &ancestor.key, depth)?;
+        }
+
+        let scope = session_scope::of(&key, &counts.now.scope);
         if had_no_parent && !ancestors.is_empty() {
-            reach_from_below(writes, &key, &ancestors)?;
+            reach_from_below(writes, &scope, &counts.now, &ancestors)?;
         }
 
         Ok(Some(Self {
             key,
+            scope,
             counts,
             known,
             ancestors,
@@ -192,10 +231,13 @@ impl SessionState {
     ) -> Result<(), StoreFault> {
         if act.writes() {
             for uri in &facts.resources {
-                match sets::turn_of_read(writes, &self.key, uri)? {
-                    None => facts.resource_unread = true,
-                    Some(turn) => facts.turn_first_read |= turn == self.counts.now.turn,
-                }
+                let counts = &self.counts.now;
+                let read_in = sets::turn_of_read(writes, &self.scope, uri)?;
+                facts.resource_unread |= read_in.is_none();
+
+                // A read that is forgotten may have been in the turn that was then under way.
+                let read_in = read_in.filter(|turn| *turn != sets::OWN_WRITE);
+                facts.turn_first_read |= read_in.or(counts.forgotten_turn) == Some(counts.turn);
             }
         }
         Ok(())
@@ -250,7 +292,7 @@ impl SessionState {
                 .iter()
                 .filter(|resource| !resource.uri.is_empty())
             {
-                if sets::note_read(writes, &self.key, &resource.uri, self.counts.now.turn)? {
+                if sets::note_read(writes, &self.scope, &resource.uri, self.counts.now.turn)? {
                     is_full |= !traits.count_read(&resource.system);
                 }
             }
@@ -267,7 +309,7 @@ impl SessionState {
                 .filter_map(|access| access.resource.as_ref())
                 .filter(|resource| !resource.uri.is_empty())
             {
-                sets::note_shown(writes, &self.key, &shown.uri)?;
+                sets::note_shown(writes, &self.scope, &shown.uri)?;
             }
         }
 
@@ -511,7 +553,9 @@ fn load_ancestors<S: Store>(
         child_agent = bound_agent.unwrap_or_default();
         ancestors.push(Ancestor {
             id,
+            scope: session_scope::of(&key, &counts.scope),
             key,
+            overcounts: counts.overcounts,
             tainted: traits.tainted,
             classification: counts.classification,
             is_vouched,

@@ -7,8 +7,9 @@ use super::{Observation, add};
 use crate::ids::EntryIndex;
 use crate::model::event::is_self_test;
 use crate::state::Ledger;
+use crate::storage::agent_sets;
 use crate::storage::fact_rows::RefusedTool;
-use crate::storage::sets::{self, IntentAllowed, Set};
+use crate::storage::sets::{self, InsertOutcome, IntentAllowed, Set};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
@@ -63,7 +64,7 @@ impl Observation<'_> {
             && self.may_teach
             && teaches_baseline(ledger, decision)
         {
-            self.learn(writes)?;
+            self.learn(writes, ledger.log.version)?;
         }
 
         self.count_in_session(counted, ledger.log.version);
@@ -143,12 +144,7 @@ impl Observation<'_> {
         } else {
             IntentAllowed::No
         };
-        let key = sets::intent(
-            &self.tenant,
-            &self.facts.session,
-            &self.event.event_id,
-            granted,
-        );
+        let key = sets::intent(&self.session_scope, &self.event.event_id, granted);
         writes.put_bytes(Table::Intents, key, index.0.to_be_bytes());
 
         if counted.is_allowed && self.first.is_none() && !self.event.history {
@@ -162,39 +158,39 @@ impl Observation<'_> {
 
     /// Records what the agent was allowed to access. Denied and unapproved self-reported accesses
     /// stay first-seen.
-    fn learn<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) -> Result<(), StoreFault> {
+    fn learn<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        version: u32,
+    ) -> Result<(), StoreFault> {
         let Some(row) = &mut self.agent else {
             return Ok(());
         };
+        let counts = &mut row.now;
 
-        for (set, member) in &self.first_uses {
-            let entered = sets::enter(writes, *set, &self.scope, *member, row.now.seen)?;
-            let is_new = u64::from(entered == sets::InsertOutcome::New);
-            row.now.seen = add(row.now.seen, is_new);
+        for (set, member) in self.first_uses.iter().copied() {
+            let entered = if Feature::RollingAgentSets.is_in(version) {
+                let added = counts.added.get_or_insert_default();
+                let added = match set {
+                    Set::AgentResources => &mut added.resources,
+                    Set::AgentTools => &mut added.tools,
+                    Set::AgentServers => &mut added.servers,
+                    _ => &mut added.credentials,
+                };
+                agent_sets::enter(writes, set, &self.scope, member, added)?
+            } else {
+                let entered = sets::enter(writes, set, &self.scope, member, counts.seen)?;
+                counts.seen = add(counts.seen, u64::from(entered == InsertOutcome::New));
+                entered
+            };
 
-            match set {
-                Set::AgentTools => row.now.new_tools = add(row.now.new_tools, is_new),
-                Set::AgentResources => row.now.new_resources = add(row.now.new_resources, is_new),
-                Set::AgentCredentials => {
-                    row.now.new_credentials = add(row.now.new_credentials, is_new)
-                }
-                Set::AgentServers
-                | Set::SessionResources
-                | Set::SessionSystems
-                | Set::SessionCredentials
-                | Set::SessionScopes
-                | Set::SessionReads
-                | Set::IdentitySessions
-                | Set::SessionCalls
-                | Set::SessionNotices
-                | Set::AgentApprovals
-                | Set::SessionOutsideDevelopment
-                | Set::SessionCredential
-                | Set::SessionCollectors
-                | Set::TenantKeys
-                | Set::TokenKeys
-                | Set::TokenNames => (),
-            }
+            let new_this_hour = match set {
+                Set::AgentTools => &mut counts.new_tools,
+                Set::AgentResources => &mut counts.new_resources,
+                Set::AgentCredentials => &mut counts.new_credentials,
+                _ => continue,
+            };
+            *new_this_hour = add(*new_this_hour, u64::from(entered == InsertOutcome::New));
         }
 
         Ok(())

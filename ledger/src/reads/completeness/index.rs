@@ -6,6 +6,7 @@
 use prost::Message;
 
 use super::commitment::CommitmentAt;
+use super::indexes::IndexEncoding;
 use super::list::{Leaves, ListHead};
 use super::map::{self, Leaf};
 use super::pending::PendingRows;
@@ -20,13 +21,26 @@ use crate::storage::store::{Change, Changes, Store, StoreFault, Table};
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct KeyIndexRow {
     #[prost(uint64, tag = "1")]
-    size: u64,
+    pub(super) size: u64,
     #[prost(uint64, tag = "2")]
-    keys: u64,
+    pub(super) keys: u64,
     /// The latest verified commitment. The rows are its map if both cover the same number of
     /// entries.
     #[prost(uint64, optional, tag = "3")]
-    confirmed: Option<u64>,
+    pub(super) confirmed: Option<u64>,
+    /// The rows came from another node, and are not checked yet. See [`super::received`].
+    #[prost(bool, tag = "4")]
+    pub(super) is_received: bool,
+}
+
+impl KeyIndexRow {
+    pub(super) fn change(&self) -> Change {
+        Change {
+            table: Table::KeyIndex,
+            key: key::SINGLE.to_vec(),
+            value: Some(self.encode_to_vec()),
+        }
+    }
 }
 
 /// The lists of all keys and the map over them, at one size of the log.
@@ -43,9 +57,14 @@ impl KeyIndex {
     /// Opens the index in a store; initially empty.
     ///
     /// # Errors
-    /// [`StoreFault`] when the store fails or holds damaged rows.
+    /// [`StoreFault`] when the store fails or holds damaged rows, or a received index that is not
+    /// checked yet.
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let row = stored(store)?;
+        if row.is_received {
+            return Err(damaged());
+        }
+
         let pending = PendingRows::default();
         let size = TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start());
         let root = map::root(&pending, store)?;
@@ -117,10 +136,11 @@ impl KeyIndex {
         let (found, to) = collect_postings(store, recent, self.size, to)?;
         // An entry has one leaf, however many lists it is in.
         let hashes = Leaves::of(self.size, to);
+        let encoding = IndexEncoding::of(crate::reads::listing::apply_version(store)?);
         for (key_hash, indexes) in found {
             let mut list = ListHead::read(&self.pending, store, &key_hash)?;
             self.keys += u64::from(list.count() == 0);
-            list.append(&mut self.pending, &key_hash, &indexes, &hashes);
+            list.append(&mut self.pending, &key_hash, &indexes, &hashes, encoding);
             leaves.push(Leaf {
                 key: key_hash,
                 count: list.count(),
@@ -145,13 +165,10 @@ impl KeyIndex {
             size: self.size.0,
             keys: self.keys,
             confirmed: confirmed.map(|index| index.0),
+            is_received: false,
         };
         let mut rows = self.pending.take();
-        rows.push(Change {
-            table: Table::KeyIndex,
-            key: key::SINGLE.to_vec(),
-            value: Some(row.encode_to_vec()),
-        });
+        rows.push(row.change());
 
         self.stored = self.size;
         Changes { rows }
@@ -163,12 +180,9 @@ impl KeyIndex {
 /// # Errors
 /// [`StoreFault`] when the store fails or holds damaged rows.
 pub fn confirmed_commitment(store: &impl Store) -> Result<Option<CommitmentAt>, StoreFault> {
-    let Some(index) = stored(store)?.confirmed else {
+    let row = stored(store)?;
+    let Some(index) = row.confirmed.filter(|_| !row.is_received) else {
         return Ok(None);
-    };
-    let damaged = || StoreFault::Damaged {
-        table: Table::KeyIndex,
-        key: Vec::new(),
     };
     CommitmentAt::read(store, EntryIndex(index))?
         .ok_or_else(damaged)
@@ -185,6 +199,13 @@ pub fn indexed_commitment(store: &impl Store) -> Result<Option<CommitmentAt>, St
     Ok(confirmed_commitment(store)?.filter(|confirmed| confirmed.size.0 == size))
 }
 
-fn stored(store: &impl Store) -> Result<KeyIndexRow, StoreFault> {
+fn damaged() -> StoreFault {
+    StoreFault::Damaged {
+        table: Table::KeyIndex,
+        key: Vec::new(),
+    }
+}
+
+pub(super) fn stored(store: &impl Store) -> Result<KeyIndexRow, StoreFault> {
     Ok(row::read(store, Table::KeyIndex, key::SINGLE)?.unwrap_or_default())
 }

@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 
+use super::indexes::{self, IndexEncoding};
 use super::pending::PendingRows;
 use crate::crypto::frontier::Frontier;
 use crate::crypto::hash::{ContentHash, Hash, key_entry};
@@ -13,7 +14,7 @@ use crate::ids::TreeSize;
 use crate::reads::set_proof::{Subtree, root_over, set_proof};
 use crate::storage::key;
 use crate::storage::row;
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 /// Indexes of a full block: 2^6.
 const BLOCK: u64 = BLOCK_INDEXES as u64;
@@ -41,21 +42,28 @@ impl ListHead {
         }
     }
 
-    fn decode(row: &[u8]) -> Option<Self> {
+    pub(super) fn decode(row: &[u8]) -> Option<Self> {
         let (count, rest) = row.split_first_chunk::<8>()?;
         let count = u64::from_be_bytes(*count);
         let (peaks, tail) =
             rest.split_at_checked(usize::try_from(count.count_ones()).ok()? * 32)?;
-        let tail = numbers(tail)?;
+        let tail = indexes::decode(tail)?;
         let tree = Frontier::restore(count, row::split(peaks)?)?;
         (tail.len() as u64 == count % BLOCK).then_some(Self { tree, tail })
     }
 
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self, encoding: IndexEncoding) -> Vec<u8> {
         let mut row = self.tree.size().to_be_bytes().to_vec();
         row.extend(row::join(self.tree.peaks()));
-        row.extend(self.tail.iter().flat_map(|index| index.to_be_bytes()));
+        encoding.append(&mut row, &self.tail);
         row
+    }
+
+    /// Returns whether the lowest peaks are those of the indexes that the head holds.
+    pub(super) fn matches_its_tail(&self) -> bool {
+        let mut tree = Frontier::<ContentHash>::default();
+        tree.extend(leaves_of(&self.tail), |_, _, _| ());
+        self.tree.peaks().ends_with(tree.peaks())
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -67,19 +75,18 @@ impl ListHead {
     }
 
     /// Appends ascending indexes to the list.
-    pub(crate) fn append(
+    pub(super) fn append(
         &mut self,
         pending: &mut PendingRows,
         hashed_key: &Hash,
         indexes: &[u64],
         hashes: &Leaves,
+        encoding: IndexEncoding,
     ) {
         let first_block = self.tree.size() / BLOCK;
         self.tree
             .extend(hashes.at(indexes), |height, number, root| {
-                if let (Ok(level @ 1..), 0) =
-                    (u8::try_from(height / BLOCK_HEIGHT), height % BLOCK_HEIGHT)
-                {
+                if let Some(level) = stored_level(height) {
                     pending.put(
                         Table::KeyHashes,
                         key::key_hash(hashed_key, level, number),
@@ -91,15 +98,17 @@ impl ListHead {
         self.tail.extend(indexes);
         let (full, rest) = self.tail.as_chunks::<BLOCK_INDEXES>();
         for (number, block) in (first_block..).zip(full) {
-            pending.put(
-                Table::KeyBlocks,
-                key::key_block(hashed_key, number),
-                block.iter().copied().flat_map(u64::to_be_bytes).collect(),
-            );
+            let mut row = Vec::new();
+            encoding.append(&mut row, block);
+            pending.put(Table::KeyBlocks, key::key_block(hashed_key, number), row);
         }
         self.tail = rest.to_vec();
 
-        pending.put(Table::KeyHeads, hashed_key.0.to_vec(), self.encode());
+        pending.put(
+            Table::KeyHeads,
+            hashed_key.0.to_vec(),
+            self.encode(encoding),
+        );
     }
 }
 
@@ -132,14 +141,14 @@ impl Leaves {
     }
 }
 
-fn numbers(bytes: &[u8]) -> Option<Vec<u64>> {
-    let (chunks, rest) = bytes.as_chunks::<8>();
-    rest.is_empty().then(|| {
-        chunks
-            .iter()
-            .map(|chunk| u64::from_be_bytes(*chunk))
-            .collect()
-    })
+fn leaves_of(indexes: &[u64]) -> Vec<Hash> {
+    indexes.iter().copied().map(key_entry).collect()
+}
+
+/// Returns the level under which the root of a subtree of this height is stored, if it is.
+fn stored_level(height: u32) -> Option<u8> {
+    let level = u8::try_from(height / BLOCK_HEIGHT).ok();
+    level.filter(|level| *level > 0 && height.is_multiple_of(BLOCK_HEIGHT))
 }
 
 fn damaged(table: Table, key: &[u8]) -> StoreFault {
@@ -169,6 +178,46 @@ impl<'a, S: Store> KeyList<'a, S> {
             head,
             blocks: HashMap::new(),
         })
+    }
+
+    /// Opens the list of a row of [`Table::KeyHeads`].
+    pub(super) fn of_head(store: &'a S, row: &Row) -> Result<Self, StoreFault> {
+        let parsed = Hash::from_slice(&row.key).zip(ListHead::decode(&row.value));
+        let (key_hash, head) = parsed.ok_or_else(|| damaged(Table::KeyHeads, &row.key))?;
+        Ok(Self {
+            store,
+            key_hash,
+            head,
+            blocks: HashMap::new(),
+        })
+    }
+
+    /// Checks that the full blocks lead to the stored roots, and to the peaks of the head.
+    pub(super) fn check(&mut self) -> Result<(), StoreFault> {
+        let blocks = self.count() / BLOCK;
+        let mut tree = Frontier::<ContentHash>::default();
+        for number in 0..blocks {
+            let mut roots = Vec::new();
+            tree.extend(leaves_of(self.block(number)?), |height, number, root| {
+                roots.extend(stored_level(height).map(|level| (level, number, root.0)));
+            });
+
+            for (level, number, root) in roots {
+                let at = key::key_hash(&self.key_hash, level, number);
+                if self.store.get(Table::KeyHashes, &at)?.as_deref() != Some(&root) {
+                    return Err(damaged(Table::KeyHashes, &at));
+                }
+            }
+            if tree.size() != (number + 1) * BLOCK {
+                return Err(damaged(Table::KeyBlocks, &self.key_hash.0));
+            }
+        }
+
+        if self.head.tree.peaks().starts_with(tree.peaks()) {
+            Ok(())
+        } else {
+            Err(damaged(Table::KeyBlocks, &self.key_hash.0))
+        }
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -222,7 +271,7 @@ impl<'a, S: Store> KeyList<'a, S> {
             let row = self.store.get(Table::KeyBlocks, &at)?;
             let block = row
                 .as_deref()
-                .and_then(numbers)
+                .and_then(indexes::decode)
                 .ok_or_else(|| damaged(Table::KeyBlocks, &at))?;
             self.blocks.insert(number, block);
         }
@@ -332,7 +381,8 @@ mod tests {
 
     fn stored(groups: &[Vec<u64>], hashed_key: &Hash) -> MapStore {
         let mut store = MapStore::default();
-        for group in groups {
+        let encodings = [IndexEncoding::Plain, IndexEncoding::Deltas];
+        for (group, encoding) in groups.iter().zip(encodings.into_iter().cycle()) {
             let mut pending = PendingRows::default();
             let mut head = ListHead::read(&pending, &store, hashed_key).unwrap();
             let (from, to) = (group.first().unwrap(), group.last().unwrap() + 1);
@@ -341,6 +391,7 @@ mod tests {
                 hashed_key,
                 group,
                 &Leaves::of(TreeSize(*from), TreeSize(to)),
+                encoding,
             );
             store.commit(Changes {
                 rows: pending.take(),
@@ -365,6 +416,7 @@ mod tests {
             let mut list = KeyList::open(&store, of).unwrap();
             let leaves: Vec<Hash> = all.iter().map(|index| key_entry(*index)).collect();
             prop_assert_eq!((list.count(), list.root()), (all.len() as u64, naive(&leaves)));
+            prop_assert!(list.check().is_ok() && list.head.matches_its_tail());
             prop_assert_eq!(list.position_of(sought).unwrap(), all.partition_point(|index| *index < sought) as u64);
             let from = from.index(all.len());
             let to = (from + length).min(all.len());

@@ -262,6 +262,50 @@ fn with(former: Leaf, leaves: &[Leaf]) -> Vec<Leaf> {
     all
 }
 
+/// Returns the root of the stored map, if each page is the one that its parent names and each leaf
+/// is in its place. `accepts` gets the leaves in the order of their keys, and may reject one.
+pub(super) fn checked_root(
+    store: &impl Store,
+    accepts: &mut impl FnMut(&Leaf) -> Result<bool, StoreFault>,
+) -> Result<Option<Hash>, StoreFault> {
+    Ok(checked_page(store, Hash::ZERO, 0, accepts)?.map(Subtree::hash))
+}
+
+/// `prefix` has the first `depth` nibbles of the page's keys, and then zeros.
+fn checked_page(
+    store: &impl Store,
+    prefix: Hash,
+    depth: usize,
+    accepts: &mut impl FnMut(&Leaf) -> Result<bool, StoreFault>,
+) -> Result<Option<Subtree>, StoreFault> {
+    let page = Page::read(&PendingRows::default(), store, &page_key(&prefix, depth))?;
+    for (nibble, slot) in (0_u8..).zip(&page.0) {
+        let mut below = prefix;
+        let Some(byte) = below.0.get_mut(depth / 2) else {
+            return Ok(None);
+        };
+        *byte |= if depth.is_multiple_of(2) {
+            nibble << 4
+        } else {
+            nibble
+        };
+
+        let is_right = match slot {
+            PageSlot::Empty => true,
+            PageSlot::Leaf(leaf) => {
+                page_key(&leaf.key, depth + 1) == page_key(&below, depth + 1) && accepts(leaf)?
+            }
+            PageSlot::Inner(hash) => {
+                checked_page(store, below, depth + 1, accepts)? == Some(Subtree::Many(*hash))
+            }
+        };
+        if !is_right {
+            return Ok(None);
+        }
+    }
+    Ok(Some(page.root()))
+}
+
 /// A proof of a key's presence or absence in the map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MapProof {

@@ -13,6 +13,7 @@ use crate::storage::fact_rows::ToolRow;
 use crate::storage::key::{self, RowKey};
 use crate::storage::lists::{self, ListFilter, ListKind};
 use crate::storage::row::{self, ApprovalRow, HoldRow, IncidentRow, RuleSetRow, ServerRow, decode};
+use crate::storage::session_scope;
 use crate::storage::sets;
 use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
@@ -361,12 +362,8 @@ pub fn carried_out(
         .session
         .as_ref()
         .map_or("", |session| session.session_id.as_str());
-    let key = sets::intent(
-        &event.tenant_id,
-        session,
-        &outcome.intent_event_id,
-        sets::IntentAllowed::No,
-    );
+    let scope = session_scope::read(store, &event.tenant_id, session)?;
+    let key = sets::intent(&scope, &outcome.intent_event_id, sets::IntentAllowed::No);
     let Some(index) = store.get(Table::Intents, &key)? else {
         return Ok(None);
     };

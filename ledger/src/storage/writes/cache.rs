@@ -7,6 +7,8 @@ use std::sync::Arc;
 use foldhash::HashMap;
 
 use crate::crypto::hash::Member;
+use crate::ids::EntryIndex;
+use crate::storage::prefixes;
 use crate::storage::row_map::{RowId, RowMap};
 use crate::storage::store::{ChangeRef, Table};
 
@@ -27,6 +29,10 @@ pub(crate) struct RowCache {
     pub(super) names: NameDigestCache,
     /// An apply started and did not finish, so the cache may differ from the store.
     is_open: bool,
+    /// It has every row that this entry or a later one wrote to a cached table.
+    complete_from: Option<EntryIndex>,
+    /// Asks the store even for rows that must be absent, so that a test can compare.
+    pub(crate) always_asks: bool,
 }
 
 /// The cached rows of one table, including uncommitted writes.
@@ -68,6 +74,7 @@ impl RowCache {
                 > CACHE_BYTES_MAX
         {
             self.tables.clear();
+            self.complete_from = None;
         }
 
         self.tables.resize_with(Table::ALL.len(), Rows::default);
@@ -83,6 +90,23 @@ impl RowCache {
         }
 
         self.is_open = true;
+    }
+
+    /// Notes the first entry of the apply that has begun.
+    pub(super) fn note_next(&mut self, next: EntryIndex) {
+        if !self.always_asks {
+            self.complete_from.get_or_insert(next);
+        }
+    }
+
+    /// Returns whether the cache has seen every write to the session of this row, so that the row
+    /// is absent unless it is cached.
+    #[inline]
+    pub(super) fn has_all_like(&self, table: Table, key: &[u8]) -> bool {
+        let began = prefixes::began_at(table, key);
+        began
+            .zip(self.complete_from)
+            .is_some_and(|(began, from)| began >= from)
     }
 
     pub(super) fn finish(&mut self) {
