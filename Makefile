@@ -107,6 +107,13 @@ acceptance: tokens
 tokens: build ## exchange access tokens at Vault for users of PostgreSQL, and send them to an MCP server; needs micromamba
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/tokens/run.sh $(CARGO_TARGET_DIR)/debug
 
+.PHONY: object-storage
+acceptance: object-storage
+object-storage: setup ## back up to a real S3 server under load, lose all disks, and restore; needs root and micromamba
+	cargo build $(PROGRAMS) --bin proofline-jepsen --test kit
+	kit="$$(ls -t $$(find $(CARGO_TARGET_DIR)/debug/deps -name 'kit-*' -type f -executable) | head -1)" && \
+		PROOFLINE_CACHE=$(CACHE) .ci/object-storage.sh $(CARGO_TARGET_DIR)/debug "$$kit"
+
 .PHONY: go
 acceptance: go
 go: build ## build the Go collector, and kill it while it appends to three nodes; needs Go

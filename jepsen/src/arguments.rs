@@ -64,6 +64,10 @@ pub(crate) struct SuccessionArguments {
     /// Run the scenarios with their planted bugs, and report which are detected
     #[arg(long)]
     pub(crate) planted: bool,
+    /// Where the scenario `backup` writes: an empty s3://BUCKET/PREFIX, or a directory in the
+    /// cluster's
+    #[arg(long, value_name = "ADDRESS", default_value = "backup")]
+    pub(crate) backup_to: String,
     /// Directory that keeps the clusters of failed runs [default:
     /// jepsen-results/succession-SEED-TIME]
     #[arg(long, value_name = "DIR")]

@@ -105,6 +105,7 @@ fn end_logs(arguments: &SuccessionArguments) -> Result<ExitCode> {
         seed,
         scenario: chosen,
         planted,
+        backup_to,
         out,
     } = arguments;
     let out = out
@@ -134,8 +135,8 @@ fn end_logs(arguments: &SuccessionArguments) -> Result<ExitCode> {
         );
         let name = bug.unwrap_or(value.get_name());
         let (directory, began) = (out.join(name), Instant::now());
-        let findings = runtime.block_on(until_interrupted(succession::run(
-            scenario, *seed, bug, &directory,
+        let findings = runtime.block_on(until_interrupted(succession::run_with_backup_at(
+            backup_to, scenario, *seed, bug, &directory,
         )))?;
         let (word, failure) = match breaks {
             Some(predicate) if findings.broken.contains_key(predicate) => ("noticed", None),

@@ -218,7 +218,7 @@ const fn evil(name: &'static str, what: &'static str) -> EvilBehaviour {
 }
 
 /// Every behaviour of an evil node.
-pub const EVIL: [EvilBehaviour; 14] = [
+pub const EVIL: [EvilBehaviour; 15] = [
     evil(
         "evil-forked-note",
         "shows a checkpoint over another tree, which it signed alone",
@@ -268,6 +268,10 @@ pub const EVIL: [EvilBehaviour; 14] = [
     evil(
         "evil-false-path",
         "proves consistency by a path that proves nothing",
+    ),
+    evil(
+        "evil-forged-history",
+        "as leader, sends snapshots in which an old batch has a false signature",
     ),
 ];
 

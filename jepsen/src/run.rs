@@ -398,7 +398,7 @@ async fn await_cosigners(
     );
     let (began, limit) = (
         Instant::now(),
-        Duration::from_millis(2 * Bounds::default().verified_ms(size)),
+        Duration::from_millis(2 * Bounds::default().verified_ms),
     );
     while !leaves_majority(fleet.verifying().len()) {
         if began.elapsed() > limit {

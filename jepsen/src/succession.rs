@@ -110,6 +110,20 @@ pub async fn run(
     bug: Option<&str>,
     directory: &Path,
 ) -> Result<Findings> {
+    run_with_backup_at("backup", scenario, seed, bug, directory).await
+}
+
+/// Like [`run`], with the address to which the scenario `backup` writes.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_with_backup_at(
+    address: &str,
+    scenario: Scenario,
+    seed: u64,
+    bug: Option<&str>,
+    directory: &Path,
+) -> Result<Findings> {
     // Only the planted program can wait at a step to be killed there.
     let waits = matches!(scenario, Scenario::OneKill | Scenario::EveryKill);
     let mut stage = ScenarioCluster::found(
@@ -130,7 +144,7 @@ pub async fn run(
             });
             planned::run(&mut stage, &kills).await
         }
-        Scenario::Backup => backup::run(&mut stage).await,
+        Scenario::Backup => backup::run(&mut stage, address).await,
         Scenario::WholeSurvivor => {
             loss::run(&mut stage, SurvivorState::Whole, AfterRecovery::Grows).await
         }

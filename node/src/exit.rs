@@ -108,7 +108,7 @@ impl From<&Failure> for ExitCode {
                 Self::StorageDamaged
             }
             Failure::DirectoryReplaced { .. } => Self::StorageRegressed,
-            Failure::Diverged { .. } => Self::Diverged,
+            Failure::Diverged { .. } | Failure::FalseHistory { .. } => Self::Diverged,
             Failure::LogEnded { .. } => Self::LogEnded,
             Failure::OtherMap { .. } => Self::OtherMap,
             Failure::OtherState { .. } => Self::OtherState,

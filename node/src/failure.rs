@@ -76,6 +76,15 @@ pub enum Failure {
         /// What was compared.
         reason: String,
     },
+    /// What this node took from a snapshot on a quorum's word is false.
+    #[error(
+        "the history that came in a snapshot is false: {reason}. Do not restart this node, and \
+         keep its directory. Examine the node that sent the snapshot, then replace this one"
+    )]
+    FalseHistory {
+        /// What was found.
+        reason: String,
+    },
     /// The registrars declared this node lost, and continued without it.
     #[error(
         "the registrars ended this node's log after the loss of its majority, and continued it as \
@@ -162,6 +171,17 @@ mod tests {
         reporter.report(disk("first"));
         reporter.clone().report(disk("second"));
         assert_eq!(watch.failed().await, disk("first"));
+    }
+
+    #[tokio::test]
+    async fn stopped_payload_store_does_not_hide_its_cause() {
+        let (reporter, watch) = channel();
+        VaultError::Stopped.report(&reporter);
+        VaultError::Damaged { what: "a payload" }.report(&reporter);
+        assert_eq!(
+            ExitCode::from(&watch.failed().await),
+            ExitCode::StorageDamaged
+        );
     }
 
     #[test]

@@ -4,10 +4,11 @@
 //! One task beside the apply thread. The leader proposes a commitment periodically; every node
 //! recomputes each one. Invariant: rows are written when a published checkpoint covers the
 //! commitment to their map, so queries are served from what is stored, unless the backlog is so
-//! large that rows must be flushed early. Rows lost to a crash or a snapshot are rebuilt from the
-//! entries.
+//! large that rows must be flushed early. Rows lost to a crash are rebuilt from the entries, and so
+//! are those of a snapshot that no quorum vouches for.
 
 mod poll;
+mod received;
 mod worker;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -35,7 +36,9 @@ use self::{
     poll::PollResult,
     worker::{ConfirmOutcome, IndexWorker},
 };
+pub use crate::checkpoint::confirmed::ConfirmedCommitment;
 use crate::{
+    checkpoint::quorum::Quorum,
     failure::{Failure, FailureReporter},
     metrics::Metrics,
     raft::{
@@ -53,33 +56,6 @@ use crate::{
 const URGENT_RETRY_INTERVAL: Duration = Duration::from_millis(30);
 /// State digests kept for comparison with commitments.
 const STATES_MAX: usize = 8_192;
-
-/// How far this node has verified the state commitments.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConfirmedCommitment {
-    /// [`Progress::taken`] of the verified state: this value is stale once another snapshot is
-    /// installed.
-    pub taken: TreeSize,
-    /// The newest verified commitment; all before it are verified too.
-    pub through: Option<EntryIndex>,
-    /// Entries that it covers.
-    pub size: TreeSize,
-}
-
-impl ConfirmedCommitment {
-    /// Nothing is verified.
-    pub const NOTHING: Self = Self {
-        taken: TreeSize(u64::MAX),
-        through: None,
-        size: TreeSize(0),
-    };
-
-    /// Returns whether commitment `index` was verified in the state that `taken` identifies.
-    #[must_use]
-    pub fn covers(&self, taken: TreeSize, index: EntryIndex) -> bool {
-        self.taken == taken && self.through >= Some(index)
-    }
-}
 
 /// A fatal error of the indexer.
 #[derive(Debug, Error)]
@@ -171,6 +147,8 @@ impl From<IndexerError> for Failure {
 pub struct Indexer {
     /// The replicated state.
     pub state: StateStore,
+    /// Whose word counts for the index of a snapshot.
+    pub quorum: Quorum,
     /// The apply progress.
     pub progress: watch::Receiver<Progress>,
     /// The newest published checkpoint.
@@ -212,12 +190,20 @@ impl Indexer {
     async fn work(mut self, shutdown: CancellationToken) -> Result<(), IndexerError> {
         let mut round: Option<Round> = None;
         let mut states = KnownStates::default();
-        let progress = *self.progress.borrow();
-        let mut work = IndexWorker::open(&self.state, &self.keys, progress)?;
         states.push(head(&self.state)?);
+        let Some(mut work) = self.open(&shutdown).await? else {
+            return Ok(());
+        };
         loop {
             let seen = *self.progress.borrow_and_update();
             self.published.mark_unchanged();
+            if work.taken() != seen.taken {
+                self.confirmed.send_replace(ConfirmedCommitment::NOTHING);
+                let Some(reopened) = self.open(&shutdown).await? else {
+                    return Ok(());
+                };
+                work = reopened;
+            }
             states.drain(&mut self.states);
             work = self.step(work, &states, &shutdown).await?;
             if shutdown.is_cancelled() {
@@ -278,6 +264,14 @@ impl Indexer {
         }
     }
 
+    async fn open(
+        &mut self,
+        shutdown: &CancellationToken,
+    ) -> Result<Option<IndexWorker>, IndexerError> {
+        let progress = *self.progress.borrow();
+        IndexWorker::open(&self.state, &self.keys, progress, &self.quorum, shutdown).await
+    }
+
     /// Verifies every commitment in the state, and writes the map that is published.
     async fn step(
         &mut self,
@@ -285,12 +279,6 @@ impl Indexer {
         states: &KnownStates,
         shutdown: &CancellationToken,
     ) -> Result<IndexWorker, IndexerError> {
-        let progress = *self.progress.borrow();
-        if work.taken() != progress.taken {
-            self.confirmed.send_replace(ConfirmedCommitment::NOTHING);
-            work = IndexWorker::open(&self.state, &self.keys, progress)?;
-        }
-
         loop {
             let (found, worker) = work.confirm_next(states.clone(), shutdown.clone()).await?;
             work = worker;

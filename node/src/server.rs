@@ -27,7 +27,7 @@ use self::{
     attester::Attester,
     leadership_tasks::LeadershipChannels,
     node_tls::NodeTls,
-    parts::{cosigner, indexing, publisher},
+    parts::{indexing, publisher},
     publishing::{Driver, PublishMode, Schedules},
     shutdown::{ShutdownHandles, stop},
     storage::{RunningRaft, Storage},
@@ -35,6 +35,7 @@ use self::{
 pub use crate::error::NodeError;
 use crate::{
     api::listeners,
+    checkpoint::{cosigner::Cosigner, quorum::Quorum},
     checkpoint::{
         divergence_record, pending::PendingCheckpoints, publisher::Publisher, witnesses::Witnesses,
     },
@@ -244,6 +245,7 @@ impl Node {
             applies,
             tallying,
             signed,
+            history,
             payloads,
             threads,
         } = running;
@@ -258,7 +260,19 @@ impl Node {
 
         let peers = Peers::new(config.node_id, raft.clone(), secure.transport.clone())
             .with_addresses(config.address_book());
-        let cosigner = cosigner(&config, &state, &progress, &confirmed, signed, &failures);
+        let quorum = Quorum {
+            genesis: config.genesis.clone(),
+            history,
+        };
+        let cosigner = Cosigner {
+            quorum: quorum.clone(),
+            key: config.node_key.clone(),
+            state: state.clone(),
+            progress: progress.clone(),
+            confirmed: confirmed.clone(),
+            signed,
+            failures: failures.clone(),
+        };
         let (cosigner, cosigning) = cosigner.start();
         let (checker, check_requests) = CommitmentChecker::new(progress.clone());
 
@@ -314,6 +328,7 @@ impl Node {
         } = publishing.schedules(&config);
         let indexer = indexing(
             &context,
+            quorum,
             commitments,
             applies,
             check_requests,

@@ -6,6 +6,7 @@ pub(crate) mod backup;
 pub mod data_dir;
 pub mod directories;
 pub(crate) mod durable;
+pub mod history;
 pub mod last_backup;
 pub mod log_keys;
 pub(crate) mod pending_members;

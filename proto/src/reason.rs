@@ -293,6 +293,11 @@ reasons! {
     ///
     /// Code: FAILED_PRECONDITION. Retry: yes: it continues.
     PayloadsNotRepaired = "PAYLOADS_NOT_REPAIRED",
+    /// After the change, no majority of the voters would have checked the whole log. See
+    /// docs/operating/change-members.md#history-during-a-change.
+    ///
+    /// Code: FAILED_PRECONDITION. Retry: yes: it continues.
+    HistoryNotChecked = "HISTORY_NOT_CHECKED",
     /// Neither this node nor a majority of the others has space for the payload. See
     /// docs/operating/runbook.md#disk.
     ///

@@ -361,6 +361,10 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
             "start the nodes that do not answer, or allow more time with --within; \
              --lose-payloads continues without the payloads",
         ),
+        Reason::HistoryNotChecked => Some(
+            "`proofline cluster status` shows how many entries each node has yet to check; allow \
+             more time with --within",
+        ),
         Reason::PayloadStoreFull => Some(
             "make room on the disks of the nodes, or set a shorter retention with `proofline \
              payload retention set`; then upload it again",

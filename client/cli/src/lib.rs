@@ -10,6 +10,7 @@
 mod output;
 
 mod arguments;
+mod backup_address;
 mod command;
 mod connection;
 mod exit;

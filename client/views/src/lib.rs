@@ -49,6 +49,7 @@ pub mod rules;
 mod schema;
 pub mod search;
 pub mod session;
+pub mod temporary_store;
 pub mod token_key;
 
 pub use basis::{Basis, WithBasis};

@@ -40,6 +40,7 @@ documents! {
     "proofline.archive/v1" => evidence::ArchiveResult,
     "proofline.attribution-coverage/v1" => review::CoverageReport,
     "proofline.authority/v1" => review::AuthorityReport,
+    "proofline.backup-archive/v1" => evidence::BackupExport,
     "proofline.backup-check/v1" => evidence::BackupVerification,
     "proofline.backup/v1" => evidence::BackupResult,
     "proofline.blast-radius/v1" => lineage::BlastRadius,

@@ -3,8 +3,10 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
+use proofline_backup::Objects;
 use proofline_proto::v1::{PayloadBackupProgress, PayloadInventory};
 use prost::Message as _;
 use zeroize::Zeroizing;
@@ -67,8 +69,10 @@ impl SegmentName {
 /// The payload files of one backup.
 #[derive(Clone, Debug)]
 pub struct BackupFiles {
-    /// The directory of the backup.
+    /// The directory of the backup, or the address of the bucket.
     pub root: PathBuf,
+    /// The bucket, unless they are in a directory.
+    pub bucket: Option<Arc<dyn Objects>>,
 }
 
 impl BackupFiles {
@@ -77,10 +81,52 @@ impl BackupFiles {
     /// The path of the file that names the key directory, relative to the backup.
     pub const PROGRESS: &str = "payloads/progress";
 
-    /// Returns whether payloads were ever backed up here.
+    /// Refers to the payloads under a directory.
     #[must_use]
-    pub fn exist(&self) -> bool {
-        fs::read_dir(self.root.join("payloads")).is_ok_and(|mut names| names.next().is_some())
+    pub fn in_directory(root: &Path) -> Self {
+        Self {
+            root: root.to_owned(),
+            bucket: None,
+        }
+    }
+
+    /// Refers to the payloads under a prefix in a bucket.
+    #[must_use]
+    pub fn in_bucket(bucket: Arc<dyn Objects>) -> Self {
+        Self {
+            root: bucket.to_string().into(),
+            bucket: Some(bucket),
+        }
+    }
+
+    /// Returns whether payloads were ever backed up here.
+    ///
+    /// # Errors
+    /// When the storage cannot be read.
+    pub fn exist(&self) -> io::Result<bool> {
+        Ok(!self.names()?.is_empty())
+    }
+
+    /// Returns the names of the files and folders in `payloads`.
+    fn names(&self) -> io::Result<Vec<String>> {
+        let Some(bucket) = &self.bucket else {
+            return stems(&self.root.join("payloads"), "");
+        };
+        let names = bucket.list("payloads")?.into_keys();
+        let first_part = |name: String| Some(name.split('/').nth(1)?.to_owned());
+        Ok(names.filter_map(first_part).collect())
+    }
+
+    /// Returns whether a segment's sealed file exists with this size.
+    ///
+    /// # Errors
+    /// When a bucket cannot be read.
+    pub fn has_sealed(&self, name: &SegmentName, size: u64) -> io::Result<bool> {
+        let path = name.sealed_file();
+        Ok(match &self.bucket {
+            Some(bucket) => bucket.list(&format!("payloads/{}", name.0))?.get(&path) == Some(&size),
+            None => fs::metadata(self.root.join(path)).is_ok_and(|file| file.len() == size),
+        })
     }
 
     /// Returns whether only release 0.3.0 has written them.
@@ -88,10 +134,10 @@ impl BackupFiles {
     /// # Errors
     /// When the directory cannot be read.
     pub fn are_legacy(&self) -> io::Result<bool> {
-        Ok(!self.root.join(Self::INVENTORY).exists()
-            && !stems(&self.root.join("payloads"), "")?
-                .iter()
-                .any(|name| is_segment(name)))
+        let names = self.names()?;
+        Ok(!names
+            .iter()
+            .any(|name| name == "inventory" || is_segment(name)))
     }
 
     /// Reads a file by its path relative to the backup; `None` if it is missing or on a bad sector.
@@ -99,7 +145,10 @@ impl BackupFiles {
     /// # Errors
     /// Any other I/O error.
     pub fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
-        read(&self.root.join(path))
+        match &self.bucket {
+            Some(bucket) => Ok(bucket.get(path)?.map(Vec::from)),
+            None => read(&self.root.join(path)),
+        }
     }
 
     /// Reads the inventory; `None` if it is missing or damaged.
@@ -139,7 +188,8 @@ impl BackupFiles {
             self.progress()?.map(|file| file.key_directory_id),
         ];
         let id = read(&keys.join("id"))?;
-        let has_folder = |name: &String| self.root.join("payloads").join(name).is_dir();
+        let names = self.names()?;
+        let has_folder = |name: &String| names.contains(name);
         Ok((id.is_some() && own_ids.contains(&id)) || stems(keys, ".key")?.iter().any(has_folder))
     }
 }

@@ -83,24 +83,15 @@ pub struct Bounds {
     /// From an acknowledgement until a checkpoint covers it, while the cluster is stable, in
     /// milliseconds.
     pub covered_ms: u64,
-    /// Entries of a snapshot that a node must verify per second. If a checkpoint needs that node,
-    /// `covered_ms` counts from when it is done.
-    pub verified_per_s: u64,
+    /// How long after catching up a node with a snapshot may take until it cosigns, in
+    /// milliseconds. If a checkpoint needs that node, `covered_ms` counts from then.
+    pub verified_ms: u64,
     /// How long a revocation may take, while the cluster is stable, in milliseconds.
     pub revoked_ms: u64,
     /// Resident memory of a node, in bytes.
     pub resident_bytes: u64,
     /// Acknowledged batches that a run must at least have.
     pub acknowledged_min: usize,
-}
-
-impl Bounds {
-    /// Returns how long after catching up a node may need to verify a snapshot of `size` entries,
-    /// in milliseconds.
-    #[must_use]
-    pub const fn verified_ms(&self, size: u64) -> u64 {
-        self.covered_ms + size * 1_000 / self.verified_per_s
-    }
 }
 
 impl Default for Bounds {
@@ -113,7 +104,7 @@ impl Default for Bounds {
             cannot_call_ms: 10_000,
             starved_ms: 60_000,
             covered_ms: 5_000,
-            verified_per_s: 1_000,
+            verified_ms: 10_000,
             revoked_ms: 3_000,
             resident_bytes: 512 << 20,
             acknowledged_min: 100,

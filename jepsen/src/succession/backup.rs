@@ -23,7 +23,7 @@ const RESTORED: usize = 3;
 const BUNDLE: u64 = 256;
 const PACE: Duration = Duration::from_millis(40);
 
-pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
+pub(super) async fn run(stage: &mut ScenarioCluster, address: &str) -> Result<()> {
     // The profiles name the spare machine from the start.
     stage.cluster.add_node()?;
     stage.cluster.plan.add_client("admin")?;
@@ -45,7 +45,7 @@ pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
     let (mut size, mut acknowledged) = (0, 0);
     for purpose in PURPOSES {
         acknowledged = beyond(size + stage.rng.between(BUNDLE, 2 * BUNDLE)).await?;
-        size = back_up(stage, purpose, size).await?;
+        size = back_up(stage, (address, purpose), size).await?;
     }
     stage.all_have(beyond(size + 20).await?).await?;
     stage.typed("checkpoint --out newest.checkpoint").await?;
@@ -66,7 +66,12 @@ pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
         stage.cluster.kill(place)?;
         fs::remove_dir_all(stage.file(&stage.node(place)?.name))?;
     }
-    loss::recover(stage, RESTORED, "--backup backup --reason flood").await?;
+    loss::recover(
+        stage,
+        RESTORED,
+        &format!("--backup {address} --reason flood"),
+    )
+    .await?;
     loss::check_loss(stage, known, SurvivorState::Lagging).await?;
     beyond(logs::first(1)).await?;
     drop(heard);
@@ -97,10 +102,16 @@ pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
 }
 
 /// Extends the backup, which has `had` entries, and returns its size.
-async fn back_up(stage: &mut ScenarioCluster, purpose: &str, had: u64) -> Result<u64> {
+async fn back_up(
+    stage: &mut ScenarioCluster,
+    (address, purpose): (&str, &str),
+    had: u64,
+) -> Result<u64> {
     let told: serde_json::Value = serde_json::from_str(
         &stage
-            .typed(&format!("backup backup --purpose {purpose} --output json"))
+            .typed(&format!(
+                "backup {address} --purpose {purpose} --output json"
+            ))
             .await?,
     )?;
     let number = |name: &str| {

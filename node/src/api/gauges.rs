@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver as _;
 use prometheus_client::{
     metrics::{
-        counter::ConstCounter,
+        counter::{ConstCounter, Counter},
         family::Family,
         gauge::{ConstGauge, Gauge},
     },
@@ -19,6 +19,7 @@ use crate::{
     health::{self, ProblemKind},
     metrics,
     raft::leadership::Leadership,
+    storage::state::StateCounters,
     time::unix_ns,
 };
 
@@ -32,6 +33,7 @@ pub(crate) fn scrape(node: &NodeContext) -> String {
     add_health_gauges(node, &mut gauges);
     add_redundancy_gauges(node, &mut gauges);
     add_machine_gauges(node, &mut gauges);
+    add_state_counters(node.state.counters(), &mut gauges);
 
     for cosigner in cosigners(&*node.state.view()).unwrap_or_default() {
         node.metrics.nodes.expect(&cosigner.name);
@@ -71,6 +73,11 @@ fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
                 "commitment_lag_entries",
                 "Entries after the newest confirmed state commitment",
                 progress.tree_size.0.saturating_sub(confirmed.0),
+            ),
+            (
+                "unchecked_entries",
+                "Entries from a snapshot whose signatures this node has yet to check",
+                node.cosigner.unchecked_entries(),
             ),
             (
                 "raft_applied_log_index",
@@ -276,6 +283,39 @@ fn add_redundancy_gauges(node: &NodeContext, gauges: &mut Registry) {
         "backup_age_seconds",
         "Time since the last backup finished; +Inf if none is known",
         ConstGauge::new(age),
+    );
+}
+
+fn add_state_counters(counters: &StateCounters, gauges: &mut Registry) {
+    for (name, help, by_table) in [
+        (
+            "state_lookups",
+            "Lookups in the state's database, by `table`",
+            &counters.lookups,
+        ),
+        (
+            "state_rows_written",
+            "Rows written to the state's database, by `table`",
+            &counters.rows_written,
+        ),
+    ] {
+        let family: Family<[(&str, &str); 1], Counter> = metrics::new(gauges, name, help);
+        for (table, count) in by_table.iter() {
+            family
+                .get_or_create(&[("table", table.name())])
+                .inc_by(count);
+        }
+    }
+
+    gauges.register(
+        "state_flushed_bytes",
+        "Bytes that flushes of the state's database wrote",
+        ConstCounter::new(counters.flushed_bytes()),
+    );
+    gauges.register(
+        "state_compacted_bytes",
+        "Bytes that compactions of the state's database wrote",
+        ConstCounter::new(counters.compacted_bytes()),
     );
 }
 

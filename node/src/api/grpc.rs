@@ -7,6 +7,7 @@ mod archived_log;
 mod audit;
 mod browse;
 mod certificates;
+mod checked_majority;
 mod clock;
 mod cluster;
 mod containment;

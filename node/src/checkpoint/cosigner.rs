@@ -1,6 +1,6 @@
 //! Cosigns tree heads with this node's own key: only what this node applied, only what extends what
-//! it signed before, nothing that came in a snapshot before the signatures in it were checked here,
-//! and nothing over a state commitment that this node has not found to be true.
+//! it signed before, nothing that came in a snapshot before it was checked here or cosigned by a
+//! quorum, and nothing over a state commitment that this node has not found to be true.
 //!
 //! It also cosigns entries that are dated ahead of its clock. They are committed for good, a
 //! containment among them needs its proof, and the time in the cosignature shows the difference.
@@ -13,8 +13,9 @@ use std::{
 };
 
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_ledger::{EntryIndex, Hash, LogTree, StoreFault, TreeSize, newest_commitment};
-use proofline_proto::v1::Genesis;
+use proofline_ledger::{
+    EntryIndex, Hash, LogTree, StoreFault, TreeSize, cosigners, newest_commitment,
+};
 use proofline_verifier::{
     Checkpoint, KeyError, KeyName, LogHash, TreeError, TreeHash as _, cosignature_signed_bytes,
 };
@@ -23,6 +24,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     checkpoint::{
+        confirmed::ConfirmedCommitment,
+        quorum::Quorum,
         recheck::RecheckError,
         snapshot_check::{
             ConsistencyCheckError, SnapshotAuthenticator, SnapshotAuthenticity, UnverifiedSnapshot,
@@ -30,9 +33,9 @@ use crate::{
         },
     },
     failure::{Failure, FailureReporter},
-    index::ConfirmedCommitment,
     raft::{clock_guard::unix_ns, replica::Progress},
     storage::{
+        history::HistoryFile,
         signed_tree::{SignedTree, SignedTreeError, SignedTreeFile},
         state::{StateDb, StateStore},
     },
@@ -144,6 +147,7 @@ pub struct CosignerHandle {
     confirmed: watch::Receiver<ConfirmedCommitment>,
     authentic: watch::Receiver<SnapshotAuthenticity>,
     signed: watch::Receiver<SignedTree>,
+    history: HistoryFile,
     log_limiter: watch::Sender<RefusalLogLimiter>,
 }
 
@@ -197,6 +201,27 @@ impl CosignerHandle {
         )
     }
 
+    /// Returns how many entries of this log the node has neither applied itself nor checked.
+    #[must_use]
+    pub fn unchecked_entries(&self) -> u64 {
+        let progress = *self.progress.borrow();
+        let (first, signed) = (progress.tree_size.start(), *self.signed.borrow());
+        let snapshot = UnverifiedSnapshot::in_state(&progress);
+        let verified = self.authentic.borrow().verified_tree(snapshot, signed);
+
+        // Read last: entries are recorded here before they count as verified.
+        let deferred = self.history.unchecked();
+        let deferred = deferred.map_or(first..first, |it| it.checked.size..it.until.size);
+        let newer = match verified {
+            Ok(_) => first..first,
+            Err((checked, _)) => checked.max(deferred.end)..progress.taken.min(progress.tree_size),
+        };
+        [deferred, newer]
+            .iter()
+            .map(|range| range.end.0.saturating_sub(range.start.max(first).0))
+            .sum()
+    }
+
     async fn request_cosignature(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         self.clone().ready(tree.size).await?;
 
@@ -245,8 +270,8 @@ impl CosignerHandle {
 
 /// The one holder of the node key.
 pub struct Cosigner {
-    /// The first entry, as this node was given it.
-    pub genesis: Genesis,
+    /// Whom it trusts.
+    pub quorum: Quorum,
     /// This node's key.
     pub key: SigningKey,
     /// The replicated state.
@@ -266,7 +291,7 @@ impl Cosigner {
     pub fn start(self) -> (CosignerHandle, impl Future<Output = ()>) {
         let (sender, mut requests) = mpsc::channel::<QueuedCosignRequest>(QUEUE_CAPACITY);
         let Self {
-            genesis,
+            quorum,
             key,
             state,
             progress,
@@ -277,10 +302,11 @@ impl Cosigner {
         let (found, authentic) = watch::channel(SnapshotAuthenticity::of(signed.newest()));
         let (signed_now, signed_before) = watch::channel(signed.newest());
         let authenticator = SnapshotAuthenticator {
-            genesis: genesis.clone(),
+            quorum: quorum.clone(),
             state: state.clone(),
             progress: progress.clone(),
             signed: signed_before.clone(),
+            confirmed: confirmed.clone(),
             found,
             failures: failures.clone(),
         };
@@ -292,11 +318,12 @@ impl Cosigner {
             confirmed: confirmed.clone(),
             authentic: authentic.clone(),
             signed: signed_before.clone(),
+            history: quorum.history.clone(),
             log_limiter: watch::Sender::default(),
         };
 
         let mut signer = CosignWorker {
-            genesis,
+            quorum,
             key,
             state,
             progress,
@@ -352,7 +379,7 @@ impl Cosigner {
 
 /// The state of the running cosigner.
 struct CosignWorker {
-    genesis: Genesis,
+    quorum: Quorum,
     key: SigningKey,
     state: StateStore,
     progress: watch::Receiver<Progress>,
@@ -387,13 +414,16 @@ impl CosignWorker {
         // The tree is on disk before it is signed, so that a restart cannot lead to signing a
         // smaller or a conflicting one.
         if signed != tree {
+            self.quorum.history.set_signers(&cosigners(&*state)?)?;
             self.signed.advance(tree)?;
             self.signed_now.send_replace(tree);
         }
 
         let origin = state
             .successor()
-            .map_or(self.genesis.origin.as_str(), |successor| &successor.origin);
+            .map_or(self.quorum.genesis.origin.as_str(), |successor| {
+                &successor.origin
+            });
         let checkpoint = Checkpoint {
             origin: KeyName::parse(origin)?,
             size: proofline_verifier::TreeSize(tree.size.0),

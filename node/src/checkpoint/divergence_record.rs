@@ -33,6 +33,7 @@ enum ContradictionKind {
     State,
     Tree,
     Ended,
+    History,
 }
 
 /// Writes the marker file, if the failure is a contradiction.
@@ -47,6 +48,7 @@ fn note(root: &Path, failure: &Failure) -> io::Result<()> {
             reason,
             checkpoints,
         } => (ContradictionKind::Tree, reason, &checkpoints[..]),
+        Failure::FalseHistory { reason } => (ContradictionKind::History, reason, &[][..]),
         Failure::LogEnded { successor } => (ContradictionKind::Ended, successor, &[][..]),
         Failure::DiskFailed { .. }
         | Failure::StorageDamaged { .. }
@@ -95,6 +97,11 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
             reason,
             ..
         }) => Failure::OtherState { reason },
+        Ok(ContradictionMarker {
+            what: ContradictionKind::History,
+            reason,
+            ..
+        }) => Failure::FalseHistory { reason },
         Ok(ContradictionMarker {
             what: ContradictionKind::Ended,
             reason,

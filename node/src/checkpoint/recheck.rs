@@ -2,8 +2,8 @@
 //! signatures and registrations.
 //!
 //! A snapshot brings entries, statements and trees that the receiver has not checked. Before a node
-//! cosigns a tree beyond the one it last signed, it walks the entries in between: each must be in
-//! the tree at its index, each batch signed by the key then registered for its collector, and each
+//! cosigns a tree beyond the one it last signed, it walks the entries in between, or those after a
+//! quorum's checkpoint now and the others later. Each must be in the tree at its index, each batch signed by the key then registered for its collector, and each
 //! command signed by authorized operators. These are the verifier's checks, the same that an
 //! auditor runs.
 
@@ -168,6 +168,32 @@ impl SnapshotRecheck {
     /// Returns the tree that is verified once the walk has ended.
     pub(crate) fn target(&self) -> SignedTree {
         self.target
+    }
+
+    pub(crate) fn origin(&self) -> &str {
+        &self.origin
+    }
+
+    /// Returns a node that is registered where the walk is.
+    pub(crate) fn node(&self, node_id: u64) -> Option<&v1::NodeKey> {
+        self.registry.node(node_id)
+    }
+
+    /// Checks that an entry of the target is a state commitment, and that its row says the same.
+    pub(crate) fn check_commitment(
+        &self,
+        store: &impl Store,
+        index: EntryIndex,
+    ) -> Result<(), RecheckError> {
+        if !self.target.size.contains(index) {
+            return Err(RecheckError::Missing(index.0));
+        }
+
+        let mut tree = LogTree::new(store, self.target.size);
+        match self.included(store, &mut tree, index.0)?.body {
+            Body::StateCommitment(commitment) => check_row(store, index.0, &commitment),
+            _ => Err(RecheckError::UnknownCommitment(index.0)),
+        }
     }
 
     /// Returns how many entries are checked, without those of a batch of which some are not.
@@ -369,26 +395,7 @@ impl SnapshotRecheck {
             }
             Body::InheritedPasskey(_) => Err(RecheckError::UnknownPasskey(index)),
             // Unsigned: this node verifies the commitment itself, and needs its row for that.
-            Body::StateCommitment(commitment) => {
-                let known = next_commitment(store, EntryIndex(index))?
-                    .filter(|known| known.index.0 == index);
-                let is_known = known.is_some_and(|known| {
-                    (
-                        known.size.0,
-                        &known.map_root.0[..],
-                        &known.state_digest.0[..],
-                    ) == (
-                        commitment.size,
-                        &commitment.map_root,
-                        &commitment.state_digest,
-                    )
-                });
-                if is_known {
-                    Ok(())
-                } else {
-                    Err(RecheckError::UnknownCommitment(index))
-                }
-            }
+            Body::StateCommitment(commitment) => check_row(store, index, commitment),
             // Authorized operators requested it. It had no effect, so it must not contain any other
             // command.
             Body::ErasureDeferred(deferred) => {
@@ -513,6 +520,23 @@ impl SnapshotRecheck {
                 collector: collector.to_owned(),
             }),
         }
+    }
+}
+
+fn check_row(
+    store: &impl Store,
+    index: u64,
+    commitment: &v1::StateCommitment,
+) -> Result<(), RecheckError> {
+    let is_known = next_commitment(store, EntryIndex(index))?.is_some_and(|row| {
+        (row.index.0, row.size.0) == (index, commitment.size)
+            && row.map_root.0[..] == commitment.map_root
+            && row.state_digest.0[..] == commitment.state_digest
+    });
+    if is_known {
+        Ok(())
+    } else {
+        Err(RecheckError::UnknownCommitment(index))
     }
 }
 

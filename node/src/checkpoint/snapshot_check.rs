@@ -1,7 +1,8 @@
 //! Verifies in the background that the entries received in a snapshot were signed by their claimed
 //! authors. The result holds only for the state that was scanned, including the rows beside the
 //! entries, so verification restarts with each snapshot and each start, after the last tree that
-//! this node signed.
+//! this node signed. If a quorum has cosigned a much larger tree, it starts there, and leaves the
+//! entries before to `history_check`.
 
 use std::{
     sync::Arc,
@@ -14,22 +15,29 @@ use proofline_verifier::{LogHash, TreeError, TreeHash as _, TreeHead, verify_con
 use tokio::sync::watch;
 
 use crate::{
-    checkpoint::recheck::{RecheckError, SnapshotRecheck},
+    checkpoint::{
+        confirmed::ConfirmedCommitment,
+        quorum::Quorum,
+        recheck::{RecheckError, SnapshotRecheck},
+    },
     failure::{Failure, FailureReporter},
     raft::replica::Progress,
     storage::{
+        history::UncheckedHistory,
         signed_tree::SignedTree,
         state::{StateDb, StateStore},
     },
 };
 
 /// How often progress is published to other tasks.
-const STEP: Duration = Duration::from_secs(1);
+pub(super) const STEP: Duration = Duration::from_secs(1);
 /// How often progress is logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const ACTION: &str = "verifying the signatures in a snapshot";
 /// Entries between two deadline checks.
 const ENTRIES: u64 = 256;
+/// Fewer entries are checked at once, although a quorum has cosigned them.
+const DEFERRED_MIN: u64 = 1_024;
 
 /// The verification status of entries that this node did not apply itself.
 #[derive(Clone, Debug)]
@@ -45,7 +53,7 @@ pub(crate) struct SnapshotAuthenticity {
 /// Identifies an installed snapshot and the number of entries accepted from it unverified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnverifiedSnapshot {
-    taken: TreeSize,
+    pub(super) taken: TreeSize,
     installed: u64,
 }
 
@@ -98,11 +106,12 @@ impl SnapshotAuthenticity {
 
 /// Verifies the entries received in a snapshot.
 pub(crate) struct SnapshotAuthenticator {
-    pub(crate) genesis: Genesis,
+    pub(crate) quorum: Quorum,
     pub(crate) state: StateStore,
     pub(crate) progress: watch::Receiver<Progress>,
     /// The tree that this node signed: entries in it are skipped.
     pub(crate) signed: watch::Receiver<SignedTree>,
+    pub(crate) confirmed: watch::Receiver<ConfirmedCommitment>,
     pub(crate) found: watch::Sender<SnapshotAuthenticity>,
     pub(crate) failures: FailureReporter,
 }
@@ -134,24 +143,26 @@ impl SnapshotAuthenticator {
     /// Scans until everything is verified, an entry fails, or another snapshot arrives.
     ///
     /// # Errors
-    /// A fatal failure: the state cannot be read.
+    /// A fatal failure: the state cannot be read, or history that was cosigned is false.
     async fn verify_snapshot(&mut self, snapshot: UnverifiedSnapshot) -> Result<(), Failure> {
-        let from = *self.signed.borrow();
+        let signed = *self.signed.borrow();
         self.found.send_replace(SnapshotAuthenticity {
-            checked: from,
+            checked: signed,
             snapshot: Some(snapshot),
             refuted: None,
         });
 
+        let from = self.defer_history(signed, snapshot).await?;
         let mut walk = None;
         let mut logged_at = Instant::now();
         while self.found.borrow().checked.size < snapshot.taken {
             let state = self.state.view();
-            let genesis = self.genesis.clone();
-            let step = tokio::task::spawn_blocking(move || {
-                verify_slice(&state, walk.take(), genesis, from, snapshot.taken)
+            let genesis = self.quorum.genesis.clone();
+            let step = blocking(move || {
+                let target = tree(&state, snapshot.taken)?;
+                verify_slice(&state, walk.take(), genesis, from, target)
             })
-            .await;
+            .await?;
 
             // A result for a state that was replaced meanwhile says nothing about the new one.
             if self.is_superseded(snapshot) {
@@ -159,21 +170,15 @@ impl SnapshotAuthenticator {
             }
 
             match step {
-                Ok(Ok((further, checked))) => {
+                Ok((further, checked)) => {
                     self.found.send_modify(|found| found.checked = checked);
                     walk = Some(further);
                 }
-                Ok(Err(RecheckError::Store(fault))) => return Err(unreadable(&fault)),
-                Ok(Err(why)) => {
+                Err(RecheckError::Store(fault)) => return Err(unreadable(&fault)),
+                Err(why) => {
                     self.found
                         .send_modify(|found| found.refuted = Some(Arc::new(why)));
                     return Ok(());
-                }
-                Err(interrupted) => {
-                    return Err(Failure::DiskFailed {
-                        action: ACTION,
-                        reason: interrupted.to_string(),
-                    });
                 }
             }
 
@@ -182,30 +187,115 @@ impl SnapshotAuthenticator {
                 logged_at = Instant::now();
             }
         }
-        Ok(())
+
+        self.check_history(snapshot).await
+    }
+
+    /// Returns the tree after which the entries must be checked before cosigning. If that is a
+    /// quorum's checkpoint, the entries before it are first recorded as unchecked.
+    async fn defer_history(
+        &self,
+        signed: SignedTree,
+        snapshot: UnverifiedSnapshot,
+    ) -> Result<SignedTree, Failure> {
+        let first = signed.size.max(snapshot.taken.start());
+        if snapshot.taken.0.saturating_sub(first.0) < DEFERRED_MIN {
+            return Ok(signed);
+        }
+
+        let (state, quorum) = (self.state.view(), self.quorum.clone());
+        let found = blocking(move || deferred(&state, &quorum, signed, snapshot.taken)).await?;
+        if self.is_superseded(snapshot) {
+            return Ok(signed);
+        }
+        let Some(unchecked) = found.map_err(|fault| unreadable(&fault))? else {
+            return Ok(signed);
+        };
+
+        self.record(Some(unchecked)).await?;
+        tracing::info!(size = %unchecked.until.size, "starting from a checkpoint that a quorum has cosigned");
+        Ok(unchecked.until)
     }
 
     /// Returns whether that snapshot was superseded, or the node shuts down.
-    fn is_superseded(&self, snapshot: UnverifiedSnapshot) -> bool {
+    pub(super) fn is_superseded(&self, snapshot: UnverifiedSnapshot) -> bool {
         self.progress.has_changed().is_err()
             || UnverifiedSnapshot::in_state(&self.progress.borrow()) != snapshot
     }
 }
 
+/// Returns what would be unchecked if the node started from a quorum's checkpoint; `None` if it
+/// cannot, or would gain little.
+fn deferred(
+    state: &StateDb,
+    quorum: &Quorum,
+    signed: SignedTree,
+    taken: TreeSize,
+) -> Result<Option<UncheckedHistory>, StoreFault> {
+    let Some(cosigned) = quorum.checkpoint(state)? else {
+        return Ok(None);
+    };
+    if cosigned.size.log() != taken.log() {
+        return Ok(None);
+    }
+
+    // The node may have applied a later checkpoint since, which covers the whole snapshot.
+    let until = tree(state, cosigned.size.min(taken))?;
+    let earlier = quorum.history.unchecked();
+    let earlier = earlier.filter(|earlier| earlier.until.size.log() == taken.log());
+    let known = [
+        Some((until, cosigned)),
+        Some((signed, until)),
+        earlier.map(|earlier| (earlier.until, until)),
+    ];
+    for (older, newer) in known.into_iter().flatten() {
+        if older.size > newer.size {
+            return Ok(None);
+        }
+        match extends(state, older, newer) {
+            Ok(()) => (),
+            Err(ConsistencyCheckError::Tree(_)) => return Ok(None),
+            Err(ConsistencyCheckError::Store(fault)) => return Err(fault),
+        }
+    }
+
+    let skipped = until.size.0 - signed.size.max(taken.start()).0;
+    Ok((skipped >= DEFERRED_MIN).then_some(UncheckedHistory {
+        checked: earlier.map_or(signed, |earlier| earlier.checked),
+        until,
+    }))
+}
+
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|interrupted| Failure::DiskFailed {
+        action: ACTION,
+        reason: interrupted.to_string(),
+    })
+}
+
+pub(super) fn not_recorded(error: &dyn std::error::Error) -> Failure {
+    Failure::DiskFailed {
+        action: "recording how far the history is checked",
+        reason: error.to_string(),
+    }
+}
+
 /// Scans for one time slice. Returns the scan, and the largest tree whose entries are all verified
 /// and whose batches are all complete.
-fn verify_slice(
+pub(super) fn verify_slice(
     state: &StateDb,
     walk: Option<SnapshotRecheck>,
     genesis: Genesis,
     from: SignedTree,
-    taken: TreeSize,
+    target: SignedTree,
 ) -> Result<(SnapshotRecheck, SignedTree), RecheckError> {
     let until = Instant::now() + STEP;
     let mut walk = match walk {
         Some(walk) => walk,
         None => {
-            let target = tree(state, taken)?;
             extends(state, from, target).map_err(|error| other_log(from.size, error))?;
             SnapshotRecheck::begin(state, genesis, from.size, target)?
         }
@@ -221,7 +311,7 @@ fn verify_slice(
     Ok((walk, checked))
 }
 
-fn unreadable(fault: &StoreFault) -> Failure {
+pub(super) fn unreadable(fault: &StoreFault) -> Failure {
     let reason = fault.to_string();
     match fault {
         StoreFault::Damaged { .. } | StoreFault::Corrupted { .. } => {

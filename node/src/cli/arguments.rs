@@ -79,7 +79,7 @@ pub enum Command {
 pub enum RecoverCommand {
     /// Report what would be lost, and write the order for two registrars to sign. The node's log
     /// does not change
-    Plan(RecoverPlanArgs),
+    Plan(Box<RecoverPlanArgs>),
     /// Make this node the only member of the next log, by a signed order
     Begin {
         /// Which node.
@@ -100,15 +100,30 @@ pub enum RecoverCommand {
     Rehearse(RehearseArgs),
 }
 
+/// What is restored of a backup.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Restore the payloads too, with the keys that `proofline cluster backup --keys` wrote
+    #[arg(long, value_name = "DIR", requires = "backup")]
+    pub payload_keys: Option<PathBuf>,
+    /// Where the payloads are, if they were backed up with --payloads-to
+    #[arg(long, value_name = "ADDRESS", requires = "payload_keys")]
+    pub payloads_from: Option<PathBuf>,
+    /// Replay only the last log. It is quicker, but the node then lacks the ended logs and their
+    /// payloads
+    #[arg(long, requires = "backup")]
+    pub last_log: bool,
+}
+
 /// The arguments of `recover rehearse`.
 #[derive(Debug, Args)]
 pub struct RehearseArgs {
-    /// Directory of the backup
-    #[arg(long, value_name = "DIR")]
+    /// The backup: a directory, or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "ADDRESS")]
     pub backup: PathBuf,
-    /// Restore the payloads too, with the keys that `proofline cluster backup --keys` wrote
-    #[arg(long, value_name = "DIR")]
-    pub payload_keys: Option<PathBuf>,
+    /// What to restore.
+    #[command(flatten)]
+    pub restore: RestoreArgs,
     /// Where to make the temporary directory, which grows as large as a node's [default: $TMPDIR,
     /// or /tmp]
     #[arg(long, value_name = "DIR")]
@@ -121,14 +136,13 @@ pub struct RecoverPlanArgs {
     /// Which node.
     #[command(flatten)]
     pub source: ConfigSource,
-    /// Start from this backup, when no node survived. The configuration is that of a new node, with
-    /// a new id and key
-    #[arg(long, value_name = "DIR", conflicts_with = "survivor")]
+    /// Start from this backup, when no node survived: a directory, or s3://BUCKET/PREFIX. The
+    /// configuration is that of a new node, with a new id and key
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "survivor")]
     pub backup: Option<PathBuf>,
-    /// Restore the backup's payloads too, with the keys that `proofline cluster backup --keys`
-    /// wrote
-    #[arg(long, value_name = "DIR", requires = "backup")]
-    pub payload_keys: Option<PathBuf>,
+    /// What to restore.
+    #[command(flatten)]
+    pub restore: RestoreArgs,
     /// Data directory of another survivor, or a copy of it: only the newest may continue
     #[arg(long, value_name = "DIR")]
     pub survivor: Vec<PathBuf>,

@@ -78,7 +78,7 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
     let backup = options
         .backup
         .as_deref()
-        .map(BackupReader::open)
+        .map(|address| backup::open(address, &options.restore))
         .transpose()?;
     let restored = backup
         .as_ref()
@@ -86,7 +86,7 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         .transpose()?;
     let payloads = backup
         .as_ref()
-        .map(|reader| backup::restore(reader, config, options.payload_keys.as_deref()))
+        .map(|reader| backup::restore(reader, config, options.restore.payload_keys.as_deref()))
         .transpose()?;
 
     let mut survivor = Survivor::of(config).await?;
@@ -95,7 +95,7 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
     let known = KnownCheckpoints::gather(
         config,
         options,
-        backup.as_ref().map(BackupReader::archive),
+        backup.as_ref().and_then(BackupReader::archive),
         &whole.state(),
         whole.committed,
     )
@@ -139,7 +139,7 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
     };
     let order = order(config, &listing::origin(&*state)?, &options.reason, &loss)?;
 
-    let peer_roots = backup.map_or_else(
+    let peer_roots = backup.as_ref().map_or_else(
         || peer_roots(config),
         |reader| {
             Ok(reader
@@ -174,7 +174,8 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         &loss,
         &known,
         kept.committed,
-        payloads.as_ref().map(ToString::to_string),
+        (backup.as_ref().zip(payloads.as_ref()))
+            .map(|(from, payloads)| backup::describe(from, payloads)),
         &options.out,
     );
     match payloads {

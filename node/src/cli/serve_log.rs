@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures::future::{self, Either};
+use proofline_backup::Address;
 use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, v1};
 use serde::Deserialize;
@@ -43,8 +44,8 @@ struct ServeLogConfig {
     directory: PathBuf,
     /// Tiles from which `directory` is made if it does not exist.
     archive: Option<PathBuf>,
-    /// A backup from which `directory` is made if it does not exist. Unlike tiles, it has the
-    /// collectors' signatures.
+    /// A backup, in a directory or a bucket, from which `directory` is made if it does not exist.
+    /// Unlike tiles, it has the collectors' signatures.
     backup: Option<PathBuf>,
     client_listen: SocketAddr,
     /// `host:port` at which readers reach this server. The nodes tell it to them. Default:
@@ -124,7 +125,11 @@ pub async fn run(
         EndedLog::rebuild(&directory, end, file.backup.is_some(), |empty| {
             match (&file.backup, &file.archive) {
                 (Some(backup), _) => {
-                    Ok(BackupReader::open(&base.join(backup))?
+                    let address = match Address::parse(backup)? {
+                        Address::Directory(path) => base.join(path),
+                        Address::Bucket(_) => backup.clone(),
+                    };
+                    Ok(BackupReader::open(&address)?
                         .replay(empty, &sizes, || shutdown.is_cancelled())?)
                 }
                 (None, Some(archive)) => replay(&base.join(archive), &ends, empty, &shutdown),

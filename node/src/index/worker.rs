@@ -13,8 +13,9 @@ use proofline_ledger::{
 use proofline_proto::{peer::Opinion, v1::StateCommitment};
 use tokio_util::sync::CancellationToken;
 
-use super::{ConfirmedCommitment, IndexerError, KnownStates};
+use super::{ConfirmedCommitment, IndexerError, KnownStates, received};
 use crate::{
+    checkpoint::quorum::Quorum,
     raft::replica::Progress,
     storage::state::{StateDb, StateStore},
 };
@@ -24,6 +25,8 @@ const BUFFERED_BYTES_MAX: usize = 48 << 20;
 /// Limit on verified commitments whose rows are only in memory. A node that catches up verifies
 /// many in a row, and a restart repeats these.
 const UNWRITTEN_MAX: u32 = 128;
+/// Limit on the entries whose rows are only in the state's buffer. A crash repeats these.
+const UNDRAINED_MAX: u64 = 200_000;
 /// How often such a node logs its progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -64,18 +67,34 @@ pub(super) struct IndexWorker {
     written: Option<EntryIndex>,
     /// Commitments verified since rows were last written.
     unwritten: u32,
+    /// The size of the index when its rows last left the state's buffer.
+    drained: TreeSize,
     logged_at: Instant,
 }
 
 impl IndexWorker {
-    /// Opens the index stored in the state. Index rows from a snapshot were discarded at
-    /// installation.
-    pub(super) fn open(
+    /// Opens the index stored in the state. One from a snapshot is checked first. `None` when the
+    /// node shuts down.
+    pub(super) async fn open(
         state: &StateStore,
         keys: &RecentKeys,
         progress: Progress,
-    ) -> Result<Self, IndexerError> {
-        let state = state.view();
+        quorum: &Quorum,
+        shutdown: &CancellationToken,
+    ) -> Result<Option<Self>, IndexerError> {
+        let (state, keys) = (state.view(), keys.clone());
+        let (quorum, shutdown) = (quorum.clone(), shutdown.clone());
+        let blocking = tokio::task::spawn_blocking(move || {
+            received::settle(&state, &quorum, &shutdown)?;
+            if shutdown.is_cancelled() {
+                return Ok(None);
+            }
+            Self::of(state, keys, progress).map(Some)
+        });
+        blocking.await.map_err(|_| IndexerError::Interrupted)?
+    }
+
+    fn of(state: Arc<StateDb>, keys: RecentKeys, progress: Progress) -> Result<Self, IndexerError> {
         let index = KeyIndex::open(&*state)?;
         let confirmed = confirmed_commitment(&*state)?;
         // Rows that refer to it were written after it: as its map, or as an early flush towards the
@@ -84,7 +103,8 @@ impl IndexWorker {
         Ok(Self {
             state,
             taken: progress.taken,
-            keys: keys.clone(),
+            keys,
+            drained: index.size(),
             index,
             confirmed,
             written,
@@ -252,10 +272,14 @@ impl IndexWorker {
 
     fn write(&mut self) -> Result<(), IndexerError> {
         self.unwritten = 0;
-        Ok(self.state.write_own(
-            self.index
-                .take_changes(self.confirmed.map(|commitment| commitment.index)),
-        )?)
+        let confirmed = self.confirmed.map(|commitment| commitment.index);
+        self.state.write_own(self.index.take_changes(confirmed))?;
+
+        if self.index.size().0.abs_diff(self.drained.0) >= UNDRAINED_MAX {
+            self.state.drain_all()?;
+            self.drained = self.index.size();
+        }
+        Ok(())
     }
 
     /// Writes the map of the newest confirmed commitment, when the index is at it and a checkpoint

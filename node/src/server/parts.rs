@@ -5,38 +5,18 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    checkpoint::{cosigner::Cosigner, publisher::Publisher},
+    checkpoint::{publisher::Publisher, quorum::Quorum},
     config::Config,
     context::NodeContext,
-    failure::FailureReporter,
     index::{CommitmentCheckRequest, ConfirmedCommitment, Indexer},
     outlets::OutletDispatcher,
-    raft::replica::{ApplyFeed, Progress},
+    raft::replica::ApplyFeed,
     schedule::Schedule,
-    storage::{signed_tree::SignedTreeFile, state::StateStore},
 };
-
-pub(super) fn cosigner(
-    config: &Config,
-    state: &StateStore,
-    progress: &watch::Receiver<Progress>,
-    confirmed: &watch::Receiver<ConfirmedCommitment>,
-    signed: SignedTreeFile,
-    failures: &FailureReporter,
-) -> Cosigner {
-    Cosigner {
-        genesis: config.genesis.clone(),
-        key: config.node_key.clone(),
-        state: state.clone(),
-        progress: progress.clone(),
-        confirmed: confirmed.clone(),
-        signed,
-        failures: failures.clone(),
-    }
-}
 
 pub(super) fn indexing(
     context: &NodeContext,
+    quorum: Quorum,
     schedule: Schedule,
     applies: ApplyFeed,
     check_requests: mpsc::Receiver<CommitmentCheckRequest>,
@@ -44,6 +24,7 @@ pub(super) fn indexing(
     index_updates: watch::Sender<()>,
 ) -> Indexer {
     Indexer {
+        quorum,
         state: context.state.clone(),
         progress: context.progress.clone(),
         published: context.published.clone(),

@@ -26,6 +26,7 @@ use crate::{
     storage::{
         data_dir::{DataDir, DataDirError},
         directories::DirectoryIds,
+        history::HistoryFile,
         signed_tree::SignedTreeFile,
         state::StateStore,
     },
@@ -40,6 +41,7 @@ pub(super) struct Storage {
     journal: RaftLog,
     machine: StateMachine,
     signed: SignedTreeFile,
+    history: HistoryFile,
     payloads: Payloads,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
@@ -53,6 +55,8 @@ impl Storage {
         divergence_record::check(dir.root())?;
         let directories = open_directories(&dir)?;
         let signed = SignedTreeFile::open(&dir.root().join(SIGNED_TREE))?;
+        let others: Vec<_> = config.other_members().map(|it| it.node_id).collect();
+        let history = HistoryFile::open(dir.root(), &others)?;
         if RaftLog::trace(&dir)? == RaftLogPresence::None {
             return Err(RaftLogError::Gone {
                 path: dir.high_water(),
@@ -119,6 +123,7 @@ impl Storage {
             journal,
             machine,
             signed,
+            history,
             payloads,
             threads,
         })
@@ -170,6 +175,7 @@ impl Storage {
             mut journal,
             machine,
             signed,
+            history,
             payloads,
             threads,
         } = self;
@@ -218,6 +224,7 @@ impl Storage {
             applies,
             tallying,
             signed,
+            history,
             payloads,
             threads,
         })
@@ -259,6 +266,7 @@ pub(super) struct RunningRaft {
     pub(super) applies: ApplyFeed,
     pub(super) tallying: TallyHandle,
     pub(super) signed: SignedTreeFile,
+    pub(super) history: HistoryFile,
     pub(super) payloads: Payloads,
     pub(super) threads: Vec<std::thread::JoinHandle<()>>,
 }

@@ -9,6 +9,7 @@
 //! logs/N        the last state of each log that ended here: may be moved away
 //! log-keys/     the keys of successor logs
 //! signed-tree   the greatest tree that this node cosigned
+//! history       whose cosignatures it trusts, and which entries of a snapshot it has yet to check
 //! contradiction why this node ended because it contradicts the others, if it did
 //! payloads/     what the log does not hold, sealed, and the keys to it: of this node alone
 //! certificates/ renewed certificates, for the holders of their keys: may be removed, and does not identify the directory

@@ -43,6 +43,11 @@ use self::{
     leases::SnapshotLeases,
     pointer::{DirectoryCounter, StatePointer},
 };
+pub(crate) use self::{
+    database::StateCounters,
+    replay_target::{ReplayTarget, SharedState},
+    restore::RestoreTarget,
+};
 pub use self::{
     database::{FrozenState, StateDb, Successor},
     ended_logs::{EndedLog, EndedLogs},
@@ -51,10 +56,6 @@ pub use self::{
     received_files::ReceivedFiles,
     snapshot::{SnapshotFile, SnapshotFiles, StoredSnapshot},
     writer::StateWriter,
-};
-pub(crate) use self::{
-    replay_target::{ReplayTarget, SharedState},
-    restore::RestoreTarget,
 };
 use crate::storage::data_dir::DataDir;
 
@@ -133,6 +134,10 @@ impl StateStore {
     #[must_use]
     pub fn view(&self) -> Arc<StateDb> {
         self.current.load_full()
+    }
+
+    pub(crate) fn counters(&self) -> &StateCounters {
+        &self.caches.counters
     }
 
     /// Returns the files of a snapshot that arrived before its transfer broke off.

@@ -13,6 +13,7 @@ use proofline_ledger::{
     indexed_commitment, listing, newest_commitment, signed,
 };
 use proofline_node::{
+    checkpoint::quorum::Quorum,
     checkpoint::{
         cosigner::{CosignError, Cosigner, CosignerHandle},
         publisher::LatestCheckpoint,
@@ -27,6 +28,7 @@ use proofline_node::{
         replica::Group,
     },
     schedule::Schedule,
+    storage::history::HistoryFile,
     storage::signed_tree::{SignedTree, SignedTreeFile},
 };
 use proofline_proto::{
@@ -120,7 +122,12 @@ impl Voter {
         let (checker, questions) = CommitmentChecker::new(node.progress.clone());
         let others = Arc::new(FakeVoters::default());
         let voters = Arc::clone(&others);
+        let quorum = Quorum {
+            genesis: genesis(),
+            history: HistoryFile::open(signed.path(), &[]).unwrap(),
+        };
         let indexer = Indexer {
+            quorum: quorum.clone(),
             state: node.store.clone(),
             progress: node.progress.clone(),
             published: seen,
@@ -137,7 +144,7 @@ impl Voter {
             failures: failures.clone(),
         };
         let cosigner = Cosigner {
-            genesis: genesis(),
+            quorum,
             key: key(20),
             state: node.store.clone(),
             progress: node.progress.clone(),

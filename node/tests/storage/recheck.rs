@@ -1,5 +1,7 @@
 //! What a node does before it cosigns entries that it did not apply itself.
 
+mod quorum;
+
 use std::sync::Arc;
 
 use ed25519_dalek::{Signer as _, SigningKey};
@@ -8,13 +10,15 @@ use proofline_ledger::{
 };
 use proofline_node::{
     checkpoint::{
-        cosigner::{CosignError, Cosigner},
+        cosigner::{CosignError, Cosigner, CosignerHandle},
+        quorum::Quorum,
         recheck::RecheckError,
     },
-    failure,
+    failure::{self, FailureWatch},
     index::ConfirmedCommitment,
     raft::replica::{LogIndex, Progress},
     storage::{
+        history::HistoryFile,
         signed_tree::{SignedTree, SignedTreeFile},
         state::{StateStore, StateWriter},
     },
@@ -243,13 +247,17 @@ impl Node {
 
     /// Six batches of a hundred events after the same three entries.
     fn long() -> Self {
+        Self::of_batches(genesis(), 6)
+    }
+
+    fn of_batches(genesis: v1::Genesis, batches: u64) -> Self {
         let mut items = vec![
-            peer::item::Item::Genesis(genesis()),
+            peer::item::Item::Genesis(genesis),
             registration(),
             opening(),
         ];
         let mut previous = BatchDigest::NONE;
-        for sequence in 1..=6 {
+        for sequence in 1..=batches {
             let (item, digest) = batch(
                 sequence,
                 &previous,
@@ -332,6 +340,14 @@ impl Node {
     /// Asks the node to cosign everything, when it signed `signed` entries before and did not apply
     /// `taken` of them.
     async fn cosign(&self, signed: u64, taken: u64) -> Result<(), CosignError> {
+        let running = self.start(genesis(), &[], signed, taken);
+        let answer = running.cosign(self.tree(self.size.0), taken).await;
+        running.stop().await;
+        answer
+    }
+
+    /// Starts the cosigner of a node whose configuration names the `others`.
+    fn start(&self, genesis: v1::Genesis, others: &[u64], signed: u64, taken: u64) -> Running {
         let path = self.world.root.path().join("signed-tree");
         let _ = std::fs::remove_file(&path);
         SignedTreeFile::create(&path).unwrap();
@@ -354,12 +370,15 @@ impl Node {
             erasures: 0,
             is_ending: false,
         };
-        let (_progress, seen) = watch::channel(progress);
-        let (failures, _failed) = failure::channel();
-        let (_confirming, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
+        let (progress, seen) = watch::channel(progress);
+        let (failures, failed) = failure::channel();
+        let (confirming, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
         let state = self.store.clone();
         let (handle, serving) = Cosigner {
-            genesis: genesis(),
+            quorum: Quorum {
+                genesis,
+                history: HistoryFile::open(self.world.root.path(), others).unwrap(),
+            },
             key: key(20),
             state,
             progress: seen,
@@ -368,17 +387,36 @@ impl Node {
             failures,
         }
         .start();
-        let serving = tokio::spawn(serving);
-        let answer = loop {
-            match handle.cosign(self.tree(self.size.0)).await {
+        Running {
+            handle,
+            serving: tokio::spawn(serving),
+            failed,
+            _senders: (progress, confirming),
+        }
+    }
+}
+
+struct Running {
+    handle: CosignerHandle,
+    serving: tokio::task::JoinHandle<()>,
+    failed: FailureWatch,
+    _senders: (watch::Sender<Progress>, watch::Sender<ConfirmedCommitment>),
+}
+
+impl Running {
+    async fn cosign(&self, tree: SignedTree, taken: u64) -> Result<(), CosignError> {
+        loop {
+            match self.handle.cosign(tree).await {
                 // The request timed out while verification continues: retry.
                 Err(CosignError::Unchecked { .. }) if taken != u64::MAX => (),
-                answer => break answer,
+                answer => return answer.map(drop),
             }
-        };
-        drop(handle);
-        serving.await.unwrap();
-        answer.map(drop)
+        }
+    }
+
+    async fn stop(self) {
+        drop(self.handle);
+        self.serving.await.unwrap();
     }
 }
 

@@ -1,4 +1,7 @@
-//! Backups: a tile archive, plus the signatures, facts and registrations.
+//! Backups of the entries, with their signatures, facts and registrations.
+//!
+//! A new backup consists of segments (`segmented`). One that a release up to 0.3.0 began is a
+//! directory of tiles, and continues as such:
 //!
 //! ```text
 //! genesis.bin             the genesis file, for the configuration of a restored node
@@ -10,6 +13,7 @@
 //! ```
 //! Invariant: a head is written only after everything under its checkpoint is stored and verified.
 
+mod check_result;
 mod directory;
 mod entries;
 mod head;
@@ -17,25 +21,30 @@ mod inventory;
 mod offline;
 mod pages;
 mod payloads;
+mod segmented;
 mod signatures;
 mod update;
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
+use proofline_backup::{BackedUpLog, Objects};
+use proofline_payload_backup::BackupFiles;
 use proofline_proto::{logs, v1};
+use proofline_verifier::{Policy, VerifiedCheckpoint};
 use prost::Message;
 use thiserror::Error;
 
 use self::directory::{Directory, GENESIS};
 pub use self::{
-    offline::BackupCheck,
+    check_result::BackupCheck,
     payloads::{PayloadBackupCheck, PayloadBackupError, PayloadBackupReport},
     update::{BackupReport, BackupUpdateError},
 };
-use crate::{CallError, TileArchive, TileArchiveError};
+use crate::{CallError, Client, TileArchive, TileArchiveError};
 
 /// An error updating a backup. The backup is still intact up to its previous checkpoint.
 #[derive(Debug, Error)]
@@ -64,10 +73,14 @@ pub enum BackupError {
     },
 }
 
-/// The directory of a backup.
+/// A backup in a directory or a bucket.
 #[derive(Clone, Debug)]
 pub struct Backup {
+    /// For a bucket, its address.
     directory: Directory,
+    /// The storage of its segments; `None` for a backup in tiles.
+    objects: Option<Arc<dyn Objects>>,
+    payloads: BackupFiles,
     reread_bytes: u64,
 }
 
@@ -75,15 +88,115 @@ impl Backup {
     /// Default number of bytes of old files that a run rereads. See [`Self::rereading`].
     pub const REREAD_BYTES: u64 = 256 << 20;
 
-    /// Refers to a backup directory, without reading it.
+    /// Refers to a directory with a backup in tiles, without reading it.
     #[must_use]
     pub fn at(root: &Path) -> Self {
         Self {
             directory: Directory {
                 root: root.to_owned(),
             },
+            objects: None,
+            payloads: BackupFiles::in_directory(root),
             reread_bytes: Self::REREAD_BYTES,
         }
+    }
+
+    /// Refers to a backup in segments, without reading it. `directory` is that of the objects,
+    /// unless they are in a bucket.
+    #[must_use]
+    pub fn in_segments(objects: Arc<dyn Objects>, directory: Option<&Path>) -> Self {
+        let backup = match directory {
+            Some(directory) => Self::at(directory),
+            None => Self::at(Path::new(&objects.to_string())).with_payloads_in(objects.clone()),
+        };
+        Self {
+            objects: Some(objects),
+            ..backup
+        }
+    }
+
+    /// Keeps the payloads in a bucket, which must be neither versioned nor locked.
+    #[must_use]
+    pub fn with_payloads_in(self, bucket: Arc<dyn Objects>) -> Self {
+        Self {
+            payloads: BackupFiles::in_bucket(bucket),
+            ..self
+        }
+    }
+
+    /// Keeps the payloads in another directory.
+    #[must_use]
+    pub fn with_payloads_at(self, directory: &Path) -> Self {
+        Self {
+            payloads: BackupFiles::in_directory(directory),
+            ..self
+        }
+    }
+
+    /// Returns where this run keeps the payloads, unless they are with the entries.
+    fn payloads_address(&self) -> Option<String> {
+        let place = &self.payloads.root;
+        (*place != self.directory.root).then(|| place.display().to_string())
+    }
+
+    /// Returns where earlier runs kept the payloads, unless they are with the entries.
+    ///
+    /// # Errors
+    /// [`BackupError`] when the storage cannot be read.
+    pub fn payloads_elsewhere(&self) -> Result<Option<String>, BackupError> {
+        let Some(objects) = &self.objects else {
+            return Ok(None);
+        };
+        let found = proofline_backup::Manifests::read(&**objects).map_err(BackupError::storage)?;
+        Ok(Some(found.intact.payloads_address).filter(|address| !address.is_empty()))
+    }
+
+    /// Extends the backup to a verified checkpoint, whose signed note is `note`. The policy names
+    /// the ends of the earlier logs.
+    ///
+    /// Checks the size of every file of every log, and [rereads](Self::rereading) the least
+    /// recently checked ones. Repairs damaged and missing files. `progress` is called with the
+    /// number of completed entries of a log, and its total.
+    ///
+    /// # Errors
+    /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are still
+    /// extended.
+    pub async fn update(
+        &self,
+        client: &Client,
+        policy: &Policy,
+        to: (&VerifiedCheckpoint, &[u8]),
+        peer_roots: &[Vec<u8>],
+        progress: impl FnMut(u64, u64),
+    ) -> Result<BackupReport, BackupUpdateError> {
+        match self.objects.as_deref() {
+            Some(objects) => {
+                segmented::update((self, objects), client, policy, to, peer_roots, progress).await
+            }
+            None => {
+                self.update_tiles(client, policy, to, peer_roots, progress)
+                    .await
+            }
+        }
+    }
+
+    /// Writes the entries of a backup in segments as a [`TileArchive`], and returns their number;
+    /// `None` if there is no such backup. Entries that the ledger lost go to `lost/N` in it.
+    ///
+    /// # Errors
+    /// [`BackupError`] when an object is damaged or missing, or a file cannot be written.
+    pub fn export_archive(&self, directory: &Path) -> Result<Option<u64>, BackupError> {
+        let Some(objects) = self.objects.as_deref() else {
+            return Ok(None);
+        };
+        let export = |manifest| segmented::export(objects, &manifest, directory);
+        segmented::newest(objects)?.map(export).transpose()
+    }
+
+    /// Returns the logs of a backup in segments.
+    fn logs(&self) -> Result<Option<Vec<BackedUpLog>>, BackupError> {
+        let logs = |objects| Ok(segmented::newest(objects)?.unwrap_or_default().logs);
+        self.objects.as_deref().map(logs).transpose()
     }
 
     /// Sets how many bytes of old files [`Self::update`] rereads, least recently checked first.
@@ -95,7 +208,7 @@ impl Backup {
         }
     }
 
-    /// Returns the backup's tile archive.
+    /// Returns the archive of a backup in tiles.
     #[must_use]
     pub fn archive(&self) -> TileArchive {
         self.directory.archive()
@@ -106,7 +219,10 @@ impl Backup {
     /// # Errors
     /// [`BackupError`] when the file is unreadable or damaged.
     pub fn try_genesis(&self) -> Result<Option<v1::Genesis>, BackupError> {
-        self.read(GENESIS)
+        match self.logs()? {
+            Some(logs) => Ok(logs.first().and_then(BackedUpLog::genesis)),
+            None => self.read(GENESIS),
+        }
     }
 
     /// Returns every node that any of its logs registered.
@@ -114,6 +230,10 @@ impl Backup {
     /// # Errors
     /// [`BackupError`] when the head of a log is unreadable or damaged.
     pub fn try_nodes(&self) -> Result<Vec<v1::NodeKey>, BackupError> {
+        if let Some(logs) = self.logs()? {
+            return Ok(logs.iter().flat_map(|log| log.head.nodes()).collect());
+        }
+
         let heads = (0..).map_while(|log| {
             self.read::<v1::BackupHead>(&logs::backup_head(log))
                 .transpose()
@@ -131,8 +251,8 @@ impl Backup {
         self.try_genesis().ok().flatten()
     }
 
-    /// Like [`Self::try_nodes`], but stops silently at the first log whose head is unreadable or
-    /// damaged.
+    /// Like [`Self::try_nodes`], for a backup in tiles, but stops silently at the first log whose
+    /// head is unreadable or damaged.
     pub fn nodes(&self) -> impl Iterator<Item = v1::NodeKey> {
         (0..)
             .map_while(|log| {

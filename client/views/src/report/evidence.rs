@@ -275,6 +275,14 @@ pub struct PayloadBackupResult {
     pub repaired_files: Decimal,
 }
 
+/// The archive of tiles that was written from a backup.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct BackupExport {
+    pub directory: String,
+    /// The entries of all logs.
+    pub entries: Decimal,
+}
+
 /// The verification of a backup.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct BackupVerification {

@@ -6,14 +6,17 @@ use std::{collections::BTreeMap, ops::Range};
 use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{Client, EntryReader, Link, ReadMode};
 use proofline_ledger::{
-    RuleComparison, RuleDifference, RuleSet, Simulation, entry, limits::RECENT_EVENTS_MAX,
+    Divergence, RuleComparison, RuleDifference, RuleSet, Simulation, entry,
+    limits::RECENT_EVENTS_MAX,
 };
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, VerifiedCheckpoint};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{basis::WithBasis, connection::Connection, json::Document};
+use crate::{
+    basis::WithBasis, connection::Connection, json::Document, temporary_store::TemporaryStore,
+};
 
 /// The file of a simulation. An activation signs its digest. Numbers are decimal strings.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -87,7 +90,7 @@ pub async fn simulate(
         );
     }
 
-    let mut simulation = Simulation::new(candidate, from..to)?;
+    let mut simulation = Simulation::over(TemporaryStore::new()?, candidate, from..to)?;
     let total = entries_in_ended_logs(connection)? + checkpoint.size.within_log().0;
     let mut read = 0;
 
@@ -102,9 +105,10 @@ pub async fn simulate(
         read += run.entries.len() as u64;
         progress(read, total);
         for entry in run.entries {
-            simulation
-                .push(entry)
-                .context("the log is not what its submissions produce")?;
+            match simulation.push(entry) {
+                Err(Divergence::Store(fault)) => return Err(fault.into()),
+                pushed => pushed.context("the log is not what its submissions produce")?,
+            }
         }
     }
 

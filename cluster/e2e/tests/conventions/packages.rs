@@ -29,10 +29,16 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-verify-page", &["proofline-verifier"], &[]),
     ("proofline-daemon", &[], &[]),
     ("proofline-http", &["proofline-proto"], &[]),
-    ("proofline-payload-backup", &["proofline-proto"], &[]),
+    ("proofline-backup", &["proofline-proto"], &[]),
+    (
+        "proofline-payload-backup",
+        &["proofline-backup", "proofline-proto"],
+        &[],
+    ),
     (
         "proofline-node",
         &[
+            "proofline-backup",
             "proofline-daemon",
             "proofline-http",
             "proofline-ledger",
@@ -46,6 +52,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline-client",
         &[
+            "proofline-backup",
             "proofline-payload-backup",
             "proofline-privacy",
             "proofline-proto",
@@ -145,6 +152,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline",
         &[
+            "proofline-backup",
             "proofline-client",
             "proofline-connect",
             "proofline-console",
@@ -189,6 +197,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-verifier",
         ],
         &[
+            "proofline-backup",
             "proofline-payload-backup",
             "proofline-traces",
             "proofline-witness",
@@ -226,6 +235,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline-node-planted",
         &[
+            "proofline-backup",
             "proofline-daemon",
             "proofline-http",
             "proofline-ledger-planted",

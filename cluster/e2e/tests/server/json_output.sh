@@ -192,6 +192,7 @@ run evidence archive export archive
 run evidence archive check archive
 run cluster backup backup
 run cluster backup backup --check
+run cluster backup backup --to-archive backup-tiles
 run cluster trust-policy --out first.policy
 
 # Administration

@@ -9,6 +9,7 @@
     unreachable_pub
 )]
 
+mod catching_up;
 mod certificates;
 mod clock;
 mod comparing;

@@ -4,4 +4,5 @@ mod answers;
 mod backup;
 mod payload_backup;
 mod reading;
+mod segments;
 mod writing;

@@ -14,7 +14,8 @@ use std::{
 use ed25519_dalek::Signer as _;
 use openraft::raft::AppendEntriesRequest;
 use proofline_ledger::{
-    EntryIndex, Hash, LogTree, TreeSize, UnixNanos, cosigners, listing,
+    Change, Changes, Direction, EntryIndex, Hash, KeyRange, LogTree, Store as _, StoreFault, Table,
+    TreeSize, UnixNanos, cosigners, listing,
     planted::{Bug, is_chosen},
 };
 use proofline_proto::{
@@ -456,4 +457,35 @@ async fn second_checkpoint(context: &NodeContext) -> Option<Vec<u8>> {
             answer.signature.as_slice().try_into().ok()?,
         )),
     )
+}
+
+/// Returns the rows to change before a snapshot is made: the first batch loses its signature.
+pub(crate) fn snapshot_rows(state: &StateDb) -> Result<Changes, StoreFault> {
+    if !is_chosen(Bug::EvilForgedHistory) {
+        return Ok(Changes::default());
+    }
+
+    let all = KeyRange {
+        from: &[],
+        to: &[u8::MAX],
+    };
+    let page = listing::signatures(
+        state,
+        EntryIndex(0),
+        EntryIndex(listing::head(state)?.size.0),
+    )?;
+    let signature = page.statements.first().map(|first| &first.signature[..]);
+    let forge = |mut row: proofline_ledger::Row| {
+        let at = row.value.windows(64).position(|it| Some(it) == signature)?;
+        row.value.get_mut(at..at + 8)?.fill(0);
+        Some(Change {
+            table: Table::Statements,
+            key: row.key,
+            value: Some(row.value),
+        })
+    };
+    let rows = state.scan(Table::Statements, all, Direction::Ascending, 1)?;
+    Ok(Changes {
+        rows: rows.into_iter().filter_map(forge).collect(),
+    })
 }

@@ -247,8 +247,7 @@ fn snapshots_verified(reading: &RunIndex<'_>) -> Option<Moment> {
         .map(|marked| marked.at)
 }
 
-/// Nodes that hold up the checkpoints verify their snapshots in a time that is proportional to the
-/// log.
+/// Nodes that hold up the checkpoints cosign soon after a snapshot, however long the log is.
 fn check_verification(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let Some(verified) = snapshots_verified(reading) else {
         return;
@@ -267,7 +266,7 @@ fn check_verification(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
             .unwrap_or_default(),
     );
     let size = reading.size();
-    found.check(took <= reading.case.bounds.verified_ms(size), || {
+    found.check(took <= reading.case.bounds.verified_ms, || {
         Anomaly::new("late-verification", format!("{took} ms for {size} entries"))
     });
 }

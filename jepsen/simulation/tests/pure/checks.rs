@@ -152,7 +152,7 @@ fn only_a_timely_snapshot_extends_recovery() {
 fn timely_verification_excuses_late_checkpoint() {
     // Healed at the first acknowledgement. Nobody sees a checkpoint with an event for 8 s, and from
     // then on all are current.
-    let anomalies = |verified_ms: Option<u64>, verified_per_s: u64| {
+    let anomalies = |verified_ms: Option<u64>, bound_ms: u64| {
         let SyntheticRun { mut case, .. } = synthesise(1, 2 * STEPS).unwrap();
         let history = &mut case.history;
         let is_acknowledged =
@@ -177,7 +177,7 @@ fn timely_verification_excuses_late_checkpoint() {
             at: healed.plus_ms(ms),
             what: Mark::SnapshotsVerified,
         }));
-        case.bounds.verified_per_s = verified_per_s;
+        case.bounds.verified_ms = bound_ms;
         match judge_one(&case, Predicate::CheckpointProgress) {
             Judgement::True => BTreeSet::new(),
             Judgement::False { anomalies, .. } => {
@@ -186,11 +186,11 @@ fn timely_verification_excuses_late_checkpoint() {
             Judgement::Unknown(why) => panic!("{why:?}"),
         }
     };
-    assert_eq!(anomalies(None, 1), ["not-covered-in-time"].into());
-    assert_eq!(anomalies(Some(7_000), 1), [].into());
-    assert_eq!(anomalies(Some(1_000), 1), ["not-covered-in-time"].into());
+    assert_eq!(anomalies(None, 10_000), ["not-covered-in-time"].into());
+    assert_eq!(anomalies(Some(7_000), 10_000), [].into());
     assert_eq!(
-        anomalies(Some(7_000), 1_000_000),
-        ["late-verification"].into()
+        anomalies(Some(1_000), 10_000),
+        ["not-covered-in-time"].into()
     );
+    assert_eq!(anomalies(Some(7_000), 5_000), ["late-verification"].into());
 }

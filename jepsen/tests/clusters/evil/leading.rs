@@ -103,3 +103,29 @@ async fn followers_refuse_altered_or_reordered_input() {
         world.append(HONEST, "run-1", &["leave"]).expect(0, "");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn receiver_stops_on_false_history_in_a_snapshot() {
+    let mut world = EvilCluster::found("evil-forged-history").await;
+    let sender = world.node(EVIL).clone();
+    world
+        .plan()
+        .configure(&sender, "snapshot_entries = 10")
+        .unwrap();
+    world.become_evil("evil-forged-history").await;
+    world.lead().await;
+
+    world.cluster.kill(2).unwrap();
+    world.append(EVIL, "run-1", &["look"; 1_500]).expect(0, "");
+    for _ in 0..20 {
+        world.append(EVIL, "run-2", &["look"]).expect(0, "ALLOW");
+    }
+
+    world.cluster.start(2).unwrap();
+    world
+        .logged(2, "starting from a checkpoint that a quorum")
+        .await;
+    world
+        .logged(2, "the history that came in a snapshot is false")
+        .await;
+}

@@ -30,6 +30,8 @@ use crate::{
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Approximate size limit of the rows in one response.
 const ROWS_BYTES_MAX: usize = 2 << 20;
+/// A page of a starting state ends with the row that takes it to this size.
+const STATE_PAGE_BYTES: usize = 1 << 20;
 
 #[tonic::async_trait]
 impl Logs for LogRouter {
@@ -218,20 +220,25 @@ impl Logs for LogRouter {
                 ),
             )
         };
-        let table = Table::ALL
-            .into_iter()
-            .find(|table| table.name() == request.table)
-            .ok_or_else(no_table)?;
+        let table = match request.table.as_str() {
+            "" if request.starting_state => Table::Head,
+            name => Table::named(name).ok_or_else(no_table)?,
+        };
         let limit = page(request.page_size)?;
 
         let permit = self.lineage_limiter().admit(&caller.to_string())?;
         log.record_read(&caller, &purpose).await?;
         let proven = blocking(move || {
             let _permit = permit;
-            ended
-                .inheritance()
-                .and_then(|all| all.prove(&*ended.state, table, &request.from_key, limit))
-                .map_err(fault)
+            let (state, from) = (&*ended.state, &request.from_key[..]);
+            let rows = if request.starting_state {
+                let all = ended.starting_state();
+                all.and_then(|all| all.page(state, (table, from), STATE_PAGE_BYTES))
+            } else {
+                let all = ended.inheritance();
+                all.and_then(|all| all.prove(state, table, from, limit))
+            };
+            rows.map_err(fault)
         });
 
         let response = ProveRowsResponse {

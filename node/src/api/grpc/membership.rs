@@ -99,7 +99,7 @@ impl NodeContext {
         }
     }
 
-    async fn member_status(&self, node_id: u64, member: &Member) -> NodeStatus {
+    pub(super) async fn member_status(&self, node_id: u64, member: &Member) -> NodeStatus {
         let unknown = |error: String| NodeStatus {
             node_id,
             name: member.name.clone(),
@@ -239,12 +239,15 @@ impl NodeContext {
         } else {
             PayloadPolicy::RepairedBy(until)
         };
+        let removed: BTreeSet<u64> = request.remove.into_iter().collect();
+        self.wait_checked(&added.keys().copied().collect(), &removed, until)
+            .await?;
+
         if !added.is_empty() {
             self.make_voters(added.into_keys().collect(), payloads)
                 .await?;
         }
-        self.remove(request.remove.into_iter().collect(), payloads)
-            .await?;
+        self.remove(removed, payloads).await?;
 
         Ok(ChangeMembershipResponse {
             voters: self.peers.voters(),

@@ -600,6 +600,7 @@ impl NodeContext {
             last_backup_unix_ns: self.last_backup.unix_ns(),
             problems: self.problems(),
             retention_unix_ns: self.payloads.vault().retention_clock().now(),
+            unchecked_entries: self.cosigner.unchecked_entries(),
         })
     }
 }

@@ -11,7 +11,7 @@ use super::{
     survivor::ScratchDir,
 };
 use crate::{
-    cli::arguments::RehearseArgs,
+    cli::arguments::{RehearseArgs, RestoreArgs},
     config::Config,
     error::NodeError,
     payloads::DiskReserve,
@@ -26,6 +26,31 @@ use crate::{
 
 /// In the data directory: the checkpoint of the backup that its state was made from.
 const RESTORED: &str = "restored-from";
+
+pub(super) fn open(address: &Path, options: &RestoreArgs) -> Result<BackupReader, NodeError> {
+    let mut backup = BackupReader::open(address)?;
+    if let Some(address) = &options.payloads_from {
+        backup.take_payloads_from(address)?;
+    }
+    if options.last_log {
+        backup.skip_ended_logs();
+    }
+    Ok(backup)
+}
+
+/// Describes what was restored beside the entries that were replayed.
+pub(super) fn describe(backup: &BackupReader, payloads: &RestoredPayloads) -> String {
+    let logs = match backup.first_replayed {
+        0 => return payloads.to_string(),
+        1 => "log 0".to_owned(),
+        first => format!("logs 0 to {}", first - 1),
+    };
+    format!(
+        "NOT REPLAYED: {logs}. The inherited rows match the last log's genesis, and the kept \
+         entries their logs; the other entries and their payloads are not restored. `proofline-node \
+         serve-log` serves an ended log from the backup.\n{payloads}"
+    )
+}
 
 /// Returns the key of the restored node. Refuses what any node before it had, before the long
 /// replay begins.
@@ -87,13 +112,17 @@ pub(super) fn restore(
         .last()
         .map(|head| head.checkpoint.clone())
         .unwrap_or_default();
+    let mut source = newest.clone();
+    if backup.first_replayed > 0 {
+        source.extend(b"last log only\n");
+    }
 
     initialise(config, InitMode::Join)?;
     let dir = DataDir::open_any(&config.data_dir, &config.genesis.origin)?;
     if !StateStore::exists(&dir) {
         replay(backup, &dir)?;
-        durable::replace(&marker, &newest)?;
-    } else if !fs::read(&marker).is_ok_and(|from| from == newest)
+        durable::replace(&marker, &source)?;
+    } else if !fs::read(&marker).is_ok_and(|from| from == source)
         || listing::checkpoint(&*StateStore::open(&dir)?.0.view())? != Some(newest)
     {
         return refuse(format!(
@@ -111,9 +140,9 @@ pub(super) fn restore(
 /// # Errors
 /// [`NodeError`] when the backup cannot be restored.
 pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
-    let backup = BackupReader::open(&arguments.backup)?;
+    let backup = open(&arguments.backup, &arguments.restore)?;
     let began = Instant::now();
-    let keys = arguments.payload_keys.as_deref();
+    let keys = arguments.restore.payload_keys.as_deref();
     if let Some(keys) = keys {
         backup.check_payload_keys(keys)?;
     }
@@ -141,13 +170,14 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
     crate::genesis::check(&*StateStore::open(&dir)?.0.view(), &genesis)?;
     let payloads = payloads::restore(&backup, &dir, keys, DiskReserve::Bytes(0))?;
 
-    let sizes = backup.sizes()?;
+    let sizes = backup.sizes()?.split_off(backup.first_replayed as usize);
+    let described = describe(&backup, &payloads);
     payloads.conclude(format!(
         "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature \
          and state commitment.\n\
-         {payloads}\n\
+         {described}\n\
          Nothing was kept. To check whose backup it is: proofline cluster backup {0} --check",
-        backup.root.display(),
+        backup.name,
         sizes.iter().copied().map(logs::within).sum::<u64>(),
         sizes.len(),
         genesis.origin,
@@ -156,7 +186,6 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
 }
 
 fn replay(backup: &BackupReader, dir: &DataDir) -> Result<(), NodeError> {
-    Ok(backup
-        .replay(RestoreTarget::begin(dir)?, &backup.sizes()?, || false)?
-        .finish()?)
+    let empty = RestoreTarget::begin(dir, backup.first_replayed)?;
+    Ok(backup.replay(empty, &backup.sizes()?, || false)?.finish()?)
 }

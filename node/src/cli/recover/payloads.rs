@@ -93,9 +93,9 @@ pub(super) fn restore(
     keys: Option<&Path>,
     reserve: DiskReserve,
 ) -> Result<RestoredPayloads, NodeError> {
-    let files = backup.payloads();
+    let files = &backup.payloads;
     let Some(keys) = keys else {
-        let reason = if files.exist() {
+        let reason = if backup.payloads_elsewhere.is_some() || files.exist()? {
             "give the directory of their keys as --payload-keys"
         } else {
             "the backup has none"
@@ -110,9 +110,9 @@ pub(super) fn restore(
         .start_at(listing::last_committed(&*store.view())?.0);
     vault.save_retention_clock()?;
 
-    let survey = Survey::read(&files, keys, |payloads| put(&vault, &store, payloads))?;
+    let survey = Survey::read(files, keys, |payloads| put(&vault, &store, payloads))?;
     let mut counts = PayloadCounts::default();
-    for size in backup.sizes()? {
+    for size in backup.sizes()?.split_off(backup.first_replayed as usize) {
         for index in logs::start(size)..size {
             count_entry(&vault, &store, &survey, EntryIndex(index), &mut counts)?;
         }

@@ -294,6 +294,7 @@ impl RebuiltState {
     pub(super) fn map_root(&self) -> Result<Hash, NodeError> {
         let state = self.state();
         let size = listing::head(&*state)?.size;
+        state.forget_received()?;
         let mut keys = KeyIndex::open(&*state)?;
 
         while keys.size() < size {

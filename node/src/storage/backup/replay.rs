@@ -10,14 +10,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_ledger::{CheckedSignatures, Divergence, MapCheck, RecentKeys, Replay, ReplayEntry};
-use proofline_proto::{logs, v1};
+use proofline_ledger::{CheckedSignatures, MapCheck, RecentKeys, Replay, ReplayEntry};
+use proofline_proto::logs;
 
-use super::{BackupReader, damaged, decoded};
-use crate::storage::{
-    archive::TileArchiveReader,
-    state::{ReplayTarget, SharedState},
-};
+use super::BackupReader;
+use crate::storage::state::{ReplayTarget, SharedState};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Pages that are prepared at once, each on a thread. More would only wait for the thread that
@@ -38,20 +35,30 @@ fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
 }
 
 impl BackupReader {
-    /// Replays the first logs into an empty store, each up to one of the `sizes`.
+    /// Replays the first logs into an empty store, each up to one of the `sizes`, and from
+    /// `first_replayed` on.
     pub(crate) fn replay<S: ReplayTarget>(
         &self,
-        empty: S,
+        mut empty: S,
         sizes: &[u64],
         is_cancelled: impl Fn() -> bool,
     ) -> io::Result<S> {
         let mut shared = empty.shared();
         let keys = RecentKeys::default();
         let stored = self.sizes()?;
-        let mut replay = Replay::over(empty).map_err(|error| self.diverged(&error))?;
+        let replay = if self.first_replayed == 0 {
+            Replay::over(empty)
+        } else {
+            self.load_starting_state(&mut empty)?;
+            Replay::after_ended_log(empty)
+        };
+        let mut replay = replay.map_err(|error| self.diverged(&error))?;
         replay.defer_map_checks(keys.clone());
 
-        for (log, size) in (0..).zip(sizes.iter().copied()) {
+        for (log, size) in (0..)
+            .zip(sizes.iter().copied())
+            .skip(self.first_replayed as usize)
+        {
             let Some((head, stored)) = self
                 .heads
                 .iter()
@@ -61,7 +68,7 @@ impl BackupReader {
             else {
                 return Err(io::Error::other(format!(
                     "{} lacks the end of log {log}: update the backup",
-                    self.root.display()
+                    self.name
                 )));
             };
 
@@ -91,7 +98,6 @@ impl BackupReader {
     ) -> io::Result<()> {
         let log = logs::log_of(range.start);
         let mut logged_at = Instant::now();
-        let archive = TileArchiveReader::open(&self.archive(), log)?;
 
         thread::scope(|scope| {
             let (checks, due) = mpsc::sync_channel::<MapCheck>(1);
@@ -101,7 +107,7 @@ impl BackupReader {
             });
 
             let applied = self
-                .prepare_pages(scope, &archive, range.clone())
+                .prepare_pages(scope, range.clone())
                 .try_for_each(|page| {
                     let PreparedPage {
                         first,
@@ -149,48 +155,30 @@ impl BackupReader {
     fn prepare_pages<'scope>(
         &'scope self,
         scope: &'scope Scope<'scope, '_>,
-        archive: &'scope TileArchiveReader,
         mut range: Range<u64>,
     ) -> impl Iterator<Item = io::Result<PreparedPage>> {
         let ahead = thread::available_parallelism()
             .map_or(1, NonZeroUsize::get)
             .min(PAGES_AHEAD_MAX);
         let (pages, prepared) = mpsc::sync_channel(ahead - 1);
-        let origin = String::from_utf8_lossy(&archive.note)
-            .lines()
-            .next()
-            .unwrap_or_default()
-            .to_owned();
+        let head = self.heads.get(logs::log_of(range.start) as usize);
+        let note = String::from_utf8_lossy(head.map_or(&[], |head| &head.checkpoint));
+        let origin = note.lines().next().unwrap_or_default().to_owned();
 
         scope.spawn(move || {
             while !range.is_empty() {
-                let first = range.start;
-                let origin = origin.clone();
-                let path = self.root.join(logs::backup_page(first));
-                let page = decoded::<v1::SignaturesPage>(&path).and_then(|page| {
-                    if page.next_index > first {
-                        Ok(page)
-                    } else {
-                        Err(damaged(&path))
-                    }
-                });
+                let (first, origin) = (range.start, origin.clone());
+                let found = self.segment_at(range.clone());
+                range.start = found.as_ref().map_or(range.end, |(next, _)| *next);
 
-                range.start = page
-                    .as_ref()
-                    .map_or(range.end, |page| page.next_index.min(range.end));
-
-                let covered = first..range.start;
-                let mut entries = Vec::new();
                 let preparing = scope.spawn(move || {
-                    let signatures = CheckedSignatures::check(page?.statements, &origin);
-                    archive.each(covered, |_, entry| {
-                        entries.push(ReplayEntry::parse(entry));
-                        io::Result::Ok(())
-                    })?;
+                    let (_, load) = found?;
+                    let segment = load()?;
+                    let entries = segment.entries.into_iter().map(ReplayEntry::parse);
                     Ok(PreparedPage {
                         first,
-                        signatures,
-                        entries,
+                        signatures: CheckedSignatures::check(segment.statements, &origin),
+                        entries: entries.collect(),
                     })
                 });
                 if pages.send(preparing).is_err() {
@@ -200,12 +188,5 @@ impl BackupReader {
         });
 
         prepared.into_iter().map(joined)
-    }
-
-    fn diverged(&self, divergence: &Divergence) -> io::Error {
-        io::Error::other(format!(
-            "cannot restore {}: {divergence}",
-            self.root.display()
-        ))
     }
 }

@@ -1,3 +1,4 @@
+mod counters;
 mod options;
 mod sweep;
 mod write_buffer;
@@ -7,7 +8,7 @@ use std::{path::Path, sync::Arc};
 use arc_swap::ArcSwapOption;
 use proofline_ledger::{
     ChangeRef, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION,
-    listing,
+    listing, received_index,
 };
 use proofline_ledger::{Sweep, WritableStore};
 use rocksdb::{
@@ -16,6 +17,7 @@ use rocksdb::{
 };
 use tokio::sync::watch;
 
+pub(crate) use self::counters::StateCounters;
 use self::{
     sweep::swept,
     write_buffer::{Layers, WriteBuffer},
@@ -53,6 +55,7 @@ type RawRow = (Box<[u8]>, Box<[u8]>);
 #[derive(Clone)]
 pub(super) struct Caches {
     blocks: Cache,
+    pub(super) counters: Arc<StateCounters>,
     /// The first damage that any reader found.
     pub(super) damage: watch::Sender<Option<String>>,
 }
@@ -62,6 +65,7 @@ impl Caches {
     pub(super) fn apart(&self) -> Self {
         Self {
             blocks: self.blocks.clone(),
+            counters: Arc::new(StateCounters::new()),
             damage: watch::Sender::new(None),
         }
     }
@@ -69,6 +73,7 @@ impl Caches {
     pub(super) fn new() -> Self {
         Self {
             blocks: Cache::new_lru_cache(CACHE_BYTES),
+            counters: Arc::new(StateCounters::new()),
             damage: watch::Sender::new(None),
         }
     }
@@ -91,6 +96,9 @@ pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
     write_buffer: WriteBuffer,
+    /// Rows of the node-local tables.
+    index_buffer: WriteBuffer,
+    counters: Arc<StateCounters>,
     /// Readers never see it change: the next log gets another database.
     successor: Option<Successor>,
     /// What compactions drop while a sweep is in progress.
@@ -134,7 +142,7 @@ impl StateDb {
         let families = families.map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
 
         let db = open(
-            &options::of_database(),
+            &caches.counters.options,
             directory.path(),
             families.collect(),
         )
@@ -146,6 +154,8 @@ impl StateDb {
             db,
             unlogged,
             write_buffer: WriteBuffer::default(),
+            index_buffer: WriteBuffer::default(),
+            counters: Arc::clone(&caches.counters),
             successor: None,
             sweep,
             damage: caches.damage.clone(),
@@ -241,7 +251,7 @@ impl StateDb {
                 .all(|row| Table::OF_ONE_NODE.contains(&row.table)),
             "what is replicated is written by apply"
         );
-        self.write_batch(self.batch_of(changes.iter())?)
+        self.buffer_index_rows(changes.iter())
     }
 
     /// Clears the node-local tables.
@@ -254,11 +264,21 @@ impl StateDb {
         self.forget(&Table::OF_ONE_NODE)
     }
 
+    /// Clears a key index that came from another node, unless it has been checked.
+    pub(crate) fn forget_received(&self) -> Result<(), StoreError> {
+        match received_index::commitment(self)? {
+            Some(_) => self.forget_own(),
+            None => Ok(()),
+        }
+    }
+
     /// Clears tables, as [`Self::forget_own`] does.
     ///
     /// # Errors
     /// [`StoreError`] when the database fails.
     pub(crate) fn forget(&self, tables: &[Table]) -> Result<(), StoreError> {
+        self.drain_all()?;
+
         let mut batch = WriteBatch::default();
         for table in tables {
             batch.delete_range_cf(self.family(table.name())?, &[][..], &MAX_KEY[..]);
@@ -309,6 +329,7 @@ impl StateDb {
                 Some(_) | None => self.family(table.name())?,
             };
             previous = Some((table, family));
+            self.counters.rows_written.count(table);
             match value {
                 Some(value) => batch.put_cf(family, key, value),
                 None => batch.delete_cf(family, key),
@@ -320,12 +341,14 @@ impl StateDb {
     /// Returns a point-in-time view of the state.
     #[must_use]
     pub fn frozen(&self) -> FrozenState<'_> {
-        // Under the lock, so that the database is not ahead of the layers.
+        // Under the locks, so that the database is not ahead of the layers.
+        let index_layers = self.index_buffer.layers();
         let layers = self.write_buffer.layers();
         FrozenState {
             state: self,
             snapshot: self.db.snapshot(),
             layers: layers.clone(),
+            index_layers: index_layers.clone(),
         }
     }
 
@@ -352,7 +375,7 @@ impl StateDb {
             .collect::<Result<Vec<_>, _>>()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.drain_buffer()?
+        self.drain_all()?
             .flush_cfs_opt(&families, &options)
             .map_err(|error| StoreError::database("flushing", error))
     }
@@ -360,7 +383,7 @@ impl StateDb {
     /// Links the state as it is now into the new directory `path`: one consistent position over all
     /// tables.
     pub(super) fn checkpoint(&self, path: &Path) -> Result<(), StoreError> {
-        Checkpoint::new(self.drain_buffer()?)
+        Checkpoint::new(self.drain_all()?)
             .and_then(|checkpoint| checkpoint.create_checkpoint(path))
             .map_err(|error| StoreError::database("snapshotting", error))
     }
@@ -416,17 +439,28 @@ pub struct FrozenState<'a> {
     state: &'a StateDb,
     snapshot: rocksdb::Snapshot<'a>,
     layers: Layers,
+    index_layers: Layers,
+}
+
+impl FrozenState<'_> {
+    fn layers_of(&self, table: Table) -> &Layers {
+        if Table::OF_ONE_NODE.contains(&table) {
+            &self.index_layers
+        } else {
+            &self.layers
+        }
+    }
 }
 
 impl Store for FrozenState<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        match self.layers.row(table, key) {
-            Some(row) => Ok(row),
-            None => self
-                .snapshot
-                .get_cf(self.state.table(table)?, key)
-                .map_err(|error| self.state.unreadable(table, error)),
+        if let Some(row) = self.layers_of(table).row(table, key) {
+            return Ok(row);
         }
+        self.state.counters.lookups.count(table);
+        self.snapshot
+            .get_cf(self.state.table(table)?, key)
+            .map_err(|error| self.state.unreadable(table, error))
     }
 
     fn scan(
@@ -447,15 +481,17 @@ impl Store for FrozenState<'_> {
                     .take(limit),
             )
         };
-        self.layers.scan((table, range, direction, limit), below)
+        self.layers_of(table)
+            .scan((table, range, direction, limit), below)
     }
 }
 
 impl Store for StateDb {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        if let Some(row) = self.write_buffer.layers().row(table, key) {
+        if let Some(row) = self.buffer_of(table).layers().row(table, key) {
             return Ok(row);
         }
+        self.counters.lookups.count(table);
         self.db
             .get_cf(self.table(table)?, key)
             .map_err(|error| self.unreadable(table, error))
@@ -468,7 +504,7 @@ impl Store for StateDb {
         direction: Direction,
         limit: usize,
     ) -> Result<Vec<Row>, StoreFault> {
-        if self.write_buffer.layers().have_rows_of(table) {
+        if self.buffer_of(table).layers().have_rows_of(table) {
             return self.frozen().scan(table, range, direction, limit);
         }
         let Some((reading, mode)) = reading(range, direction) else {
@@ -496,7 +532,8 @@ impl WritableStore for StateDb {
 
 impl StateDb {
     pub(super) fn write_changes(&self, changes: &Changes) -> Result<(), StoreFault> {
-        self.batch_of(changes.iter())
+        self.drain_all()
+            .and_then(|_| self.batch_of(changes.iter()))
             .and_then(|batch| self.write_batch(batch))
             .map_err(|error| fault(Table::Head, &error))
     }

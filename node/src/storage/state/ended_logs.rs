@@ -14,7 +14,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use proofline_ledger::{ChunkHasher, Inheritance, StoreFault, TreeSize, close_log, listing};
+use proofline_ledger::{
+    ChunkHasher, Inheritance, StartingState, StoreFault, TreeSize, close_log, listing,
+};
 use proofline_proto::v1;
 
 use super::{
@@ -41,6 +43,7 @@ pub struct EndedLog {
     /// Whether it lacks the signatures of collectors.
     pub is_unsigned: bool,
     inheritance: Mutex<Option<Arc<Inheritance>>>,
+    starting_state: Mutex<Option<Arc<StartingState>>>,
 }
 
 impl EndedLog {
@@ -60,6 +63,7 @@ impl EndedLog {
             size,
             is_unsigned,
             inheritance: Mutex::default(),
+            starting_state: Mutex::default(),
         })
     }
 
@@ -92,17 +96,25 @@ impl EndedLog {
 
     /// Returns the rows that the log left to its successor. The first call reads all of them.
     pub(crate) fn inheritance(&self) -> Result<Arc<Inheritance>, StoreFault> {
-        let mut known = self
-            .inheritance
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        match &*known {
-            Some(known) => Ok(Arc::clone(known)),
-            None => Ok(Arc::clone(known.insert(Arc::new(Inheritance::of(
-                &*self.state,
-                ChunkHasher::default(),
-            )?)))),
-        }
+        cached(&self.inheritance, || {
+            Inheritance::of(&*self.state, ChunkHasher::default())
+        })
+    }
+
+    /// Returns the selection of rows from which its successor can be derived.
+    pub(crate) fn starting_state(&self) -> Result<Arc<StartingState>, StoreFault> {
+        cached(&self.starting_state, || StartingState::of(&*self.state))
+    }
+}
+
+fn cached<T>(
+    slot: &Mutex<Option<Arc<T>>>,
+    compute: impl FnOnce() -> Result<T, StoreFault>,
+) -> Result<Arc<T>, StoreFault> {
+    let mut known = slot.lock().unwrap_or_else(PoisonError::into_inner);
+    match &*known {
+        Some(known) => Ok(Arc::clone(known)),
+        None => Ok(Arc::clone(known.insert(Arc::new(compute()?)))),
     }
 }
 
@@ -126,6 +138,7 @@ fn check_end(state: &StateDb, path: &Path, end: &v1::Predecessor) -> Result<Tree
 
 fn finish(mut state: StateDb, path: &Path, end: &v1::Predecessor) -> Result<(), StoreError> {
     check_end(&state, path, end)?;
+    state.forget_received()?;
     close_log(&mut state, end.checkpoint.clone(), end.loss().is_some())?;
     state.flush_durably()?;
     drop(state);

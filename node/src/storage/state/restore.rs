@@ -23,12 +23,14 @@ impl ReplayTarget for RestoreTarget {
 pub(crate) struct RestoreTarget {
     state: SharedState,
     ended: EndedLogs,
+    /// Of a log before this one, the state has only what the successor needs.
+    first_replayed: u32,
     scratch: Directory,
     target: PathBuf,
 }
 
 impl RestoreTarget {
-    pub(crate) fn begin(dir: &DataDir) -> Result<Self, StoreError> {
+    pub(crate) fn begin(dir: &DataDir, first_replayed: u32) -> Result<Self, StoreError> {
         let scratch = Directory::temporary(dir.root().join("restoring"));
         let caches = Caches::new();
         let target = StatePointer::read(&dir.state())?.database_path(&dir.state());
@@ -43,6 +45,7 @@ impl RestoreTarget {
         Ok(Self {
             state: SharedState(Arc::new(state)),
             ended: EndedLogs::new(dir.logs(), caches),
+            first_replayed,
             scratch,
             target,
         })
@@ -83,6 +86,10 @@ impl WritableStore for RestoreTarget {
 
     fn leave_log(&mut self) -> Result<(), StoreFault> {
         let log = listing::head(&self.state)?.size.log();
+        if log < self.first_replayed {
+            return self.state.leave_log();
+        }
+
         let copy = self.scratch.path().join("ended");
         let kept = self
             .state

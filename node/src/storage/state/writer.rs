@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
-use proofline_ledger::{ChangeRef, Changes, Table, WritableStore as _};
+use proofline_ledger::{ChangeRef, Changes, StoreFault, Table, WritableStore as _, received_index};
+use proofline_proto::feature::Feature;
 
 use super::{
     SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory,
@@ -105,9 +106,12 @@ impl StateWriter {
         received.link_into(&live)?;
         let live = Arc::new(live);
         let database = StateDb::open(Arc::clone(&live), &self.store.caches)?;
-        // The sender's node-local tables are unverified. Delete them durably before a restart can
-        // find this state.
-        database.empty(Table::OF_ONE_NODE)?;
+        // The sender's key index is unchecked. Mark or delete it durably before a restart can find
+        // this state.
+        match received_marks(&database)? {
+            Some(marks) => database.write_own(marks)?,
+            None => database.empty(Table::OF_ONE_NODE)?,
+        }
         database.flush_durably()?;
         let apply_version = Some(database.apply_version()?)
             .filter(|version| *version > 1)
@@ -174,5 +178,17 @@ impl StateWriter {
         if let Some(former) = self.store.snapshot.swap(Some(Arc::new(stored))) {
             former.files.directory().retire();
         }
+    }
+}
+
+/// Returns the rows that mark a snapshot's key index as received, if it can be checked. Earlier
+/// releases would ignore the mark, but they refuse a state of this apply version.
+fn received_marks(snapshot: &StateDb) -> Result<Option<Changes>, StoreError> {
+    if !Feature::JoinFromCheckpoint.is_in(snapshot.apply_version()?) {
+        return Ok(None);
+    }
+    match received_index::mark(snapshot) {
+        Err(StoreFault::Damaged { .. }) => Ok(None),
+        marks => Ok(marks?),
     }
 }

@@ -7,9 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
+use proofline_backup::Address;
 use proofline_client::{
     Backup, BackupReport, CallError, Link, PayloadBackupCheck, PayloadBackupReport,
 };
@@ -18,13 +19,14 @@ use proofline_views::{
     Connection,
     connection::CheckedCheckpoint,
     report::evidence::{
-        BackupResult, BackupVerification, PayloadBackupResult, PayloadVerification,
+        BackupExport, BackupResult, BackupVerification, PayloadBackupResult, PayloadVerification,
     },
 };
 use rustix::fs::Mode;
 
 use crate::{
     arguments::GlobalOptions,
+    backup_address,
     command::evidence::verify,
     exit::Exit,
     identity,
@@ -38,11 +40,13 @@ const NAMED_MAX: usize = 10;
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("uses_keys").args(["payloads", "check"]),
-    after_help = "Examples:\n  proofline cluster backup /srv/backup --purpose nightly\n  proofline cluster backup /srv/backup --purpose nightly --payloads --keys /etc/proofline/backup-keys\n  proofline cluster backup /srv/backup --check\n\n\
+    after_help = "Examples:\n  proofline cluster backup /srv/backup --purpose nightly\n  proofline cluster backup /srv/backup --purpose nightly --payloads --keys /etc/proofline/backup-keys\n  proofline cluster backup /srv/backup --check\n  proofline cluster backup 's3://bucket/ledger?region=eu-west-1' --purpose nightly\n\n\
+                        A bucket's credentials are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.\n\
                         docs/operating/back-up.md says how to restore it."
 )]
 pub(crate) struct BackupArguments {
-    /// Directory of the backup, created if missing
+    /// Where the backup is: a directory, which is created if missing, or s3://BUCKET/PREFIX
+    #[arg(value_name = "ADDRESS")]
     directory: PathBuf,
     /// Why the backup is made; recorded in the log
     #[arg(
@@ -63,6 +67,13 @@ pub(crate) struct BackupArguments {
     /// --check, each payload is decrypted
     #[arg(long, value_name = "DIR", requires = "uses_keys")]
     keys: Option<PathBuf>,
+    /// Keep the payloads in this directory or bucket, and not with the entries. They never go into
+    /// a locked or versioned bucket
+    #[arg(long, value_name = "ADDRESS", requires = "uses_keys")]
+    payloads_to: Option<PathBuf>,
+    /// Write the backup's entries into this new directory as an archive of tiles; needs no cluster
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["purpose", "reread", "uses_keys"])]
+    to_archive: Option<PathBuf>,
     /// Verify every file of the backup offline, and change nothing
     #[arg(long, conflicts_with_all = ["purpose", "reread", "payloads"])]
     check: bool,
@@ -85,23 +96,75 @@ pub(super) async fn run(
     global: &GlobalOptions,
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
-    if arguments.check {
-        check(arguments, global)
-    } else {
-        update(arguments, &connect()?).await
+    if let Some(keys) = &arguments.keys {
+        ensure!(
+            matches!(Address::parse(keys), Ok(Address::Directory(_))),
+            "--keys must name a local directory: keys in a bucket could not be destroyed"
+        );
+    }
+
+    match &arguments.to_archive {
+        Some(archive) => export(arguments, archive),
+        None if arguments.check => check(arguments, global),
+        None => update(arguments, &connect()?).await,
     }
 }
 
-async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<CommandOutput> {
-    let backup =
-        Backup::at(&arguments.directory).rereading(arguments.reread.saturating_mul(1 << 20));
+fn open_with_payloads(arguments: &BackupArguments) -> Result<Backup> {
+    let backup = backup_address::open(&arguments.directory)?;
+    let Some(place) = &arguments.payloads_to else {
+        return Ok(backup);
+    };
+
     ensure!(
-        arguments.payloads || !backup.has_payloads(),
-        "this backup holds payloads, which erasures reach only through their keys: give \
-         --payloads --keys DIR"
+        Address::parse(&arguments.directory)?
+            .tile_directory()
+            .is_none(),
+        "a backup that an earlier release began keeps its payloads with it: for --payloads-to, \
+         begin a new one"
     );
-    make_private(&arguments.directory)
-        .with_context(|| arguments.directory.display().to_string())?;
+    ensure!(
+        *place == arguments.directory || !backup.try_has_payloads()?,
+        "this backup holds payloads itself: move its folder `payloads` to {} first",
+        place.display()
+    );
+    Ok(match Address::parse(place)? {
+        Address::Directory(directory) => backup.with_payloads_at(&directory),
+        bucket @ Address::Bucket(_) => backup.with_payloads_in(bucket.open()?),
+    })
+}
+
+/// Erasures reach payloads only through a run that has their keys.
+fn ensure_payloads_are_kept_up(arguments: &BackupArguments, backup: &Backup) -> Result<()> {
+    if let Some(place) = backup.payloads_elsewhere()?
+        && arguments.payloads_to.is_none()
+    {
+        bail!(
+            "this backup has payloads in {place:?}, which erasures reach only through their keys: \
+             give --payloads --keys DIR --payloads-to ADDRESS"
+        );
+    }
+
+    match &arguments.keys {
+        Some(keys) => backup.check_payload_places(keys)?,
+        None => ensure!(
+            !backup.try_has_payloads()?,
+            "this backup holds payloads, which erasures reach only through their keys: give \
+             --payloads --keys DIR"
+        ),
+    }
+    Ok(())
+}
+
+async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<CommandOutput> {
+    // New files are for their owner alone.
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    if let Address::Directory(directory) = Address::parse(&arguments.directory)? {
+        make_private(&directory).with_context(|| directory.display().to_string())?;
+    }
+    let backup = open_with_payloads(arguments)?.rereading(arguments.reread.saturating_mul(1 << 20));
+    ensure_payloads_are_kept_up(arguments, &backup)?;
+
     let request = &v1::BeginBackupRequest {
         purpose: proofline_views::names::free_text("*", &arguments.purpose, connection)?,
     };
@@ -135,12 +198,19 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         reread_bytes,
         repaired,
         set_aside,
+        without_state,
         ..
     } = report?;
     for folder in set_aside {
         errln!(
             "the backup has entries that the ledger lost: they are kept in {}",
             folder.display()
+        );
+    }
+    if let Some(why) = without_state {
+        errln!(
+            "warning: a restore must replay all logs, because no node gave the state from which \
+             the last one begins: {why}"
         );
     }
 
@@ -219,9 +289,8 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     Ok(output)
 }
 
-/// New files are for their owner alone. An existing directory keeps the access of its group.
+/// Creates a directory, or closes an existing one to all but its owner and group.
 fn make_private(directory: &Path) -> io::Result<()> {
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
     match fs::metadata(directory).map(|found| found.permissions().mode()) {
         Ok(mode) if mode & 0o007 != 0 => {
             fs::set_permissions(directory, Permissions::from_mode(mode & !0o007)).or_else(|error| {
@@ -232,8 +301,9 @@ fn make_private(directory: &Path) -> io::Result<()> {
                 Ok(())
             })
         }
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => fs::create_dir_all(directory),
+        Err(error) => Err(error),
     }
 }
 
@@ -289,17 +359,13 @@ async fn report_finished(connection: &Connection) {
 /// Works offline.
 fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let directory = arguments.directory.display().to_string();
-    ensure!(
-        arguments.directory.is_dir(),
-        "{directory} is not a directory: name the one that `proofline cluster backup` wrote"
-    );
+    let backup = open_with_payloads(arguments)?;
     let has_policy =
         arguments.policy.is_some() || global.profile.is_some() || identity::profile().is_some();
     let policy = has_policy
         .then(|| verify::policy(arguments.policy.as_deref(), global))
         .transpose()?;
     let bar = progress::bar(0, "entries");
-    let backup = Backup::at(&arguments.directory);
     let found = backup.check(policy.as_ref(), advancing(&bar));
     bar.finish_and_clear();
     let mut found = found?;
@@ -370,7 +436,7 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
             "intact logs",
             format!("{logs}, with {entries} entries in {} files", found.files),
         ),
-        ("payloads", describe_payloads(&backup, payloads.as_ref())),
+        ("payloads", describe_payloads(&backup, payloads.as_ref())?),
         ("damaged", named(&found.damaged)),
         ("missing", named(&found.missing)),
     ];
@@ -392,8 +458,14 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
     Ok(CommandOutput::new(facts(rows), result).with_exit(exit))
 }
 
-fn describe_payloads(backup: &Backup, found: Option<&PayloadBackupCheck>) -> String {
-    match found {
+fn describe_payloads(backup: &Backup, found: Option<&PayloadBackupCheck>) -> Result<String> {
+    if let (None, Some(place)) = (found, backup.payloads_elsewhere()?) {
+        return Ok(format!(
+            "NOT CHECKED: they are in {place:?}; name that with --payloads-to"
+        ));
+    }
+
+    Ok(match found {
         None if backup.has_payloads() => {
             "NOT CHECKED: they have no inventory yet, or the entries are damaged".to_owned()
         }
@@ -406,7 +478,38 @@ fn describe_payloads(backup: &Backup, found: Option<&PayloadBackupCheck>) -> Str
         Some(PayloadBackupCheck { lacking, .. }) => {
             format!("{lacking} lacking; their keys are NOT CHECKED: give --keys DIR")
         }
-    }
+    })
+}
+
+fn export(arguments: &BackupArguments, archive: &Path) -> Result<CommandOutput> {
+    let address = arguments.directory.display();
+    ensure!(
+        Address::parse(&arguments.directory)?
+            .tile_directory()
+            .is_none(),
+        "this backup has an archive already: {address}/archive"
+    );
+    ensure!(
+        !archive.exists(),
+        "{} exists: name a new directory",
+        archive.display()
+    );
+
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let entries = backup_address::open(&arguments.directory)?.export_archive(archive)?;
+    let entries = entries.with_context(|| {
+        format!("{address} is not a backup, or `proofline cluster backup` never finished there")
+    })?;
+
+    let result = BackupExport {
+        directory: archive.display().to_string(),
+        entries: entries.into(),
+    };
+    let rows = [
+        ("archive", result.directory.clone()),
+        ("entries", entries.to_string()),
+    ];
+    Ok(CommandOutput::new(facts(rows), result))
 }
 
 fn advancing(bar: &ProgressBar) -> impl FnMut(u64, u64) {

@@ -82,6 +82,15 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
             .iter()
             .map(|line| format!("\n{line}\n")),
     );
+    let checking = status.nodes.iter().filter(|it| it.unchecked_entries > 0);
+    text.extend(checking.map(|node| {
+        let entries = proofline_proto::logs::within(node.tree_size);
+        format!(
+            "\n{} has checked {} of {entries} entries; the others came in a snapshot\n",
+            escape(&node.name),
+            entries.saturating_sub(node.unchecked_entries)
+        )
+    }));
     text.extend(views::cluster::unreached(&status.nodes).map(|line| format!("\n{line}\n")));
     if !report.ending.is_empty() {
         text.push('\n');

@@ -258,6 +258,7 @@ async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Pr
             .context("--from-key is not hex")?;
         let proof = client
             .inherited_rows(&v1::ProveRowsRequest {
+                starting_state: false,
                 log,
                 table,
                 from_key,

@@ -21,6 +21,7 @@ use proofline_views::{
     Connection,
     checkpoint::EndedLogs,
     report::evidence::{CheckpointHead, ReplayReport},
+    temporary_store::TemporaryStore,
 };
 
 use super::{archive, checkpoint::ended_rows, verify};
@@ -76,10 +77,9 @@ fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
         checkpoint.size,
     )?;
     for log in &all {
-        archive
-            .of_log(log.log())
-            .entries(log.size)
-            .try_for_each(|entries| entries.map(|entries| replaying.take(log.log(), entries)))?;
+        for entries in archive.of_log(log.log()).entries(log.size) {
+            replaying.take(log.log(), entries?)?;
+        }
     }
 
     let run = replaying.finish();
@@ -150,7 +150,7 @@ async fn read(ended: Vec<EndedLog>, to: TreeSize, connection: &Connection) -> Re
     );
     let mut replaying = ReplayProgress::new(ended, to)?;
     while let Some(run) = entries.next().await? {
-        replaying.take(logs::log_of(run.first.0), run.entries);
+        replaying.take(logs::log_of(run.first.0), run.entries)?;
     }
     Ok(replaying.finish())
 }
@@ -161,7 +161,7 @@ struct ReplayProgress {
     ended: Vec<EndedLog>,
     earlier: Vec<TreeHead<LogHash>>,
     tree: Frontier<LogHash>,
-    replay: Option<Replay>,
+    replay: Option<Replay<TemporaryStore>>,
     divergence: Option<Divergence>,
 }
 
@@ -181,12 +181,13 @@ impl ReplayProgress {
             ended,
             earlier: Vec::new(),
             tree: Frontier::default(),
-            replay: Some(Replay::new()?),
+            replay: Some(Replay::over(TemporaryStore::new()?)?),
             divergence: None,
         })
     }
 
-    fn take(&mut self, log: u32, entries: Vec<Bytes>) {
+    /// Fails only if the temporary store does, which says nothing about the log.
+    fn take(&mut self, log: u32, entries: Vec<Bytes>) -> Result<()> {
         if log as usize > self.earlier.len() {
             self.earlier.push(head(&std::mem::take(&mut self.tree)));
         }
@@ -194,8 +195,12 @@ impl ReplayProgress {
         self.bar.inc(entries.len() as u64);
         for entry in entries {
             self.tree.push(LogHash::leaf(&entry));
-            self.divergence = push(&mut self.replay, entry).or(self.divergence.take());
+            match push(&mut self.replay, entry) {
+                Some(Divergence::Store(fault)) => return Err(fault.into()),
+                found => self.divergence = found.or(self.divergence.take()),
+            }
         }
+        Ok(())
     }
 
     fn finish(self) -> ReplayResult {
@@ -212,13 +217,13 @@ impl ReplayProgress {
 }
 
 /// After the first divergence there is no state to continue from; only the tree is still computed.
-fn push(replay: &mut Option<Replay>, entry: Bytes) -> Option<Divergence> {
+fn push(replay: &mut Option<Replay<TemporaryStore>>, entry: Bytes) -> Option<Divergence> {
     let divergence = replay.as_mut()?.push(entry).err()?;
     *replay = None;
     Some(divergence)
 }
 
-fn finish(replay: Option<Replay>) -> (Option<DerivedState>, Option<Divergence>) {
+fn finish(replay: Option<Replay<TemporaryStore>>) -> (Option<DerivedState>, Option<Divergence>) {
     match replay.map(Replay::finish) {
         None => (None, None),
         Some(Err(divergence)) => (None, Some(divergence)),

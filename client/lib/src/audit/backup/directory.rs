@@ -5,12 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub(super) use proofline_backup::GENESIS;
 use prost::Message;
 
 use super::BackupError;
 use crate::{IfExists, TileArchive, TileArchiveError, write_file};
 
-pub(super) const GENESIS: &str = "genesis.bin";
 pub(super) const ARCHIVE: &str = "archive/";
 /// The Linux error number for a bad sector.
 const EIO: i32 = 5;

@@ -1,11 +1,11 @@
 //! Verifies a whole backup offline, without modifying it.
 
 use proofline_proto::{logs, v1};
-use proofline_verifier::{Checkpoint, Policy, TreeHash as _, TrustError};
+use proofline_verifier::{Checkpoint, Policy, TreeHash as _};
 use prost::Message as _;
 
 use super::{
-    Backup, BackupError,
+    Backup, BackupCheck, BackupError,
     directory::{Directory, GENESIS, archive_path},
     head::{self, StoredHead, checkpoint_path, signed_checkpoint},
     inventory::{Inventory, InventoryState, scrub},
@@ -13,23 +13,6 @@ use super::{
     signatures::{SignatureChecker, genesis_of},
 };
 use crate::ArchiveFinding;
-
-/// The result of verifying a whole backup.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct BackupCheck {
-    /// The newest checkpoint of each log that is intact.
-    pub checkpoints: Vec<Checkpoint>,
-    /// Files of those logs.
-    pub files: u64,
-    /// Files that are missing, relative to the backup.
-    pub missing: Vec<String>,
-    /// Damaged files. For a log without an inventory, only the first damaged or missing file is
-    /// listed.
-    pub damaged: Vec<String>,
-    /// The first intact log whose checkpoint the policy does not trust, and why.
-    pub untrusted: Option<(u32, TrustError)>,
-}
 
 /// Why a log is not intact.
 enum CheckFailure {
@@ -62,6 +45,10 @@ impl Backup {
         policy: Option<&Policy>,
         mut progress: impl FnMut(u64, u64),
     ) -> Result<BackupCheck, BackupError> {
+        if let Some(objects) = &self.objects {
+            return super::segmented::check(&**objects, policy, progress);
+        }
+
         let directory = &self.directory;
         let mut found = BackupCheck::default();
         let known = policy

@@ -175,7 +175,7 @@ impl<'a> PageWalk<'a> {
     }
 }
 
-async fn fetch(
+pub(super) async fn fetch(
     client: &Client,
     request: v1::ReadSignaturesRequest,
 ) -> Result<v1::SignaturesPage, CallError> {

@@ -11,10 +11,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
-use proofline_payload_backup::{BackupFiles, KeyState, Segment};
+use proofline_backup::Manifests;
+use proofline_payload_backup::{KeyState, Segment};
 use proofline_proto::{clock, content::PAYLOAD_READ_MAX, v1};
 use proofline_verifier::EntryIndex;
 use thiserror::Error;
@@ -25,7 +27,7 @@ use self::{
     store::{PayloadStore, at},
 };
 use super::Backup;
-use crate::{CallError, Client, PayloadError, PayloadState, TileArchiveError};
+use crate::{CallError, Client, PayloadError, PayloadState, TileArchive, TileArchiveError};
 
 /// How long after its entry a payload may still be uploaded.
 const UPLOAD_WINDOW: Duration = Duration::from_hours(7 * 24);
@@ -58,6 +60,12 @@ pub enum PayloadBackupError {
     /// Every copy of the backup would have the keys, and no erasure would reach those.
     #[error("{0} is inside the backup: keep the keys where no old copy of them survives")]
     KeysInsideBackup(PathBuf),
+    /// The bucket would keep sealed payloads after their erasure.
+    #[error(
+        "{0} is versioned or locked, so erased payloads could not be deleted there: name another \
+         bucket or a directory with --payloads-to"
+    )]
+    VersionedBucket(String),
     /// The keys belong to another backup, or are gone.
     #[error(
         "{keys} does not hold the keys of {payloads}: name their directory, or, if they are lost, \
@@ -92,9 +100,29 @@ pub struct PayloadBackupReport {
 impl Backup {
     /// Returns whether payloads were ever backed up here. If so, each run must update them, or
     /// erasures do not reach them.
+    ///
+    /// Storage that cannot be read counts as having them.
     #[must_use]
     pub fn has_payloads(&self) -> bool {
-        self.payload_files().exist()
+        self.try_has_payloads().unwrap_or(true)
+    }
+
+    /// Like [`Self::has_payloads`].
+    ///
+    /// # Errors
+    /// [`PayloadBackupError`] when the storage cannot be read.
+    pub fn try_has_payloads(&self) -> Result<bool> {
+        self.payloads.exist().map_err(at(&self.payloads.root))
+    }
+
+    /// Refuses places where an erasure would not reach the payloads or their keys, as
+    /// [`Self::update_payloads`] does. Creates the directories.
+    ///
+    /// # Errors
+    /// [`PayloadBackupError`].
+    pub fn check_payload_places(&self, keys: &Path) -> Result<()> {
+        let entries = Some(&*self.directory.root).filter(|root| root.is_dir());
+        store::check_places(&self.payloads, entries, keys)
     }
 
     /// Updates the payloads of the entries that [`Self::update`] has saved. `keys` is a directory
@@ -110,16 +138,17 @@ impl Backup {
         purpose: &str,
         progress: impl Fn(),
     ) -> Result<PayloadBackupReport> {
-        let _lock = self.archive().lock()?;
-        let has_inventory = self
-            .payload_files()
-            .inventory()
-            .map_err(at(&self.directory.root))?
-            .is_some();
-        let (store, entries) = (
-            PayloadStore::open(&self.directory.root, keys)?,
-            ArchivedEntries::open(self.archive(), client.newest_log())?,
-        );
+        self.check_payload_places(keys)?;
+        // A bucket has no locks, but every run has the keys.
+        let _lock = match self.objects {
+            Some(_) => TileArchive::at(keys).lock()?,
+            None => self.archive().lock()?,
+        };
+
+        let files = self.payloads.clone();
+        let has_inventory = files.inventory().map_err(at(&files.root))?.is_some();
+        let store = PayloadStore::open(files, keys)?;
+        let entries = self.archived_entries(client.newest_log())?;
         let mut run = PayloadRun {
             client,
             purpose,
@@ -152,10 +181,18 @@ impl Backup {
         })
     }
 
-    fn payload_files(&self) -> BackupFiles {
-        BackupFiles {
-            root: self.directory.root.clone(),
-        }
+    /// `newest_log` is only for a backup in tiles.
+    fn archived_entries(&self, newest_log: u32) -> Result<ArchivedEntries> {
+        let Some(objects) = &self.objects else {
+            return Ok(ArchivedEntries::open(self.archive(), newest_log)?);
+        };
+        let manifest = Manifests::read(&**objects).and_then(|found| found.newest(&**objects));
+        let logs = manifest
+            .map_err(at(&self.directory.root))?
+            .unwrap_or_default()
+            .logs;
+        let segments = logs.into_iter().flat_map(|log| log.segments).collect();
+        Ok(ArchivedEntries::of_segments(Arc::clone(objects), segments))
     }
 }
 

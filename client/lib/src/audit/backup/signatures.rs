@@ -32,9 +32,16 @@ pub(super) struct PageCursor<'a> {
 
 impl<'a> PageCursor<'a> {
     pub(super) fn of(page: &'a v1::SignaturesPage) -> Self {
+        Self::over(&page.statements, &page.facts)
+    }
+
+    pub(super) fn over(
+        statements: &'a [v1::BatchStatement],
+        facts: &'a [v1::IndexedEntry],
+    ) -> Self {
         Self {
-            statements: page.statements.iter(),
-            facts: page.facts.iter().peekable(),
+            statements: statements.iter(),
+            facts: facts.iter().peekable(),
             leaves: Frontier::default(),
         }
     }

@@ -49,8 +49,10 @@ pub struct BackupReport {
     pub reread_bytes: u64,
     /// Files that were damaged or missing, relative to the backup.
     pub repaired: Vec<String>,
-    /// Folders to which entries that the ledger has lost were moved.
+    /// Folders or segments with entries that the ledger has lost.
     pub set_aside: Vec<PathBuf>,
+    /// Why the backup lacks the rows from which its newest log begins, if a node did not give them.
+    pub without_state: Option<String>,
 }
 
 /// An error that kept a run from producing a verified backup.
@@ -122,17 +124,8 @@ fn named(files: &[String]) -> String {
 }
 
 impl Backup {
-    /// Extends the backup to a verified checkpoint, whose signed note is `note`. The policy names
-    /// the ends of the earlier logs.
-    ///
-    /// Checks the size of every file of every log, and [rereads](Self::rereading) the least
-    /// recently checked ones. Repairs damaged and missing files. `progress` is called with the
-    /// number of completed entries of a log, and its total.
-    ///
-    /// # Errors
-    /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are still
-    /// extended.
-    pub async fn update(
+    /// [`Self::update`] for a backup in tiles.
+    pub(super) async fn update_tiles(
         &self,
         client: &Client,
         policy: &Policy,
@@ -204,8 +197,9 @@ impl Backup {
         unrepaired.map_or(Ok(report), Err)
     }
 
-    /// Adds what belongs to the archived entries of one log, up to the archive's checkpoint `to`.
-    /// Pages that are missing or damaged are fetched again. Returns the bytes fetched.
+    /// In a backup in tiles, adds what belongs to the archived entries of one log, up to the
+    /// archive's checkpoint `to`. Pages that are missing or damaged are fetched again. Returns the
+    /// bytes fetched.
     ///
     /// It verifies all pages of the log each time, and repairs no entries: prefer [`Self::update`].
     ///
@@ -268,8 +262,26 @@ impl Backup {
     }
 }
 
-fn is_last(note: &[u8], ended: &EndedLog) -> bool {
+pub(super) fn is_last(note: &[u8], ended: &EndedLog) -> bool {
     Checkpoint::parse_note(note).is_ok_and(|checkpoint| &checkpoint == ended.last())
+}
+
+/// Fetches the last checkpoint of an ended log, through a client of that log.
+pub(super) async fn fetch_last_checkpoint(
+    client: &Client,
+    ended: &EndedLog,
+    policy: &Policy,
+) -> Result<(VerifiedCheckpoint, Vec<u8>), BackupUpdateError> {
+    let log = ended.number();
+    let note = client.checkpoint().await.map_err(BackupError::from)?;
+    let last = policy.verify_checkpoint(&note);
+    let last = last.map_err(|source| BackupUpdateError::Untrusted { log, source })?;
+
+    if is_last(&note, ended) {
+        Ok((last, note))
+    } else {
+        Err(BackupUpdateError::ShortLog(log))
+    }
 }
 
 /// One log during a run.
@@ -360,18 +372,7 @@ impl<'a> LogUpdate<'a> {
             None => {}
         }
 
-        let note = self.client.checkpoint().await.map_err(BackupError::from)?;
-        let last =
-            policy
-                .verify_checkpoint(&note)
-                .map_err(|source| BackupUpdateError::Untrusted {
-                    log: self.log,
-                    source,
-                })?;
-        if !is_last(&note, ended) {
-            return Err(BackupUpdateError::ShortLog(self.log));
-        }
-
+        let (last, note) = fetch_last_checkpoint(&self.client, ended, policy).await?;
         report
             .set_aside
             .extend(self.directory.archive().set_aside_lost(ended)?);

@@ -1,4 +1,5 @@
-//! A damaged backup of several logs, and its restore. The fault harness makes backups under load.
+//! A damaged backup of several logs in tiles, as earlier releases began it, and its restore. The
+//! fault harness makes backups in segments, under load.
 
 use std::fs;
 
@@ -17,6 +18,7 @@ async fn damaged_backup_is_refused_then_repaired() {
     let mut gateway = collector(&world, &signer(&world, "gateway").await);
     gateway.append(events("s", 1)).await.unwrap();
     append_batch(&world, "bulk", 520).await;
+    fs::create_dir_all(world.plan().root.join("backup/archive")).unwrap();
     expect(&world.typed("gateway", "backup refused"), 6, "AUDITOR");
     expect(&world.typed("auditor", "backup backup"), 0, "verified");
     world.end_log();

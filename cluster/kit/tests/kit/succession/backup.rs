@@ -1,4 +1,4 @@
-//! Whatever happens to a file of a backup, the offline check finds it and the next run repairs it.
+//! Whatever happens to a file of a backup in tiles, the offline check finds it and the next run repairs it.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,6 @@ use proofline_kit::{
     prelude::*,
     succession::{Damage, append_batch},
 };
-use proofline_proto::logs;
 use proofline_verifier::{Policy, VerifiedCheckpoint};
 
 /// A backup that is brought to the same checkpoint again and again, so that a repair must give the
@@ -32,10 +31,17 @@ struct BackupFixture {
     to: VerifiedCheckpoint,
 }
 
+/// Leaves what the first run of an earlier release leaves first, so that the backup continues in
+/// tiles.
+fn begin_in_tiles(kit: &Kit) {
+    fs::create_dir_all(kit.plan().root.join("backup/archive")).unwrap();
+}
+
 impl BackupFixture {
     /// Log 0 has three bundles and two pages, and has ended.
     async fn of_two_logs() -> Self {
         let kit = Kit::start();
+        begin_in_tiles(&kit);
         append_batch(&kit, "first", 300).await;
         expect(&kit.typed("auditor", "backup backup"), 0, "verified");
         append_batch(&kit, "second", 220).await;
@@ -246,6 +252,7 @@ async fn offline_repair_fixes_only_derivable_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rewritten_log_cannot_overwrite_damaged_backup() {
     let mut kit = Kit::start();
+    begin_in_tiles(&kit);
     let (node, copy) = (kit.plan().root.join("node-1"), kit.plan().root.join("copy"));
     kit.stop_node();
     assert!(
@@ -354,8 +361,8 @@ async fn erasure_reaches_old_backup_copies() {
     for backup in ["backup", "old-copy"] {
         expect(&rehearse(backup), 0, "0 payloads are restored");
     }
-    fs::remove_file(root.join("old-copy").join(logs::backup_page(0))).unwrap();
-    expect(&rehearse("old-copy"), 1, "signatures");
+    fs::remove_dir_all(root.join("old-copy/segments")).unwrap();
+    expect(&rehearse("old-copy"), 1, "is damaged or missing");
     assert!(!fs::read_dir(root).unwrap().any(|file| {
         file.unwrap()
             .file_name()

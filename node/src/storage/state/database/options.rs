@@ -14,10 +14,11 @@ const INFO_LOG_BYTES: usize = 8 << 20;
 
 /// Tables that grow with the log, at scattered keys. In levels, each compaction would rewrite their
 /// old rows again.
-const TIERED: [Table; 5] = [
+const TIERED: [Table; 6] = [
     Table::Statements,
     Table::SessionLeaves,
     Table::Intents,
+    Table::KeyHeads,
     Table::KeyBlocks,
     Table::KeyHashes,
 ];
@@ -37,8 +38,7 @@ const OF_HASHES: [Table; 6] = [
     Table::KeyMap,
 ];
 
-/// Tables that most events read and write at scattered keys. Tiers would make each of those lookups
-/// search many runs.
+/// Tables that most events read and write at scattered keys.
 const RANDOM_ACCESS: [Table; 4] = [
     Table::Members,
     Table::SubjectTies,
@@ -91,6 +91,8 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
 
     if RANDOM_ACCESS.contains(&table) {
         blocks.set_block_size(RANDOM_ACCESS_BLOCK_BYTES);
+    }
+    if RANDOM_ACCESS.contains(&table) && !TIERED.contains(&table) {
         options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
         options.set_target_file_size_base(FIRST_LEVEL_BYTES / 2);
         options.set_target_file_size_multiplier(FILE_GROWTH);
@@ -115,7 +117,7 @@ fn in_tiers(options: &mut Options) {
     let mut tiers = UniversalCompactOptions::default();
     tiers.set_min_merge_width(RUNS_MERGED_MIN);
     tiers.set_size_ratio(RUNS_ALIKE_PERCENT);
-    // Rows are written once, so a full merge frees space only after a table was cleared.
+    // Most rows are written once, so a full merge frees little space.
     tiers.set_max_size_amplification_percent(400);
     options.set_compaction_style(DBCompactionStyle::Universal);
     options.set_universal_compaction_options(&tiers);

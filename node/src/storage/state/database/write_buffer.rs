@@ -5,6 +5,9 @@
 //! in key order. Nothing is at risk: the state is never durable before a flush, and every flush or
 //! other write [drains](StateDb::drain_buffer) the buffer first.
 //!
+//! The key index has a second, larger buffer: each commitment rewrites the same heads and pages.
+//! What a crash loses of it is rebuilt from the entries.
+//!
 //! Invariant: a reader never waits for a write, which RocksDB may stall for long. It overlays the
 //! buffered rows on the database's.
 
@@ -16,11 +19,12 @@ use std::{
 use proofline_ledger::{ChangeRef, Direction, KeyRange, Row, RowMap, StoreFault, Table};
 use rocksdb::DB;
 
-use super::{APPLIED, POSITION, StateDb, StoreError, encode_applied, row_bytes};
+use super::{APPLIED, POSITION, StateDb, StoreError, encode_applied};
 use crate::raft_types::LogId;
 
 /// The buffer is drained at this many bytes or layers.
 const BYTES_MAX: usize = 2 << 20;
+const INDEX_BYTES_MAX: usize = 48 << 20;
 const LAYERS_MAX: usize = 8;
 /// A group with this many rows gains nothing from buffering.
 const GROUP_ROWS_MAX: usize = 1_024;
@@ -47,8 +51,8 @@ type Tables = [RowMap; Table::ALL.len()];
 #[derive(Debug)]
 struct Layer {
     tables: Box<Tables>,
-    applied: LogId,
-    bytes: usize,
+    /// `None` in the buffer of the key index.
+    applied: Option<LogId>,
 }
 
 #[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
@@ -57,12 +61,15 @@ impl Layer {
         &self.tables[table as usize]
     }
 
-    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId) {
-        for row @ (table, key, value) in rows {
-            self.bytes += row_bytes(row);
+    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: Option<LogId>) {
+        for (table, key, value) in rows {
             self.tables[table as usize].insert(key, value);
         }
         self.applied = applied;
+    }
+
+    fn bytes(&self) -> usize {
+        self.tables.iter().map(RowMap::bytes).sum()
     }
 
     fn sorted(&self) -> impl Iterator<Item = ChangeRef<'_>> {
@@ -136,13 +143,13 @@ impl Layers {
 
     /// Returns the last Raft entry among them.
     pub(super) fn applied(&self) -> Option<LogId> {
-        self.0.last().map(|layer| layer.applied)
+        self.0.last()?.applied
     }
 
     fn add<'a>(
         &mut self,
         rows: impl Iterator<Item = ChangeRef<'a>>,
-        applied: LogId,
+        applied: Option<LogId>,
         new_tables: impl FnOnce() -> Box<Tables>,
     ) {
         if let Some(newest) = self.0.last_mut().and_then(Arc::get_mut) {
@@ -151,15 +158,14 @@ impl Layers {
         let mut layer = Layer {
             tables: new_tables(),
             applied,
-            bytes: 0,
         };
         layer.add(rows, applied);
         self.0.push(Arc::new(layer));
     }
 
-    fn are_due(&self) -> bool {
+    fn are_due(&self, bytes_max: usize) -> bool {
         self.0.len() >= LAYERS_MAX
-            || self.0.iter().map(|layer| layer.bytes).sum::<usize>() >= BYTES_MAX
+            || self.0.iter().map(|layer| layer.bytes()).sum::<usize>() >= bytes_max
     }
 }
 
@@ -170,6 +176,18 @@ impl WriteBuffer {
 
     pub(super) fn layers(&self) -> MutexGuard<'_, Layers> {
         self.layers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the buffer must now be drained.
+    fn add<'a>(
+        &self,
+        rows: impl Iterator<Item = ChangeRef<'a>>,
+        applied: Option<LogId>,
+        bytes_max: usize,
+    ) -> bool {
+        let mut layers = self.layers();
+        layers.add(rows, applied, || self.spare_tables());
+        layers.are_due(bytes_max)
     }
 
     fn spare_tables(&self) -> Box<Tables> {
@@ -198,37 +216,64 @@ impl StateDb {
         rows: impl Iterator<Item = ChangeRef<'a>>,
         applied: &LogId,
     ) -> Result<(), StoreError> {
-        let mut layers = self.write_buffer.layers();
-        layers.add(rows, *applied, || self.write_buffer.spare_tables());
-        let are_due = layers.are_due();
-        drop(layers);
-        if are_due {
-            self.drain_buffer().map(drop)
+        if self.write_buffer.add(rows, Some(*applied), BYTES_MAX) {
+            self.drain_buffer()?;
+        }
+        Ok(())
+    }
+
+    /// On return: readers see the rows.
+    pub(super) fn buffer_index_rows<'a>(
+        &self,
+        rows: impl Iterator<Item = ChangeRef<'a>>,
+    ) -> Result<(), StoreError> {
+        if self.index_buffer.add(rows, None, INDEX_BYTES_MAX) {
+            self.drain_all()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn buffer_of(&self, table: Table) -> &WriteBuffer {
+        if Table::OF_ONE_NODE.contains(&table) {
+            &self.index_buffer
         } else {
-            Ok(())
+            &self.write_buffer
         }
     }
 
-    /// Drains the buffer, and returns the database with everything applied so far. A layer stays
-    /// until it is written, even after a failure.
+    /// Drains the buffer of applied rows, and returns the database with everything applied so far.
     pub(super) fn drain_buffer(&self) -> Result<&DB, StoreError> {
-        let _turn = self
-            .write_buffer
+        self.drain(&self.write_buffer, || Ok(()))
+    }
+
+    /// Drains the buffer of the key index too. Its rows follow the entries that they refer to.
+    pub(crate) fn drain_all(&self) -> Result<&DB, StoreError> {
+        self.drain(&self.index_buffer, || self.drain_buffer().map(drop))
+    }
+
+    /// Writes what a buffer holds now, after `first`. A layer stays until it is written, even after
+    /// a failure.
+    fn drain(
+        &self,
+        buffer: &WriteBuffer,
+        first: impl FnOnce() -> Result<(), StoreError>,
+    ) -> Result<&DB, StoreError> {
+        let _turn = buffer
             .writing
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let Layers(due) = self.write_buffer.layers().clone();
+        let Layers(due) = buffer.layers().clone();
+        first()?;
+
         for layer in due {
-            let mut batch = self.batch(layer.sorted(), layer.bytes)?;
-            batch.put_cf(
-                self.family(POSITION)?,
-                APPLIED,
-                encode_applied(&layer.applied),
-            );
+            let mut batch = self.batch(layer.sorted(), layer.bytes())?;
+            if let Some(applied) = &layer.applied {
+                batch.put_cf(self.family(POSITION)?, APPLIED, encode_applied(applied));
+            }
             self.db
                 .write_opt(batch, &self.unlogged)
                 .map_err(|error| StoreError::database("writing", error))?;
-            self.write_buffer.retire(layer);
+            buffer.retire(layer);
         }
         Ok(&self.db)
     }
@@ -238,6 +283,6 @@ impl Drop for StateDb {
     /// RocksDB flushes when it closes, which spares the next start from applying the Raft log
     /// again.
     fn drop(&mut self) {
-        drop(self.drain_buffer());
+        drop(self.drain_all());
     }
 }

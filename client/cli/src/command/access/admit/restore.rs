@@ -4,10 +4,11 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use proofline_client::{Backup, policy_of};
+use proofline_client::policy_of;
 use proofline_joining::{JoinResponse, Member};
 
 use super::{RequestFile, addresses, answer, placement};
+use crate::backup_address;
 
 pub(super) fn admit(
     asked: &[RequestFile],
@@ -19,7 +20,7 @@ pub(super) fn admit(
     };
     let (peer_address, client_address) =
         addresses(&asked.request.wants).context("the request is not from a node")?;
-    let backup = Backup::at(directory);
+    let backup = backup_address::open(directory)?;
     let found = backup
         .try_genesis()?
         .zip(backup.try_nodes()?.iter().map(|node| node.node_id).max());

@@ -34,8 +34,8 @@ impl Backup {
     /// [`PayloadBackupError`] when a file exists but cannot be read, or the keys are another
     /// backup's.
     pub fn check_payloads(&self, keys: Option<&Path>) -> Result<Option<PayloadBackupCheck>> {
-        let (files, root) = (self.payload_files(), &self.directory.root);
-        if !files.exist() || files.are_legacy().map_err(at(root))? {
+        let (files, root) = (self.payloads.clone(), &self.payloads.root);
+        if !files.exist().map_err(at(root))? || files.are_legacy().map_err(at(root))? {
             return Ok(None);
         }
 
@@ -51,7 +51,7 @@ impl Backup {
             .directory
             .newest_log()
             .map_err(|error| at(root)(io::Error::other(error)))?;
-        let entries = ArchivedEntries::open(self.archive(), newest_log)?;
+        let entries = self.archived_entries(newest_log)?;
         match (keys, &inventory) {
             (Some(keys), _) => found.decrypt_all(&files, keys, inventory.as_ref(), &entries)?,
             (None, Some(inventory)) => found.count_unsaved(inventory, &entries)?,

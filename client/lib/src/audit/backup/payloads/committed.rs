@@ -1,7 +1,12 @@
-//! Reads from a backup's archive which payloads the log commits to.
+//! Reads from a backup's entries which payloads the log commits to.
 
-use std::ops::Range;
+use std::{
+    ops::Range,
+    sync::{Arc, Mutex, PoisonError},
+};
 
+use bytes::Bytes;
+use proofline_backup::{Objects, PartRef};
 use proofline_proto::{content::DroppedPayload, logs, v1};
 use proofline_verifier::{DataSubject, LogEntry, TreeSize};
 
@@ -23,12 +28,82 @@ pub(super) struct CommittedPayload {
 
 /// The entries of all logs in a backup.
 pub(super) struct ArchivedEntries {
-    archive: TileArchive,
+    source: EntrySource,
     /// The indexes in each bundle, in order.
     pub(super) bundles: Vec<Range<u64>>,
 }
 
+enum EntrySource {
+    Tiles(TileArchive),
+    Segments {
+        objects: Arc<dyn Objects>,
+        segments: Vec<PartRef>,
+        /// The segment that was read last, by its first index.
+        cached: Mutex<Option<(u64, Vec<Bytes>)>>,
+    },
+}
+
+impl EntrySource {
+    fn read(&self, bundle: &Range<u64>) -> Result<Vec<Bytes>, TileArchiveError> {
+        let width = bundle.end - bundle.start;
+        let (objects, segments, cached) = match self {
+            Self::Tiles(archive) => {
+                let number = logs::within(bundle.start) / BUNDLE_ENTRIES;
+                return archive
+                    .of_log(logs::log_of(bundle.start))
+                    .read_bundle(number, width);
+            }
+            Self::Segments {
+                objects,
+                segments,
+                cached,
+            } => (objects, segments, cached),
+        };
+
+        let at = segments.partition_point(|part| part.next <= bundle.start);
+        let part = segments.get(at).ok_or_else(|| TileArchiveError::Missing {
+            file: format!("the segment of entry {}", bundle.start),
+        })?;
+        let mut cached = cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, entries) = match cached.take().filter(|(first, _)| *first == part.first) {
+            Some(known) => cached.insert(known),
+            None => {
+                let segment = part.read_segment(&**objects);
+                let segment = segment.map_err(|source| TileArchiveError::File {
+                    path: part.name.clone().into(),
+                    source,
+                })?;
+                cached.insert((part.first, segment.entries))
+            }
+        };
+
+        let indexed = (part.first..).zip(entries.iter());
+        let skipped = usize::try_from(bundle.start - part.first).unwrap_or(usize::MAX);
+        let wanted = indexed
+            .skip(skipped)
+            .take_while(|(index, _)| *index < bundle.end);
+        Ok(wanted.map(|(_, entry)| entry.clone()).collect())
+    }
+}
+
 impl ArchivedEntries {
+    pub(super) fn of_segments(objects: Arc<dyn Objects>, segments: Vec<PartRef>) -> Self {
+        let bundles_of = |part: &PartRef| {
+            let (first, next) = (part.first, part.next);
+            let starts = (0..(next - first).div_ceil(BUNDLE_ENTRIES))
+                .map(move |number| first + number * BUNDLE_ENTRIES);
+            starts.map(move |start| start..next.min(start + BUNDLE_ENTRIES))
+        };
+        Self {
+            bundles: segments.iter().flat_map(bundles_of).collect(),
+            source: EntrySource::Segments {
+                objects,
+                segments,
+                cached: Mutex::default(),
+            },
+        }
+    }
+
     pub(super) fn open(archive: TileArchive, newest_log: u32) -> Result<Self, TileArchiveError> {
         let mut ranges = Vec::new();
         for log in 0..=newest_log {
@@ -44,7 +119,7 @@ impl ArchivedEntries {
             );
         }
         Ok(Self {
-            archive,
+            source: EntrySource::Tiles(archive),
             bundles: ranges,
         })
     }
@@ -60,13 +135,9 @@ impl ArchivedEntries {
         &self,
         bundle: &Range<u64>,
     ) -> Result<Vec<CommittedPayload>, TileArchiveError> {
-        let archive = self.archive.of_log(logs::log_of(bundle.start));
         let mut payloads = Vec::new();
 
-        for (index, exact) in bundle.clone().zip(archive.read_bundle(
-            logs::within(bundle.start) / BUNDLE_ENTRIES,
-            bundle.end - bundle.start,
-        )?) {
+        for (index, exact) in bundle.clone().zip(self.source.read(bundle)?) {
             let entry = LogEntry::parse(&exact).map_err(|_| TileArchiveError::Differs {
                 file: format!("the bundle of entry {index}"),
             })?;

@@ -12,6 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bytes::Bytes;
 use proofline_payload_backup::{
     BackupFiles, KeyFile, Segment, SegmentName, encode_inventory, legacy::Group,
 };
@@ -20,6 +21,9 @@ use prost::Message as _;
 
 use super::{PayloadBackupError, Result};
 use crate::{IfExists, files::atomic_write::write_secret_file};
+
+/// An empty object, which each run with payloads writes to a bucket.
+const PROBE: &str = "versioning-probe";
 
 pub(super) struct PayloadStore {
     pub(super) files: BackupFiles,
@@ -42,21 +46,11 @@ pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> PayloadBackupError + '_ {
 
 impl PayloadStore {
     /// Opens the store, or begins one with an empty key directory.
-    pub(super) fn open(backup: &Path, keys: &Path) -> Result<Self> {
-        create_private(keys)?;
-        if fs::canonicalize(keys)
-            .map_err(at(keys))?
-            .starts_with(fs::canonicalize(backup).map_err(at(backup))?)
-        {
-            return Err(PayloadBackupError::KeysInsideBackup(keys.to_owned()));
-        }
-
-        let files = BackupFiles {
-            root: backup.to_owned(),
-        };
+    pub(super) fn open(files: BackupFiles, keys: &Path) -> Result<Self> {
+        let backup = &files.root.clone();
         let has_keys = !SegmentName::all_in(keys).map_err(at(keys))?.is_empty()
             || !Group::all(&files, keys).map_err(at(keys))?.is_empty();
-        let is_own = if files.exist() {
+        let is_own = if files.exist().map_err(at(backup))? {
             files.belong_to(keys).map_err(at(keys))?
         } else {
             !has_keys
@@ -104,7 +98,8 @@ impl PayloadStore {
     /// Gives the backup and the key directory the same id.
     fn bind_keys(&mut self) -> Result<()> {
         let (root, id_file) = (&self.files.root, self.keys.join("id"));
-        let (existed, progress) = (self.files.exist(), self.files.progress().map_err(at(root))?);
+        let existed = self.files.exist().map_err(at(root))?;
+        let progress = self.files.progress().map_err(at(root))?;
 
         let id = &mut self.inventory.key_directory_id;
         if id.is_empty() {
@@ -122,12 +117,15 @@ impl PayloadStore {
             rewritten.push(id_file.display().to_string());
         }
         if progress.is_none_or(|progress| progress.key_directory_id != *id) {
-            create_private(&root.join("payloads"))?;
             let progress = v1::PayloadBackupProgress {
                 key_directory_id: id.clone(),
                 ..Default::default()
             };
-            write(&root.join(BackupFiles::PROGRESS), &progress.encode_to_vec())?;
+            store(
+                &self.files,
+                BackupFiles::PROGRESS,
+                &progress.encode_to_vec(),
+            )?;
             rewritten.push(BackupFiles::PROGRESS.to_owned());
         }
 
@@ -141,8 +139,9 @@ impl PayloadStore {
             segments: self.segments.values().cloned().collect(),
             ..self.inventory.clone()
         };
-        write(
-            &self.files.root.join(BackupFiles::INVENTORY),
+        store(
+            &self.files,
+            BackupFiles::INVENTORY,
             &encode_inventory(&inventory),
         )
     }
@@ -165,13 +164,20 @@ impl PayloadStore {
         keys: &KeyFile,
         sealed: &[u8],
     ) -> Result<()> {
-        let path = self.files.root.join(name.sealed_file());
-        // Release 0.3.0 expects a folder for each key file.
-        create_private(path.parent().unwrap_or(&path))?;
+        let file = name.sealed_file();
+        let remove = || match &self.files.bucket {
+            Some(bucket) => bucket.remove(&file),
+            None => {
+                // Release 0.3.0 expects a folder for each key file.
+                let path = self.files.root.join(&file);
+                create_private(path.parent().unwrap_or(&path)).map_err(io::Error::other)?;
+                fs::remove_file(&path)
+            }
+        };
 
         if keys.live().next().is_some() {
-            write(&path, sealed)?;
-        } else if let Err(error) = fs::remove_file(&path) {
+            store(&self.files, &file, sealed)?;
+        } else if let Err(error) = remove() {
             // It is missing, or the storage forbids deleting. Nobody can decrypt it.
             tracing::debug!(%error, "a sealed file without keys is not deleted");
         }
@@ -220,6 +226,41 @@ impl PayloadStore {
         }
         Ok(())
     }
+}
+
+/// Refuses places where an erasure would not reach the payloads or their keys. `entries` is the
+/// directory of the backup's entries, if they are in one.
+pub(super) fn check_places(files: &BackupFiles, entries: Option<&Path>, keys: &Path) -> Result<()> {
+    // A lock on objects requires versioning. Only a write shows whether that is on.
+    if let Some(bucket) = &files.bucket {
+        let keeps_versions = bucket.replace(PROBE, Bytes::new());
+        if keeps_versions.map_err(at(&files.root))? {
+            return Err(PayloadBackupError::VersionedBucket(bucket.to_string()));
+        }
+    } else {
+        create_private(&files.root)?;
+    }
+
+    create_private(keys)?;
+    let real_keys = fs::canonicalize(keys).map_err(at(keys))?;
+    let payloads = files.bucket.is_none().then_some(&*files.root);
+    for directory in entries.into_iter().chain(payloads) {
+        if real_keys.starts_with(fs::canonicalize(directory).map_err(at(directory))?) {
+            return Err(PayloadBackupError::KeysInsideBackup(keys.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+/// Writes a file of the payloads, by its path relative to the backup.
+fn store(files: &BackupFiles, name: &str, content: &[u8]) -> Result<()> {
+    let Some(bucket) = &files.bucket else {
+        let path = files.root.join(name);
+        create_private(path.parent().unwrap_or(&path))?;
+        return write(&path, content);
+    };
+    let written = bucket.replace(name, Bytes::copy_from_slice(content));
+    written.map(drop).map_err(at(&files.root))
 }
 
 fn create_private(directory: &Path) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Looks after the segments of earlier runs: destroys the keys of what the ledger has erased, and
 //! repairs what is damaged.
 
-use std::{collections::BTreeSet, fs, io};
+use std::{collections::BTreeSet, io};
 
 use proofline_payload_backup::{KeyFile, KeyRecord, Segment, SegmentName, legacy::Group};
 use proofline_proto::{Reason, content::PAYLOAD_READ_MAX, v1};
@@ -217,9 +217,9 @@ impl PayloadRun<'_> {
             return Ok(self.read_keys(name)?.live().next().is_none());
         }
         if *left == 0 {
-            return Ok(
-                fs::metadata(files.root.join(path)).is_ok_and(|file| file.len() == segment.size)
-            );
+            return files
+                .has_sealed(name, segment.size)
+                .map_err(at(&files.root));
         }
 
         *left = left.saturating_sub(segment.size);

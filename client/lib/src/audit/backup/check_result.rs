@@ -1,0 +1,20 @@
+//! What a check of a backup found, in either layout.
+
+use proofline_verifier::{Checkpoint, TrustError};
+
+/// The result of verifying a whole backup.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct BackupCheck {
+    /// The newest checkpoint of each log that is intact.
+    pub checkpoints: Vec<Checkpoint>,
+    /// Files of those logs.
+    pub files: u64,
+    /// Files that are missing, relative to the backup.
+    pub missing: Vec<String>,
+    /// Damaged files. For a log without an inventory, only the first damaged or missing file is
+    /// listed.
+    pub damaged: Vec<String>,
+    /// The first intact log whose checkpoint the policy does not trust, and why.
+    pub untrusted: Option<(u32, TrustError)>,
+}

@@ -1,0 +1,249 @@
+//! Where a backup is: a directory, or `s3://BUCKET/PREFIX`.
+
+use std::{
+    env, fmt, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use object_store::{
+    ClientOptions, ObjectStore, RetryConfig,
+    aws::{AmazonS3Builder, Checksum},
+    local::LocalFileSystem,
+    prefix::PrefixStore,
+};
+use url::{Host, Url};
+
+use crate::{Objects, store::Store};
+
+/// For one request, which may move a segment over a slow link.
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(10);
+/// How long a failed request is retried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The address of a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    /// A local directory.
+    Directory(PathBuf),
+    /// A prefix in an S3 bucket, with its options.
+    Bucket(Url),
+}
+
+fn invalid(message: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, message)
+}
+
+impl Address {
+    /// Reads an argument or a setting. What has no `://` is a directory.
+    ///
+    /// # Errors
+    /// For a URL that is not one of S3.
+    pub fn parse(text: &Path) -> io::Result<Self> {
+        let Some(url) = text.to_str().filter(|text| text.contains("://")) else {
+            return Ok(Self::Directory(text.to_owned()));
+        };
+
+        match Url::parse(url) {
+            Ok(url) if !url.username().is_empty() || url.password().is_some() => Err(invalid(
+                "give a bucket's credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, not \
+                 in its address"
+                    .to_owned(),
+            )),
+            Ok(url) if url.scheme() == "s3" && url.has_host() => Ok(Self::Bucket(url)),
+            _ => Err(invalid(format!(
+                "{url} is neither a directory nor s3://BUCKET/PREFIX"
+            ))),
+        }
+    }
+
+    /// Returns the directory, unless it is a bucket.
+    #[must_use]
+    pub fn directory(&self) -> Option<&Path> {
+        match self {
+            Self::Directory(path) => Some(path),
+            Self::Bucket(_) => None,
+        }
+    }
+
+    /// Returns the directory if it holds a backup of release 0.3.0 or earlier, which consists of
+    /// tiles and not of segments.
+    #[must_use]
+    pub fn tile_directory(&self) -> Option<&Path> {
+        let has = |directory: &Path, name| directory.join(name).exists();
+        self.directory().filter(|directory| {
+            (has(directory, "signatures") || has(directory, "archive"))
+                && !has(directory, "manifests")
+        })
+    }
+
+    /// Opens the storage. A directory must exist. Nothing is sent to a bucket yet.
+    ///
+    /// # Errors
+    /// When the directory cannot be used, or an option or the credentials are wrong.
+    pub fn open(&self) -> io::Result<Arc<dyn Objects>> {
+        let back_end: Arc<dyn ObjectStore> = match self {
+            Self::Directory(path) if !path.is_dir() => {
+                return Err(invalid(format!(
+                    "{self} is not a directory: name the one that `proofline cluster backup` wrote"
+                )));
+            }
+            Self::Directory(path) => {
+                Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true))
+            }
+            Self::Bucket(url) => {
+                // An error means that the process has a provider already.
+                drop(rustls::crypto::ring::default_provider().install_default());
+                let bucket = builder(url, &|name| env::var(name).ok())?.build()?;
+                let prefix = object_store::path::Path::from_url_path(url.path());
+                Arc::new(PrefixStore::new(bucket, prefix.map_err(io::Error::other)?))
+            }
+        };
+
+        Ok(Arc::new(Store {
+            back_end,
+            address: self.to_string(),
+        }))
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Directory(path) => path.display().fmt(out),
+            Self::Bucket(url) => url.fmt(out),
+        }
+    }
+}
+
+/// Without keys, the library would ask the machine's metadata service. It may only if the address
+/// says so.
+fn builder(url: &Url, variable: &dyn Fn(&str) -> Option<String>) -> io::Result<AmazonS3Builder> {
+    let first_of = |names: &[&str]| {
+        let mut values = names.iter().filter_map(|name| variable(name));
+        values.find(|value| !value.is_empty())
+    };
+    let mut endpoint = first_of(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
+    let mut region = first_of(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
+    let mut asks_platform = false;
+    for (name, value) in url.query_pairs() {
+        match (&*name, &*value) {
+            ("endpoint", _) => endpoint = Some(value.into_owned()),
+            ("region", _) => region = Some(value.into_owned()),
+            ("credentials", "platform") => asks_platform = true,
+            _ => {
+                return Err(invalid(format!(
+                    "the address has an unknown option {name}: there are endpoint=URL, \
+                     region=NAME and credentials=platform"
+                )));
+            }
+        }
+    }
+
+    let keys = first_of(&["AWS_ACCESS_KEY_ID"]).zip(first_of(&["AWS_SECRET_ACCESS_KEY"]));
+    let mut builder = match keys {
+        _ if asks_platform => AmazonS3Builder::from_env(),
+        Some((id, secret)) => {
+            let builder = AmazonS3Builder::new()
+                .with_access_key_id(id)
+                .with_secret_access_key(secret);
+            let token = first_of(&["AWS_SESSION_TOKEN"]);
+            token.into_iter().fold(builder, AmazonS3Builder::with_token)
+        }
+        None => {
+            return Err(invalid(format!(
+                "no credentials for {url}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+                 add ?credentials=platform to use the role of this machine or pod"
+            )));
+        }
+    };
+
+    let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    if let Some(endpoint) = endpoint {
+        options = options.with_allow_http(is_plain_loopback(&endpoint)?);
+        builder = builder.with_endpoint(endpoint);
+    }
+    let retry = RetryConfig {
+        retry_timeout: RETRY_TIMEOUT,
+        ..RetryConfig::default()
+    };
+
+    // A locked bucket takes no object without a checksum.
+    Ok(region
+        .into_iter()
+        .fold(builder, AmazonS3Builder::with_region)
+        .with_bucket_name(url.host_str().unwrap_or_default())
+        .with_checksum_algorithm(Checksum::SHA256)
+        .with_client_options(options)
+        .with_retry(retry))
+}
+
+/// A backup is not encrypted, so it leaves the machine only over TLS.
+fn is_plain_loopback(endpoint: &str) -> io::Result<bool> {
+    let is_loopback = |host: Host<&str>| match host {
+        Host::Domain(name) => name == "localhost",
+        Host::Ipv4(address) => address.is_loopback(),
+        Host::Ipv6(address) => address.is_loopback(),
+    };
+    match Url::parse(endpoint) {
+        Ok(url) if url.scheme() == "https" => Ok(false),
+        Ok(url) if url.scheme() == "http" && url.host().is_some_and(is_loopback) => Ok(true),
+        _ => Err(invalid(format!(
+            "the endpoint {endpoint} must begin with https://, or with http:// on loopback"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::aws::AmazonS3ConfigKey;
+
+    use super::*;
+
+    const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "s")];
+
+    /// Builds no client, so nothing is sent.
+    fn configured(address: &str, variables: &[(&str, &str)]) -> Result<AmazonS3Builder, String> {
+        let variable = |name: &str| {
+            let found = variables.iter().find(|(known, _)| *known == name);
+            found.map(|(_, value)| (*value).to_owned())
+        };
+        match Address::parse(Path::new(address)).map_err(|error| error.to_string())? {
+            Address::Bucket(url) => builder(&url, &variable).map_err(|error| error.to_string()),
+            Address::Directory(_) => Err("a directory".to_owned()),
+        }
+    }
+
+    #[test]
+    fn bad_address_is_refused_with_its_reason() {
+        for (address, variables, reason) in [
+            ("backups/s3", &KEYS[..], "a directory"),
+            ("gs://bucket/x", &KEYS, "neither a directory nor s3://"),
+            ("s3://id:secret@bucket", &KEYS, "not in its address"),
+            ("s3://bucket?regoin=x", &KEYS, "unknown option regoin"),
+            ("s3://bucket", &[], "no credentials"),
+            ("s3://bucket", &KEYS[..1], "no credentials"),
+            ("s3://bucket?endpoint=http://s3.test", &KEYS, "https://"),
+        ] {
+            let error = configured(address, variables).err().unwrap();
+            assert!(error.contains(reason), "{address}: {error}");
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
+
+    #[test]
+    fn address_wins_over_the_environment() {
+        let variables = [KEYS[0], KEYS[1], ("AWS_ENDPOINT_URL", "https://one.test")];
+        let endpoint = |address| {
+            let builder = configured(address, &variables).unwrap();
+            builder.get_config_value(&AmazonS3ConfigKey::Endpoint)
+        };
+
+        assert_eq!(endpoint("s3://bucket/x").unwrap(), "https://one.test");
+        assert_eq!(
+            endpoint("s3://bucket/x?endpoint=http://127.0.0.1:9").unwrap(),
+            "http://127.0.0.1:9"
+        );
+    }
+}

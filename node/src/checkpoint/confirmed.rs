@@ -1,0 +1,30 @@
+//! What the indexer tells the cosigner.
+
+use proofline_ledger::{EntryIndex, TreeSize};
+
+/// How far this node has verified the state commitments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConfirmedCommitment {
+    /// [`crate::raft::replica::Progress::taken`] of the verified state: this value is stale once another snapshot is
+    /// installed.
+    pub taken: TreeSize,
+    /// The newest verified commitment; all before it are verified too.
+    pub through: Option<EntryIndex>,
+    /// Entries that it covers.
+    pub size: TreeSize,
+}
+
+impl ConfirmedCommitment {
+    /// Nothing is verified.
+    pub const NOTHING: Self = Self {
+        taken: TreeSize(u64::MAX),
+        through: None,
+        size: TreeSize(0),
+    };
+
+    /// Returns whether commitment `index` was verified in the state that `taken` identifies.
+    #[must_use]
+    pub fn covers(&self, taken: TreeSize, index: EntryIndex) -> bool {
+        self.taken == taken && self.through >= Some(index)
+    }
+}
