@@ -26,6 +26,7 @@ mod report;
 mod restarts;
 mod revoke;
 mod routine;
+mod storage_costs;
 mod telemetry;
 mod tokens;
 mod upkeep;

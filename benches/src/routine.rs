@@ -7,10 +7,13 @@ use anyhow::Result;
 
 use crate::{
     load::RunningCluster,
-    upkeep::{CommandRunner, REGISTRARS},
+    upkeep::{self, CommandRunner, REGISTRARS},
 };
 
-pub(crate) async fn measure(running: &mut RunningCluster) -> Result<()> {
+/// A replay is slow, so a longer log is replayed only this far.
+const REPLAYED_MAX: u64 = 5_000_000;
+
+pub(crate) async fn measure(running: &mut RunningCluster, entries: u64) -> Result<()> {
     let shell = CommandRunner(running.cluster.plan.root.clone());
     println!(
         "\nroutine work; a node's state has {} MiB",
@@ -33,9 +36,38 @@ pub(crate) async fn measure(running: &mut RunningCluster) -> Result<()> {
         shell.run("proofline evidence checkpoint").await
     })
     .await?;
+
+    timed(
+        "replacing a node, until the new one votes",
+        upkeep::replace(running, &shell),
+    )
+    .await?;
+    let admin = running.client("admin")?;
+    timed("until it cosigns", upkeep::cosigned(&admin)).await?;
+    upkeep::renew_policy(&shell).await?;
+
     for what in ["first backup", "backup with nothing new"] {
         timed(what, shell.run("proofline cluster backup backup")).await?;
     }
+    println!(
+        "the backup has {} MiB in {} files and folders",
+        shell.mib("backup").await?,
+        shell.disk_usage("--inodes", "backup").await?
+    );
+
+    let replay = format!(
+        "proofline evidence replay --to {}",
+        entries.min(REPLAYED_MAX)
+    );
+    timed(&replay, async {
+        println!(
+            "the replay held at most {} MiB",
+            shell.peak_memory(&replay).await?
+        );
+        Ok(())
+    })
+    .await?;
+
     running.cluster.stop_all().await?;
     timed(
         "restore",

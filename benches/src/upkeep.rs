@@ -4,6 +4,7 @@
 use std::{
     cell::Cell,
     path::PathBuf,
+    process::Stdio,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -113,7 +114,7 @@ async fn lose(running: &mut RunningCluster, node_index: usize) -> Result<u64> {
     Ok(node.node_id)
 }
 
-async fn replace(running: &mut RunningCluster, shell: &CommandRunner) -> Result<()> {
+pub(crate) async fn replace(running: &mut RunningCluster, shell: &CommandRunner) -> Result<()> {
     let follower = (running.leader().await? + 1) % 3;
     let lost = lose(running, follower).await?;
     let (
@@ -152,7 +153,7 @@ async fn replace(running: &mut RunningCluster, shell: &CommandRunner) -> Result<
 }
 
 /// A newcomer cosigns once it has checked the signatures of what it received.
-async fn cosigned(admin: &Client) -> Result<()> {
+pub(crate) async fn cosigned(admin: &Client) -> Result<()> {
     let began = Instant::now();
     while !String::from_utf8_lossy(&admin.checkpoint().await?).contains("/node-4 ") {
         ensure!(
@@ -164,7 +165,7 @@ async fn cosigned(admin: &Client) -> Result<()> {
     Ok(())
 }
 
-async fn renew_policy(shell: &CommandRunner) -> Result<()> {
+pub(crate) async fn renew_policy(shell: &CommandRunner) -> Result<()> {
     shell
         .run("proofline cluster trust-policy --out new.policy")
         .await?;
@@ -203,27 +204,48 @@ pub(crate) struct CommandRunner(pub(crate) PathBuf);
 
 impl CommandRunner {
     pub(crate) async fn run(&self, line: &str) -> Result<()> {
+        self.peak_memory(line).await.map(drop)
+    }
+
+    /// Runs a command, and returns the most memory that it was seen to hold, in MiB.
+    pub(crate) async fn peak_memory(&self, line: &str) -> Result<u64> {
         let mut words = line.split(' ');
         let mut command =
             Command::new(Binaries::beside_current()?.path(words.next().unwrap_or_default()));
-        let output = command
+        let child = command
             .args(words)
             .current_dir(&self.0)
             .env("PROOFLINE_PROFILE", "clients/admin.toml")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .kill_on_drop(true)
-            .output()
-            .await?;
+            .spawn()?;
+
+        let (process, mut peak) = (child.id().context("no process")?, 0);
+        let mut ended = std::pin::pin!(child.wait_with_output());
+        let output = loop {
+            match tokio::time::timeout(Duration::from_millis(200), &mut ended).await {
+                Ok(output) => break output?,
+                Err(_) => peak = peak.max(crate::usage::peak_mib(process)),
+            }
+        };
         ensure!(
             output.status.success(),
             "`{line}`: {}",
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
         );
-        Ok(())
+        Ok(peak)
     }
 
     pub(crate) async fn mib(&self, directory: &str) -> Result<u64> {
+        self.disk_usage("-m", directory).await
+    }
+
+    /// Returns the sum that `du` gives with an option.
+    pub(crate) async fn disk_usage(&self, option: &str, directory: &str) -> Result<u64> {
         let output = Command::new("du")
-            .arg("-sm")
+            .args(["-s", option])
             .arg(self.0.join(directory))
             .output()
             .await?;

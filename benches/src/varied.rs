@@ -15,6 +15,7 @@ use clap::Args;
 use proofline_cluster::{Binaries, Tls};
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
+use tokio::{runtime::Handle, task::block_in_place};
 
 use crate::{
     conditions,
@@ -22,6 +23,7 @@ use crate::{
     growing::fill,
     load::{BenchOptions, PACK},
     report, routine,
+    storage_costs::{self, StorageCosts},
     usage::{peak_mib, total_processor_time},
 };
 
@@ -47,7 +49,7 @@ pub(crate) struct VariedLoad {
     /// last stretch
     #[arg(long, value_name = "DIR")]
     written_by: Option<PathBuf>,
-    /// Then time routine commands, a restart, a backup and a restore; needs two thirds more disk
+    /// Then time routine commands, a restart, a new node, a backup, a replay and a restore; needs two thirds more disk
     #[arg(long)]
     routine: bool,
     /// Directory for the databases; a million entries need about 3 GiB
@@ -61,6 +63,7 @@ struct ProgressSample {
     entries: u64,
     at: Instant,
     processor_time: Duration,
+    costs: Option<StorageCosts>,
 }
 
 /// The result between two samples.
@@ -84,6 +87,7 @@ impl VariedLoad {
         let admin = running.client("admin")?;
         running.activate(&admin, PACK).await?;
 
+        let peak_size = storage_costs::watch_peak_size(running.cluster.plan.root.clone());
         let stretch = (self.entries / STRETCHES).next_multiple_of(BATCH_EVENTS);
         let (last, entries) = ((STRETCHES - 1) * stretch, STRETCHES * stretch);
         let ends = BASELINE.into_iter().chain(
@@ -99,7 +103,8 @@ impl VariedLoad {
         let (mut ends, mut stretches) = (ends.peekable(), Vec::new());
         println!(
             "\nvaried load, three nodes, batches of 100, rules in force\n           \
-             entries   events/s  CPU µs/event"
+             entries   events/s  CPU µs/event{}",
+            StorageCosts::HEADING
         );
         for (from, to) in phases {
             if from > 0 {
@@ -116,10 +121,18 @@ impl VariedLoad {
                 })
             });
             let processes = running.processes();
-            let mark = |entries| ProgressSample {
-                entries,
-                at: Instant::now(),
-                processor_time: total_processor_time(&processes),
+            let mark = |entries| {
+                let costs = StorageCosts::read(&running.cluster.plan);
+                let costs = block_in_place(|| Handle::current().block_on(costs));
+                ProgressSample {
+                    entries,
+                    at: Instant::now(),
+                    processor_time: total_processor_time(&processes),
+                    costs: costs
+                        .inspect_err(|error| println!("no counts: {error}"))
+                        .ok()
+                        .flatten(),
+                }
             };
             let mut since = mark(from);
             let measure = |done| {
@@ -155,8 +168,10 @@ impl VariedLoad {
                 .map(peak_mib)
                 .collect::<Vec<_>>()
         );
+        println!("a node's directory had at most {} MiB", *peak_size.borrow());
+        drop(peak_size);
         if self.routine {
-            routine::measure(&mut running).await
+            routine::measure(&mut running, entries).await
         } else {
             Ok(())
         }
@@ -173,9 +188,12 @@ impl IntervalResult {
             .as_secs_f64()
             * 1e6
             / events;
+        let costs = to.costs.zip(from.costs);
         println!(
-            "{:>8} to {:>8}  {events_per_second:>7.0}  {processor_us:>12.1}",
-            from.entries, to.entries
+            "{:>8} to {:>8}  {events_per_second:>7.0}  {processor_us:>12.1}{}",
+            from.entries,
+            to.entries,
+            costs.map_or_else(String::new, |(to, from)| to.per_event(from, events))
         );
         Self {
             events_per_second,
