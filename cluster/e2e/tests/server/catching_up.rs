@@ -31,8 +31,13 @@ async fn lagging_node_keeps_the_index_and_cosigns_after_each_snapshot() {
         // Later snapshots have a checkpoint and a commitment over all of that.
         world.published(0, last).await;
         for _ in 0..330 {
-            last = world.append_through(&mut gateway, &[0, 1]).await;
+            world.append_through(&mut gateway, &[0, 1]).await;
         }
+
+        // A leader keeps the Raft log for a follower that it has lately seen, unless it restarts.
+        world.cluster.stop_all().await.unwrap();
+        (0..2).for_each(|place| world.cluster.start(place).unwrap());
+        let last = world.append_through(&mut gateway, &[0, 1]).await;
 
         world.cluster.start_all().await.unwrap();
         for stage in STAGES {
