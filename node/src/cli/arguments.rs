@@ -119,7 +119,7 @@ pub struct RestoreArgs {
 #[derive(Debug, Args)]
 pub struct RehearseArgs {
     /// The backup: a directory, or s3://BUCKET/PREFIX
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "DIR")]
     pub backup: PathBuf,
     /// What to restore.
     #[command(flatten)]
@@ -138,7 +138,7 @@ pub struct RecoverPlanArgs {
     pub source: ConfigSource,
     /// Start from this backup, when no node survived: a directory, or s3://BUCKET/PREFIX. The
     /// configuration is that of a new node, with a new id and key
-    #[arg(long, value_name = "ADDRESS", conflicts_with = "survivor")]
+    #[arg(long, value_name = "DIR", conflicts_with = "survivor")]
     pub backup: Option<PathBuf>,
     /// What to restore.
     #[command(flatten)]

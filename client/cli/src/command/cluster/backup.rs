@@ -46,7 +46,6 @@ const NAMED_MAX: usize = 10;
 )]
 pub(crate) struct BackupArguments {
     /// Where the backup is: a directory, which is created if missing, or s3://BUCKET/PREFIX
-    #[arg(value_name = "ADDRESS")]
     directory: PathBuf,
     /// Why the backup is made; recorded in the log
     #[arg(
