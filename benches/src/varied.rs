@@ -7,15 +7,16 @@
 
 use std::{
     path::PathBuf,
+    thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
-use proofline_cluster::{Binaries, Tls};
+use proofline_cluster::{Binaries, Plan, Tls};
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
-use tokio::{runtime::Handle, task::block_in_place};
+use tokio::runtime;
 
 use crate::{
     conditions,
@@ -122,8 +123,7 @@ impl VariedLoad {
             });
             let processes = running.processes();
             let mark = |entries| {
-                let costs = StorageCosts::read(&running.cluster.plan);
-                let costs = block_in_place(|| Handle::current().block_on(costs));
+                let costs = read_costs(&running.cluster.plan);
                 ProgressSample {
                     entries,
                     at: Instant::now(),
@@ -176,6 +176,18 @@ impl VariedLoad {
             Ok(())
         }
     }
+}
+
+/// Reads the counts on a thread of its own, because the caller cannot yield to its runtime.
+fn read_costs(plan: &Plan) -> Result<Option<StorageCosts>> {
+    let read = || {
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        runtime.block_on(StorageCosts::read(plan))
+    };
+    let joined = thread::scope(|scope| scope.spawn(read).join());
+    joined.map_err(|_| anyhow!("reading the metrics panicked"))?
 }
 
 impl IntervalResult {
