@@ -72,14 +72,14 @@ fn uris(numbers: impl Iterator<Item = u64>) -> Vec<String> {
     numbers.map(|number| format!("db://{number}")).collect()
 }
 
-struct Observed {
+struct Recorder {
     world: World,
     collector: Collector,
     /// Of the logs that have ended.
     entries: Vec<Vec<u8>>,
 }
 
-impl Observed {
+impl Recorder {
     fn of((world, collector): (World, Collector)) -> Self {
         Self {
             world,
@@ -194,7 +194,7 @@ proptest! {
 
     #[test]
     fn forgetting_makes_no_fact_milder(story in prop::collection::vec(happening(), 20..70)) {
-        let (mut forgetful, mut truth) = (Observed::of(under_version_4()), Observed::of(under_version_4()));
+        let (mut forgetful, mut truth) = (Recorder::of(under_version_4()), Recorder::of(under_version_4()));
         for happening in story {
             let Some(event) = happening else {
                 truth.world.now += LONG_IDLE_NS;
@@ -215,7 +215,7 @@ proptest! {
 
 #[test]
 fn only_long_idle_sessions_lose_their_sets() {
-    let mut it = Observed::of(under_version_4());
+    let mut it = Recorder::of(under_version_4());
     it.facts(reads("idle", &uris(1..2)));
     it.facts(reads("busy", &uris(1..2)));
     it.world.now += LONG_IDLE_NS;
@@ -237,7 +237,7 @@ fn only_long_idle_sessions_lose_their_sets() {
 
 #[test]
 fn session_of_an_earlier_version_is_idle_from_the_first_end() {
-    let mut it = Observed::of(World::with_collector());
+    let mut it = Recorder::of(World::with_collector());
     it.facts(reads("old", &uris(1..2)));
     it.world.now += LONG_IDLE_NS;
     raise(&mut it.world);
@@ -252,8 +252,8 @@ fn session_of_an_earlier_version_is_idle_from_the_first_end() {
 #[test]
 fn set_that_fills_with_recounted_members_still_counts() {
     let (mut forgetful, mut truth) = (
-        Observed::of(under_version_4()),
-        Observed::of(under_version_4()),
+        Recorder::of(under_version_4()),
+        Recorder::of(under_version_4()),
     );
     let wide_reads = |session: &'static str, count: u64| {
         (0..count).map(move |at| {
@@ -283,7 +283,7 @@ fn set_that_fills_with_recounted_members_still_counts() {
 
 #[test]
 fn full_set_of_an_agent_drops_its_oldest_members() {
-    let mut it = Observed::of(under_version_4());
+    let mut it = Recorder::of(under_version_4());
     for first in (0..AGENT_SET_MAX).step_by(64) {
         it.facts(reads("s", &uris(first..first + 64)));
     }
@@ -293,6 +293,6 @@ fn full_set_of_an_agent_drops_its_oldest_members() {
     };
 
     assert!(!is_new(0) && is_new(AGENT_SET_MAX));
-    assert!(!is_new(AGENT_SET_MAX), "it goes on learning");
+    assert!(!is_new(AGENT_SET_MAX), "it still learns");
     assert!(!is_new(1) && is_new(0), "only the oldest is forgotten");
 }

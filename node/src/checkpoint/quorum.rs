@@ -1,4 +1,4 @@
-//! Finds what a node may take from a snapshot on the word of a quorum.
+//! Finds what a node may accept from a snapshot because a quorum has cosigned it.
 //!
 //! The sender could omit the retirement of nodes whose keys it has. So the signers are those that
 //! this node knows by itself, and only their names, and keys that it never saw, come from the log:

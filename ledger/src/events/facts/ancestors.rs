@@ -118,7 +118,7 @@ fn overcount<S: Store>(
 /// Notes that a member did not fit into a set of a session, or into the event's budget.
 ///
 /// After sets were forgotten, old members use up the room that this one would have had. So it is
-/// counted all the same.
+/// still counted.
 pub(super) fn overflow<S: Store>(
     writes: &mut WriteSet<'_, S>,
     set: Set,

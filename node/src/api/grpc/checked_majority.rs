@@ -1,5 +1,5 @@
 //! Keeps a change of members from leaving no majority that has checked the whole log. New nodes
-//! take old entries on the word of a quorum, which must therefore contain an honest checker.
+//! trust a quorum for old entries, so it must contain an honest checker.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -243,7 +243,7 @@ impl Run<'_> {
     }
 
     /// Takes the segments with entries that the ledger lost out of a log. They may be the only copy,
-    /// so the manifest goes on naming them.
+    /// so the manifest still lists them.
     fn set_aside_lost(
         &mut self,
         stored: &mut BackedUpLog,
