@@ -143,12 +143,12 @@ pub(crate) async fn replace(running: &mut RunningCluster, shell: &CommandRunner)
     running.cluster.start(3)?;
     running.cluster.alive(3).await?;
     shell
+        .run(&format!("proofline cluster node remove {lost}"))
+        .await?;
+    shell
         .run(&format!(
             "proofline cluster node add {node_id} --peer-address {peer} --client-address {client}"
         ))
-        .await?;
-    shell
-        .run(&format!("proofline cluster node remove {lost}"))
         .await
 }
 

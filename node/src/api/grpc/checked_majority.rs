@@ -11,46 +11,66 @@ use super::{NodeContext, status::refused};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The voters after a change, and the deadline of the change.
+pub(super) struct PlannedVoters {
+    pub(super) ids: BTreeSet<u64>,
+    pub(super) until: Instant,
+}
+
 impl NodeContext {
-    /// Waits until a majority of the voters after a change has checked the whole log.
+    /// Waits for voters that say they are still checking, if the majority depends on them. This can
+    /// take an hour, so it comes before the comparison of payloads, which would go stale.
     ///
     /// # Errors
     /// `HISTORY_NOT_CHECKED` on timeout.
-    pub(super) async fn wait_checked(
+    pub(super) async fn wait_while_checking(&self, planned: &PlannedVoters) -> Result<(), Status> {
+        self.wait_without(planned, checking_obstacle).await
+    }
+
+    /// Waits until a majority of the voters says that it has checked the whole log.
+    ///
+    /// # Errors
+    /// `HISTORY_NOT_CHECKED` on timeout.
+    pub(super) async fn wait_checked(&self, planned: &PlannedVoters) -> Result<(), Status> {
+        self.wait_without(planned, obstacle).await
+    }
+
+    async fn wait_without(
         &self,
-        added: &BTreeSet<u64>,
-        removed: &BTreeSet<u64>,
-        until: Instant,
+        PlannedVoters { ids, until }: &PlannedVoters,
+        obstacle: fn(&[NodeStatus]) -> Option<String>,
     ) -> Result<(), Status> {
-        let before: BTreeSet<u64> = self.peers.voters().into_iter().collect();
-        let after = &(&before | added) - removed;
-        if after == before {
+        if *ids == self.peers.voters().into_iter().collect() {
             return Ok(());
         }
 
         loop {
             let members = self.peers.members();
-            let voters = members.iter().filter(|(id, _)| after.contains(id));
+            let voters = members.iter().filter(|(id, _)| ids.contains(id));
             let calls = voters.map(|(id, member)| self.member_status(*id, member));
             let voters = futures::future::join_all(calls).await;
 
             let Some(obstacle) = obstacle(&voters) else {
                 return Ok(());
             };
-            if Instant::now() >= until {
+            if Instant::now() >= *until {
                 let message = format!(
-                    "no majority of the voters would have checked the whole log: {obstacle}. The \
-                     voters have not changed"
+                    "no majority of the voters would have checked the whole log: {obstacle}. \
+                     `proofline cluster status` shows the voters"
                 );
                 return Err(refused(Reason::HistoryNotChecked, message));
             }
-            tokio::time::sleep_until(until.min(Instant::now() + POLL_INTERVAL)).await;
+            tokio::time::sleep_until((*until).min(Instant::now() + POLL_INTERVAL)).await;
         }
     }
 }
 
-/// Names the voters that keep the others from being a checked majority, if any is still checking.
-/// Where only silent nodes are missing, the change itself finds out whether it can commit.
+/// Returns the [`obstacle`] if any voter is still checking.
+fn checking_obstacle(voters: &[NodeStatus]) -> Option<String> {
+    obstacle(voters).filter(|_| voters.iter().any(|node| node.unchecked_entries > 0))
+}
+
+/// Names the voters that keep the others from being a checked majority. A silent one is unchecked.
 fn obstacle(voters: &[NodeStatus]) -> Option<String> {
     let lacks = |node: &NodeStatus| match node.unchecked_entries {
         _ if !node.error.is_empty() => Some(format!("{} does not answer", node.name)),
@@ -59,8 +79,8 @@ fn obstacle(voters: &[NodeStatus]) -> Option<String> {
     };
     let lacking: Vec<String> = voters.iter().filter_map(lacks).collect();
 
-    let is_checking = voters.iter().any(|node| node.unchecked_entries > 0);
-    (is_checking && lacking.len() * 2 >= voters.len()).then(|| lacking.join(", "))
+    // Raft itself refuses to remove all voters.
+    (!voters.is_empty() && lacking.len() * 2 >= voters.len()).then(|| lacking.join(", "))
 }
 
 #[cfg(test)]
@@ -82,6 +102,11 @@ mod tests {
     fn majority_must_have_checked() {
         assert_eq!(obstacle_of(&[Some(0), Some(0), Some(9)]), None);
         assert_eq!(obstacle_of(&[Some(0), Some(0), None]), None);
+        assert_eq!(obstacle_of(&[]), None);
+        assert_eq!(
+            obstacle_of(&[Some(0), None]).unwrap(),
+            "node-2 does not answer"
+        );
         assert_eq!(
             obstacle_of(&[Some(0), Some(9)]).unwrap(),
             "node-2 has 9 entries to check"

@@ -25,6 +25,7 @@ use tonic::Status;
 
 use super::{
     NodeContext,
+    checked_majority::PlannedVoters,
     repair_survey::{RepairSurvey, UPLOAD_GRACE},
     status::{deadline_exceeded, no_leader, refused, retryable_status},
     submit::Route,
@@ -240,14 +241,18 @@ impl NodeContext {
             PayloadPolicy::RepairedBy(until)
         };
         let removed: BTreeSet<u64> = request.remove.into_iter().collect();
-        self.wait_checked(&added.keys().copied().collect(), &removed, until)
-            .await?;
+        let added: BTreeSet<u64> = added.into_keys().collect();
+        let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
+        let planned = PlannedVoters {
+            ids: &(&voters | &added) - &removed,
+            until,
+        };
+        self.wait_while_checking(&planned).await?;
 
         if !added.is_empty() {
-            self.make_voters(added.into_keys().collect(), payloads)
-                .await?;
+            self.make_voters(added, &planned, payloads).await?;
         }
-        self.remove(removed, payloads).await?;
+        self.remove(removed, &planned, payloads).await?;
 
         Ok(ChangeMembershipResponse {
             voters: self.peers.voters(),
@@ -450,6 +455,7 @@ impl NodeContext {
     async fn make_voters(
         &self,
         added: BTreeSet<u64>,
+        planned: &PlannedVoters,
         payloads: PayloadPolicy,
     ) -> Result<(), Status> {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
@@ -462,13 +468,19 @@ impl NodeContext {
             .await?;
         }
 
+        self.wait_checked(planned).await?;
         self.change(ChangeMembers::AddVoterIds(added), RemovalMode::Leave)
             .await
     }
 
     /// Demotes departing voters to learners first, so that their payloads can still be fetched, and
     /// then removes them.
-    async fn remove(&self, node_ids: BTreeSet<u64>, payloads: PayloadPolicy) -> Result<(), Status> {
+    async fn remove(
+        &self,
+        node_ids: BTreeSet<u64>,
+        planned: &PlannedVoters,
+        payloads: PayloadPolicy,
+    ) -> Result<(), Status> {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
         let staying: BTreeSet<u64> = voters.difference(&node_ids).copied().collect();
         let leaving: BTreeSet<u64> = voters.intersection(&node_ids).copied().collect();
@@ -497,6 +509,7 @@ impl NodeContext {
                     .await?;
             }
 
+            self.wait_checked(planned).await?;
             self.change(ChangeMembers::RemoveVoters(leaving), removed)
                 .await?;
         }
