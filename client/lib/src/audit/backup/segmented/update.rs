@@ -320,7 +320,11 @@ impl Run<'_> {
     fn finish(mut self, manifest: &Manifest) -> Result<BackupReport, BackupError> {
         let objects = self.objects;
         let genesis = manifest.logs.first().and_then(BackedUpLog::genesis);
-        let genesis = genesis.unwrap_or_default().encode_to_vec();
+        let genesis = genesis.ok_or_else(|| BackupError::Wrong {
+            index: 0,
+            problem: "it is not a genesis".to_owned(),
+        })?;
+        let genesis = genesis.encode_to_vec();
         let stored = objects.get(GENESIS).map_err(BackupError::storage)?;
         if stored.is_none_or(|stored| stored != genesis) {
             let written = objects.replace(GENESIS, genesis.into());
