@@ -99,8 +99,8 @@ impl Mixed {
             - 1
     }
 
-    /// Takes the others away until the old node has asked for votes. What it asks for next is the
-    /// highest term.
+    /// Takes the others away until the old node asks for votes, and brings them back with longer
+    /// timeouts. It loses only if its log is behind.
     async fn let_the_old_one_lead(&mut self) {
         for _ in 0..30 {
             if self.leader() == OLD {
@@ -119,14 +119,30 @@ impl Mixed {
                 assert!(Instant::now() < until, "it still names a leader");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            others
-                .clone()
-                .for_each(|place| self.cluster.start(place).unwrap());
-            for place in others {
-                self.cluster.ready(place).await.unwrap();
-            }
+            self.start_patient(&others.collect::<Vec<_>>()).await;
         }
         panic!("the node of the earlier release was never elected");
+    }
+
+    /// Starts today's nodes with the longest heartbeat interval, so that the old node campaigns
+    /// first. Their files are then restored, because old programs do not know the key.
+    async fn start_patient(&mut self, places: &[usize]) {
+        let plan = self.cluster.plan.clone();
+        let mut configs = Vec::new();
+        for &place in places {
+            let path = plan.config(&plan.nodes[place]);
+            configs.push((std::fs::read(&path).unwrap(), path));
+            plan.configure(&plan.nodes[place], "raft_heartbeat_ms = 1000")
+                .unwrap();
+            self.cluster.start(place).unwrap();
+        }
+
+        for &place in places {
+            self.cluster.ready(place).await.unwrap();
+        }
+        for (config, path) in configs {
+            std::fs::write(path, config).unwrap();
+        }
     }
 }
 
