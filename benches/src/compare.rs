@@ -4,7 +4,6 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
@@ -20,6 +19,7 @@ use crate::{
     load::{BenchOptions, PACK, RunningCluster, Scenario},
     questions::{LedgerSize, grow},
     relay::RunningRelay,
+    releases::newest_apply_version,
     report,
     restarts::SteadyCollector,
     usage::peak_mib,
@@ -220,17 +220,6 @@ impl Comparison {
         }
         Ok(systems)
     }
-}
-
-/// Release 0.N has apply version N.
-fn newest_apply_version(build: &Binaries) -> Result<u32> {
-    let program = build.path("proofline-node");
-    let output = Command::new(&program).arg("--version").output();
-    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
-
-    let text = String::from_utf8_lossy(&output.stdout);
-    let minor = text.split('.').nth(1).and_then(|minor| minor.parse().ok());
-    minor.with_context(|| format!("{} names no version: {text}", program.display()))
 }
 
 impl SystemUnderTest<'_> {

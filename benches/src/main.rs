@@ -22,6 +22,7 @@ mod peer;
 mod postgres;
 mod questions;
 mod relay;
+mod releases;
 mod report;
 mod restarts;
 mod revoke;

@@ -23,6 +23,7 @@ use crate::{
     events::EventTemplate,
     growing::fill,
     load::{BenchOptions, PACK},
+    releases::newest_apply_version,
     report, routine,
     storage_costs::{self, StorageCosts},
     usage::{peak_mib, total_processor_time},
@@ -39,7 +40,7 @@ const CALLS_PER_BATCH: u64 = BATCH_EVENTS / 2;
 /// The stretch that the last one is compared with.
 const BASELINE: [u64; 2] = [50_000, 150_000];
 /// Each later stretch is this part of the whole run.
-const STRETCHES: u64 = 6;
+const STRETCHES: u64 = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct VariedLoad {
@@ -82,8 +83,11 @@ impl VariedLoad {
             .written_by
             .as_deref()
             .map_or_else(|| this_build.clone(), Binaries::in_directory);
+        let apply_version = newest_apply_version(&first_build)?;
         let mut running = bench
-            .cluster_of(first_build, 3, Tls::Off, |_| Ok(()))
+            .cluster_of(first_build, 3, Tls::Off, |plan| {
+                plan.begin_under(apply_version)
+            })
             .await?;
         let admin = running.client("admin")?;
         running.activate(&admin, PACK).await?;
