@@ -414,6 +414,38 @@ impl Fleet {
     }
 }
 
+/// An attempt without an answer before the refusal does not change what the refusal says.
 fn is_refused_for(error: &CommandError, reasons: &[Reason]) -> bool {
-    matches!(error, CommandError::Call(CallError::Refused(refusal)) if reasons.contains(&refusal.reason))
+    let (CommandError::Call(last) | CommandError::FateUnknown(last)) = error else {
+        return false;
+    };
+    matches!(last, CallError::Refused(refusal) if reasons.contains(&refusal.reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use proofline_client::Refusal;
+
+    use super::*;
+
+    #[test]
+    fn refusal_counts_after_a_lost_answer() {
+        let refused = || {
+            CallError::Refused(Refusal {
+                code: tonic::Code::FailedPrecondition,
+                reason: Reason::AlreadyDone,
+                message: String::new(),
+                values: Default::default(),
+                retry_after: None,
+            })
+        };
+
+        for error in [
+            CommandError::Call(refused()),
+            CommandError::FateUnknown(refused()),
+        ] {
+            assert!(is_refused_for(&error, &[Reason::AlreadyDone]), "{error}");
+            assert!(!is_refused_for(&error, &[Reason::Membership]), "{error}");
+        }
+    }
 }
