@@ -1,7 +1,7 @@
 //! Routine work on a ledger that the varied load has grown: what each command takes, as an operator
 //! types it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
@@ -22,7 +22,7 @@ pub(crate) async fn measure(running: &mut RunningCluster, entries: u64) -> Resul
     let list = "proofline session list --tenant acme";
     for line in [
         format!("proofline rules activate proofline --reason bench {REGISTRARS}"),
-        "proofline cluster trust-policy --out new.policy".to_owned(),
+        "proofline cluster trust-policy --out timed.policy".to_owned(),
         format!("{list} --verdict deny"),
         format!("{list} --resource file:///srv/app/00007.toml"),
         format!("{list} --agent agent-7"),
@@ -43,7 +43,10 @@ pub(crate) async fn measure(running: &mut RunningCluster, entries: u64) -> Resul
     )
     .await?;
     let admin = running.client("admin")?;
-    timed("until it cosigns", upkeep::cosigned(&admin)).await?;
+    tokio::select! {
+        cosigned = timed("until it cosigns", upkeep::cosigned(&admin)) => cosigned?,
+        failed = keep_appending(&shell) => failed?,
+    }
     upkeep::renew_policy(&shell).await?;
 
     for what in ["first backup", "backup with nothing new"] {
@@ -74,6 +77,19 @@ pub(crate) async fn measure(running: &mut RunningCluster, entries: u64) -> Resul
         shell.run("proofline-node recover rehearse --backup backup --temp-dir ."),
     )
     .await
+}
+
+/// Adds an entry every second, because an idle log gets no new checkpoint.
+async fn keep_appending(shell: &CommandRunner) -> Result<()> {
+    for number in 0_u64.. {
+        let line = format!(
+            "proofline contain suspend idle-{number} --tenant acme --reason bench \
+             --signer rita=keys/rita.key.pem"
+        );
+        shell.run(&line).await?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Ok(())
 }
 
 async fn timed(what: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
