@@ -110,14 +110,15 @@ async fn receiver_stops_on_false_history_in_a_snapshot() {
     let sender = world.node(EVIL).clone();
     world
         .plan()
-        .configure(&sender, "snapshot_entries = 10")
+        .configure(&sender, "snapshot_entries = 100")
         .unwrap();
     world.become_evil("evil-forged-history").await;
     world.lead().await;
 
     world.cluster.kill(2).unwrap();
     world.append(EVIL, "run-1", &["look"; 1_500]).expect(0, "");
-    for _ in 0..20 {
+    // Enough Raft entries for a snapshot, after which the first ones are purged.
+    for _ in 0..120 {
         world.append(EVIL, "run-2", &["look"]).expect(0, "ALLOW");
     }
 
