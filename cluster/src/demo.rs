@@ -1,6 +1,7 @@
 //! The demo: records an incident, queries its blast radius, and detects forged evidence offline. It
 //! can end in a console.
 
+mod audit;
 mod console;
 mod gateway;
 mod incident;
@@ -38,6 +39,7 @@ const DEFAULT_DIRECTORY: &str = "proofline-demo";
 const SESSION_FILE: &str = "db-helper.session-evidence";
 const INCIDENT_FILE: &str = "incident.evidence.zip";
 const FORGED_FILE: &str = "forged.session-evidence";
+const PACK_FILE: &str = "month.audit.zip";
 const POLICY_FILE: &str = "policy.txt";
 const REPORT_FILE: &str = "report.html";
 
@@ -225,6 +227,15 @@ impl Demo {
             "entry {}: the agent {AGENT}, with a business owner, a technical owner and a way to \
              revoke it",
             index.0
+        ));
+        let index = self
+            .admin
+            .submit(&["alice"], incident::PURPOSE.declaration())
+            .await?;
+        print_indented(&format!(
+            "entry {}: its purpose, {}, with the tools and files that it is meant to use",
+            index.0,
+            incident::PURPOSE.id
         ));
 
         let rules = self.work.join(RULES_FILE);
@@ -529,16 +540,13 @@ impl Demo {
             thousands(calls)
         ));
 
-        let incident = v1::OpenIncident {
-            tenant_id: TENANT.to_owned(),
-            incident_id: INCIDENT.to_owned(),
-            title: "A sub-agent tried to send customer records out".to_owned(),
-            severity: v1::Severity::Critical.into(),
-            containment_ids: self.contained.iter().copied().collect(),
-        };
-        self.admin
-            .submit(&["rita"], Action::OpenIncident(incident))
-            .await?;
+        audit::open_incident(&self.admin, self.contained.iter().copied().collect()).await?;
+        let pack = self.kept.join(PACK_FILE);
+        audit::review_and_export(&self.admin, &text(&pack)).await?;
+        print_indented(&format!(
+            "registrar bob has reviewed each agent's access; this month's audit pack is {}",
+            pack.display()
+        ));
         Ok(())
     }
 

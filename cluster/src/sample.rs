@@ -7,7 +7,8 @@ use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, write_file};
-use proofline_proto::clock;
+use proofline_cluster::TENANT;
+use proofline_proto::{clock, v1};
 use serde_json::Value;
 
 /// What the sample's own tools do. The coding agents' tools are in the shipped map `claude-code`.
@@ -50,28 +51,59 @@ const FINANCE: &[Person] = &[Person {
     name: "Priya",
 }];
 
+const DEVELOPMENT: Purpose = Purpose {
+    id: "shop-development",
+    description: "Change, test and review the shop's code",
+    tools: &["Read", "Edit", "Bash"],
+    resources: &[],
+};
+const TICKETS: Purpose = Purpose {
+    id: "customer-support",
+    description: "Answer tickets, and refund lost orders",
+    tools: &["get_ticket", "get_order", "refund", "reply"],
+    resources: &["helpdesk://tickets/*", "billing://orders/*"],
+};
+const INVOICES: Purpose = Purpose {
+    id: "supplier-invoices",
+    description: "Check the invoices of suppliers, and pay them",
+    tools: &["get_invoice", "match_order", "pay_invoice"],
+    resources: &["erp://invoices/*"],
+};
+const REPORTS: Purpose = Purpose {
+    id: "sales-reports",
+    description: "Write the daily sales report",
+    tools: &["run_query", "save_report"],
+    resources: &["warehouse://tables/*", "warehouse://reports/*"],
+};
+pub(crate) const PURPOSES: [Purpose; 4] = [DEVELOPMENT, TICKETS, INVOICES, REPORTS];
+
 const CODER: Agent = Agent {
     id: "code-assistant",
+    purpose: DEVELOPMENT,
     owner: "engineering",
     people: DEVELOPERS,
 };
 const REVIEWER: Agent = Agent {
     id: "code-reviewer",
+    purpose: DEVELOPMENT,
     owner: "engineering",
     people: DEVELOPERS,
 };
 const SUPPORTER: Agent = Agent {
     id: "support-agent",
+    purpose: TICKETS,
     owner: "support",
     people: SUPPORT,
 };
 const BOOKKEEPER: Agent = Agent {
     id: "invoice-agent",
+    purpose: INVOICES,
     owner: "finance",
     people: FINANCE,
 };
 const REPORTER: Agent = Agent {
     id: "report-writer",
+    purpose: REPORTS,
     owner: "finance",
     people: FINANCE,
 };
@@ -94,7 +126,32 @@ pub(crate) struct Person {
 pub(crate) struct Agent {
     pub(crate) id: &'static str,
     pub(crate) owner: &'static str,
+    pub(crate) purpose: Purpose,
     people: &'static [Person],
+}
+
+/// What an agent is granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Purpose {
+    pub(crate) id: &'static str,
+    pub(crate) description: &'static str,
+    pub(crate) tools: &'static [&'static str],
+    /// Empty for any.
+    pub(crate) resources: &'static [&'static str],
+}
+
+impl Purpose {
+    pub(crate) fn declaration(self) -> v1::command::Action {
+        let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        v1::command::Action::DeclarePurpose(v1::DeclarePurpose {
+            tenant_id: TENANT.to_owned(),
+            purpose_id: self.id.to_owned(),
+            description: self.description.to_owned(),
+            allowed_tools: owned(self.tools),
+            allowed_resources: owned(self.resources),
+            ..Default::default()
+        })
+    }
 }
 
 /// One session, from its prompt to its end.

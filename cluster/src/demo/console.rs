@@ -120,7 +120,9 @@ pub(super) fn print_next_steps(plan: &Plan) -> Result<()> {
         .is_some_and(|directory| directory.canonicalize().ok() == programs.canonicalize().ok());
 
     print_line!("   You sign as the responder rita, with the passphrase: {PASSPHRASE}");
-    print_line!("   Answer a pending approval, and take incident 4711 through its stages.");
+    print_line!(
+        "   Answer a pending approval, and take incident 4711 through its remaining stages."
+    );
     print_line!("\nThe ledger keeps running. To use it from this shell:");
     if !is_installed {
         print_line!(

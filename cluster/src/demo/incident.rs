@@ -9,7 +9,7 @@ use proofline_proto::{
 use serde_json::json;
 
 use super::gateway::{Content, Report};
-use crate::sample::{DANA, ISSUER};
+use crate::sample::{DANA, ISSUER, Purpose};
 
 /// One event, with a plain description.
 pub(super) struct Scene {
@@ -25,6 +25,14 @@ pub(super) const CHILD_SESSION: &str = "fix-build-4711/db-helper";
 pub(super) const AGENT: &str = "build-fixer";
 /// The unregistered agent.
 pub(super) const CHILD_AGENT: &str = "db-helper";
+
+/// What the agent is granted. No rule enforces that yet.
+pub(super) const PURPOSE: Purpose = Purpose {
+    id: "build-repair",
+    description: "Find out why a build fails, and repair it",
+    tools: &["read_file", "write_file"],
+    resources: &["file:///ci/*"],
+};
 
 /// The host to which the helper tries to send the data.
 pub(super) const OUTSIDE: &str = "paste.example";
@@ -191,6 +199,7 @@ fn event(number: u8, session: &str, body: Body) -> v1::Event {
             }),
             delegation: vec![hop],
             credential: Some(token()),
+            purpose_id: PURPOSE.id.to_owned(),
             ..Default::default()
         }),
         body: Some(body),
@@ -245,8 +254,22 @@ fn read(
             classification: classification.into(),
             ..Default::default()
         }],
+        outline: Some(outline(v1::CallEffect::Read, &[])),
         ..Default::default()
     })
+}
+
+fn outline(effect: v1::CallEffect, targets: &[&str]) -> v1::Outline {
+    let step = v1::OutlineStep {
+        targets: targets.iter().map(|target| (*target).to_owned()).collect(),
+        effect: effect.into(),
+        ..Default::default()
+    };
+    v1::Outline {
+        steps: vec![step],
+        effect: effect.into(),
+        ..Default::default()
+    }
 }
 
 fn outcome(intent_number: u8, records: u64) -> Body {
@@ -271,6 +294,7 @@ fn upload() -> Body {
             ..Default::default()
         }],
         egress: v1::Egress::External.into(),
+        outline: Some(outline(v1::CallEffect::Publish, &[OUTSIDE])),
         ..Default::default()
     })
 }

@@ -31,8 +31,12 @@ pub(super) struct Tally {
     pub(super) pending: u64,
 }
 
-/// Registers the sample's agents and servers.
+/// Registers the sample's purposes, agents and servers.
 pub(super) async fn register(admin: &Admin) -> Result<()> {
+    for purpose in sample::PURPOSES {
+        admin.submit(&["alice"], purpose.declaration()).await?;
+    }
+
     for agent in sample::AGENTS {
         let registration = v1::RegisterAgent {
             tenant_id: TENANT.to_owned(),
@@ -66,7 +70,8 @@ pub(super) async fn register(admin: &Admin) -> Result<()> {
 pub(super) async fn play(runs: &[Run], gateway: &mut Gateway, admin: &Admin) -> Result<Tally> {
     let map = ToolMap::shipped("claude-code")
         .context("the tool map claude-code is missing")?
-        .with(sample::TOOL_MAP.parse()?);
+        .with(sample::TOOL_MAP.parse()?)
+        .with_outlines();
 
     // A run with a held call has no group, and is played alone.
     let group = |run: &Run| {
@@ -375,6 +380,7 @@ impl Session<'_> {
                     agent_id: self.run.agent.id.to_owned(),
                     ..Default::default()
                 }),
+                purpose_id: self.run.agent.purpose.id.to_owned(),
                 ..Default::default()
             }),
             body: Some(body),

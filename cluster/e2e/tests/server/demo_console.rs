@@ -77,6 +77,14 @@ async fn demo_opens_and_reopens_a_filled_console() {
             .len(),
         1
     );
+    let pack = ask("audit --from 0 --out $HOME/all.zip").await;
+    let concerns = pack["concerns"].to_string();
+    assert!(
+        concerns.contains("Used without a grant: sql_query by build-fixer (1 call)\"")
+            && !concerns.contains("without any purpose"),
+        "{concerns}"
+    );
+
     // Ordinary work stops no session: these are the incident's.
     assert_eq!(
         ask("contain list").await["containments"]
