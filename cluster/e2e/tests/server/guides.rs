@@ -1,5 +1,5 @@
 //! Runs the `sh` blocks of each guide as typed, in one shell, on the cluster that
-//! docs/start/practice-cluster.md starts.
+//! docs/start/practice-cluster.md starts. The README starts its own.
 //!
 //! A command must succeed. An HTML comment before a block adds an expectation:
 //! - `<!-- prints: TEXT -->`: the block's output contains the text.
@@ -61,11 +61,27 @@ fn run_guide(name: &str) {
     );
     let stop = all.pop().unwrap().commands;
     all.extend(own);
+    run_blocks(&page, &all, &stop);
+}
+
+#[test]
+fn readme() {
+    let all = blocks("README.md");
+    assert_eq!(all.len(), 3);
+    run_blocks(
+        "README.md",
+        &all,
+        "proofline-cluster down --dir ledger --remove",
+    );
+}
+
+/// `stop` runs at the end, also after a failure.
+fn run_blocks(page: &str, all: &[ShellBlock], stop: &str) {
     let mut script =
         format!("set -eo pipefail\nexec 2>&1\nstop() {{\n{stop}\n}}\ntrap stop EXIT\n");
     for ShellBlock {
         commands, exits, ..
-    } in &all
+    } in all
     {
         script += &match exits {
             Some(code) => format!(
@@ -101,7 +117,7 @@ fn run_guide(name: &str) {
     let mut rest = printed.as_ref();
     for ShellBlock {
         commands, prints, ..
-    } in &all
+    } in all
     {
         let Some((own, later)) = rest.split_once(BLOCK_END) else {
             panic!("{page}: this block failed:\n{commands}\n{rest}")
