@@ -2,14 +2,14 @@
 
 use std::fs;
 
-use ed25519_dalek::Signer as _;
+use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_client::read_key;
 use proofline_cluster::{TENANT, Tls};
 use proofline_kit::{World, expect, prelude::*};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{
-    Checkpoint, LogHash, NoteSignature, Policy, SignedNote, TreeHash as _, TreeSize,
-    cosignature_signed_bytes,
+    Checkpoint, KeyName, LogHash, NoteSignature, Policy, SignatureType, SignedNote, TreeHash as _,
+    TreeSize, VerifierKey, cosignature_signed_bytes,
 };
 
 use crate::governing::change_membership;
@@ -196,5 +196,27 @@ async fn oldest_checkpoint_outlives_all_nodes() {
             UNDECIDED,
             "does not begin with",
         );
+    }
+}
+
+#[tokio::test]
+async fn node_of_an_ended_log_is_no_external_witness() {
+    let mut world = World::start(3, Tls::Mutual).await;
+    let first = fs::read_to_string(world.plan().policy()).unwrap();
+    replace(&mut world, 2).await;
+    world.end_log();
+
+    let key = SigningKey::from_bytes(&[2; 32]).verifying_key();
+    let name = KeyName::parse("witness.example/w1").unwrap();
+    let key = VerifierKey::new(name, SignatureType::CosignatureV1, key.as_bytes()).unwrap();
+    let with_witness = first.replacen("witness ", &format!("witness w1 {key}\nwitness "), 1);
+
+    for (policy, exit_code, said) in [
+        (with_witness, FAILED, "no longer require w1:"),
+        (first, DONE, ""),
+    ] {
+        fs::write(world.plan().policy(), policy).unwrap();
+        let installed = world.typed("auditor", "cluster trust-policy --install");
+        expect(&installed, exit_code, said);
     }
 }

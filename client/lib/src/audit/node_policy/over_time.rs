@@ -7,12 +7,16 @@
 
 use std::collections::BTreeSet;
 
-use proofline_proto::{logs, v1};
+use proofline_proto::{
+    logs,
+    v1::{self, command::Action, entry_core::Body},
+};
 use proofline_verifier::{
-    Checkpoint, EndedLog, FormerSet, Policy, TreeSize, TrustError, VerifierKey, verify_cosigned_by,
+    Checkpoint, EndedLog, FormerSet, LogEntry, Policy, TreeSize, TrustError, VerifierKey,
+    action_of, verify_cosigned_by,
 };
 
-use super::{PolicyDerivationError, RegistryReplay};
+use super::{PolicyDerivationError, RegistryReplay, following::proven_head};
 use crate::{
     admin::genesis::GenesisPolicyError,
     audit::checkpoint_store::{HeldError, consistency_proof},
@@ -80,13 +84,49 @@ impl Client {
                 // The end of the log before it is an anchor too.
                 Err(PolicyDerivationError::NoAnchor) if first > 0 => first -= 1,
                 derived => {
-                    let derived = derived?;
+                    let mut derived = derived?;
+                    self.drop_former_nodes(&mut derived, present, &last, first)
+                        .await;
                     return Ok(PolicyOverTime {
                         policy: self.add_paths(derived.policy, &given).await?,
                         ..derived
                     });
                 }
             }
+        }
+    }
+
+    /// Takes the nodes of the logs before `first`, which were not read, off the external witnesses.
+    /// If a log cannot be asked, its nodes stay among them.
+    async fn drop_former_nodes(
+        &self,
+        derived: &mut PolicyOverTime,
+        present: &Policy,
+        newest: &Checkpoint,
+        first: u32,
+    ) {
+        let ended = derived.policy.ended_logs(newest.origin.as_str());
+        for ended in ended.filter(|ended| ended.number() < first) {
+            if derived.external_witnesses.is_empty() {
+                return;
+            }
+
+            let log = ended.number();
+            let signers = match self.of_log(log).prove_signers(log).await {
+                Ok(signers) => signers.registrations,
+                Err(error) => {
+                    tracing::debug!(%error, log, "cannot list the nodes of an ended log");
+                    continue;
+                }
+            };
+
+            let keys = node_keys(&signers, ended.last());
+            let was_node = |name: &str| {
+                present.witnesses().any(|(known, witness)| {
+                    known == name && keys.contains(witness.key.public_key().as_slice())
+                })
+            };
+            derived.external_witnesses.retain(|name| !was_node(name));
         }
     }
 
@@ -435,6 +475,22 @@ impl PolicyInputs<'_> {
             .filter(|size| *size < set.last().size && set.prefixes().all(|known| known != *size))
             .collect()
     }
+}
+
+/// Returns the keys of the nodes that these entries register, if they are proven to be in the log.
+fn node_keys(entries: &[v1::ProvenEntry], last: &Checkpoint) -> BTreeSet<Vec<u8>> {
+    let nodes = |entry: LogEntry| match (&entry.body, action_of(&entry)) {
+        (Body::Genesis(genesis), _) => genesis.nodes.clone(),
+        (_, Some(Action::RegisterNode(registration))) => Vec::from_iter(registration.node),
+        _ => Vec::new(),
+    };
+    entries
+        .iter()
+        .filter(|proven| proven_head(proven, last).is_ok())
+        .filter_map(|proven| LogEntry::parse(&proven.entry).ok())
+        .flat_map(nodes)
+        .map(|node| node.public_key)
+        .collect()
 }
 
 pub(super) fn parse(note: &[u8]) -> Result<Checkpoint, TrustError> {
