@@ -362,8 +362,8 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
              --lose-payloads continues without the payloads",
         ),
         Reason::HistoryNotChecked => Some(
-            "`proofline cluster status` shows how many entries each node has yet to check; allow \
-             more time with --within",
+            "start or remove a node that does not answer, and give one that is still checking more \
+             time with --within; `proofline cluster status` shows both",
         ),
         Reason::PayloadStoreFull => Some(
             "make room on the disks of the nodes, or set a shorter retention with `proofline \

@@ -22,7 +22,7 @@ mod store;
 #[cfg(feature = "stores")]
 pub use self::address::Address;
 pub use self::{
-    manifest::{BackedUpLog, LostEntries, Manifest, Manifests},
+    manifest::{BackedUpLog, LostEntries, Manifest, Manifests, continuation_warning},
     objects::Objects,
     part::{PartRef, Segment, StatePart},
 };

@@ -130,6 +130,21 @@ impl Manifest {
         format!("{FOLDER}/{run:010}")
     }
 
+    /// Returns the first segment that begins where this manifest ends. An interrupted run leaves
+    /// one, and so does a run whose manifest was deleted.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn continuation(&self, objects: &dyn Objects) -> io::Result<Option<String>> {
+        let Some(end) = self.logs.last().and_then(BackedUpLog::size) else {
+            return Ok(None);
+        };
+
+        let stems = [end, logs::first(logs::log_of(end) + 1)].map(PartRef::segment_stem);
+        let mut names = objects.list("segments")?.into_keys();
+        Ok(names.find(|name| stems.iter().any(|stem| name.starts_with(stem))))
+    }
+
     /// Ends a run. Returns `false` if another run has taken its number.
     ///
     /// # Errors
@@ -143,6 +158,15 @@ impl Manifest {
         Ok(objects.create(&name, object.clone().into())?
             || objects.get(&name)?.is_some_and(|found| found == object))
     }
+}
+
+/// Explains a [`Manifest::continuation`] to an operator.
+#[must_use]
+pub fn continuation_warning(segment: &str) -> String {
+    format!(
+        "WARNING: {segment} has later entries, which no manifest names and no restore uses. A run \
+         was interrupted or is under way, or the last manifest was deleted."
+    )
 }
 
 fn run_of(name: &str) -> Option<u64> {

@@ -4,7 +4,7 @@ use std::io::{self, Read as _, Write as _};
 
 use bytes::Bytes;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use prost::Message;
 
 use crate::Objects;
@@ -66,6 +66,16 @@ pub struct PartRef {
 }
 
 impl PartRef {
+    /// Returns how the name of a segment begins, given its first entry.
+    #[must_use]
+    pub fn segment_stem(first: u64) -> String {
+        format!(
+            "segments/{}/{:012}",
+            logs::log_of(first),
+            logs::within(first)
+        )
+    }
+
     /// Stores a message under a name that begins with `stem`. An equal object of an interrupted or
     /// concurrent run is used again, and a damaged one is left as it is.
     ///

@@ -99,6 +99,16 @@ impl BackupFiles {
         }
     }
 
+    /// Returns where the payloads are, for messages. A bucket's options are left out.
+    #[must_use]
+    pub fn folder(&self) -> PathBuf {
+        let address = self.root.to_str().filter(|_| self.bucket.is_some());
+        let prefix = address.and_then(|address| address.split('?').next());
+        prefix
+            .map_or(self.root.as_path(), Path::new)
+            .join("payloads")
+    }
+
     /// Returns whether payloads were ever backed up here.
     ///
     /// # Errors

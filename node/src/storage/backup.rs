@@ -29,6 +29,8 @@ pub(crate) struct BackupReader {
     pub(crate) payloads: BackupFiles,
     /// Where the backup says that its payloads are, unless they are with it.
     pub(crate) payloads_elsewhere: Option<String>,
+    /// A segment beyond the last manifest.
+    pub(crate) continuation: Option<String>,
     layout: Layout,
 }
 
@@ -56,7 +58,7 @@ impl BackupReader {
     /// Opens a directory or a bucket.
     pub(crate) fn open(address: &Path) -> io::Result<Self> {
         let address = Address::parse(address)?;
-        let mut payloads_elsewhere = None;
+        let (mut payloads_elsewhere, mut continuation) = (None, None);
         let (heads, layout): (Vec<_>, _) = match address.tile_directory() {
             Some(root) => {
                 let paths = (0..)
@@ -70,6 +72,7 @@ impl BackupReader {
                 let objects = address.open()?;
                 let manifest = Manifests::read(&*objects)?.newest(&*objects)?;
                 let manifest = manifest.unwrap_or_default();
+                continuation = manifest.continuation(&*objects)?;
                 payloads_elsewhere = Some(manifest.payloads_address).filter(|it| !it.is_empty());
 
                 let logs = manifest.logs;
@@ -89,6 +92,7 @@ impl BackupReader {
             first_replayed: 0,
             payloads: payload_files(&address)?,
             payloads_elsewhere,
+            continuation,
             layout,
         })
     }
@@ -147,7 +151,7 @@ impl BackupReader {
         }
         if !self.payloads.exist()? {
             return Err(io::Error::other(format!(
-                "{} was made without --payloads",
+                "{} has no payloads: check the address, and that the backup was made with --payloads",
                 self.payloads.root.display()
             )));
         }

@@ -83,10 +83,22 @@ pub(crate) fn create_directory(directory: &Path) -> io::Result<()> {
 }
 
 fn parent(path: &Path) -> io::Result<&Path> {
-    path.parent().ok_or_else(|| {
-        io::Error::new(
+    match path.parent() {
+        Some(none) if none.as_os_str().is_empty() => Ok(Path::new(".")),
+        Some(parent) => Ok(parent),
+        None => Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             "a path without a parent directory",
-        )
-    })
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bare_file_name_is_in_a_directory_that_can_be_synced() {
+        sync_directory(parent(Path::new("log-0.members")).unwrap()).unwrap();
+    }
 }

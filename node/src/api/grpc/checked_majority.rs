@@ -55,8 +55,7 @@ impl NodeContext {
             };
             if Instant::now() >= *until {
                 let message = format!(
-                    "no majority of the voters would have checked the whole log: {obstacle}. \
-                     `proofline cluster status` shows the voters"
+                    "no majority of the voters would have checked the whole log: {obstacle}"
                 );
                 return Err(refused(Reason::HistoryNotChecked, message));
             }

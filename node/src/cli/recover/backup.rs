@@ -2,8 +2,9 @@
 
 use std::{fs, os::unix::fs::DirBuilderExt as _, path::Path, time::Instant};
 
+use proofline_backup::continuation_warning;
 use proofline_ledger::listing;
-use proofline_proto::{logs, v1};
+use proofline_proto::{logs, shell, v1};
 
 use super::{
     payloads::{self, RestoredPayloads},
@@ -40,16 +41,22 @@ pub(super) fn open(address: &Path, options: &RestoreArgs) -> Result<BackupReader
 
 /// Describes what was restored beside the entries that were replayed.
 pub(super) fn describe(backup: &BackupReader, payloads: &RestoredPayloads) -> String {
+    let beyond = backup.continuation.as_deref().map(continuation_warning);
+    let lines = [beyond, skipped_logs(backup), Some(payloads.to_string())];
+    lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn skipped_logs(backup: &BackupReader) -> Option<String> {
     let logs = match backup.first_replayed {
-        0 => return payloads.to_string(),
+        0 => return None,
         1 => "log 0".to_owned(),
         first => format!("logs 0 to {}", first - 1),
     };
-    format!(
+    Some(format!(
         "NOT REPLAYED: {logs}. The inherited rows match the last log's genesis, and the kept \
          entries their logs; the other entries and their payloads are not restored. `proofline-node \
-         serve-log` serves an ended log from the backup.\n{payloads}"
-    )
+         serve-log` serves an ended log from the backup, but not its payloads."
+    ))
 }
 
 /// Returns the key of the restored node. Refuses what any node before it had, before the long
@@ -176,12 +183,13 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
         "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature \
          and state commitment.\n\
          {described}\n\
-         Nothing was kept. To check whose backup it is: proofline cluster backup {0} --check",
+         Nothing was kept. To check whose backup it is: proofline cluster backup {} --check",
         backup.name,
         sizes.iter().copied().map(logs::within).sum::<u64>(),
         sizes.len(),
         genesis.origin,
-        began.elapsed().as_secs()
+        began.elapsed().as_secs(),
+        shell::quote(&backup.name)
     ))
 }
 

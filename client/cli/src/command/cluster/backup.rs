@@ -10,11 +10,11 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
-use proofline_backup::Address;
+use proofline_backup::{Address, Manifest, continuation_warning};
 use proofline_client::{
     Backup, BackupReport, CallError, Link, PayloadBackupCheck, PayloadBackupReport,
 };
-use proofline_proto::v1;
+use proofline_proto::{shell, v1};
 use proofline_views::{
     Connection,
     connection::CheckedCheckpoint,
@@ -368,6 +368,9 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
     let found = backup.check(policy.as_ref(), advancing(&bar));
     bar.finish_and_clear();
     let mut found = found?;
+    if let Some(segment) = &found.continuation {
+        errln!("{}", continuation_warning(segment));
+    }
 
     // The entries say which payloads there should be.
     let has_entries = found.damaged.is_empty() && found.missing.is_empty();
@@ -379,6 +382,11 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
     if let Some(payloads) = &mut payloads {
         found.damaged.append(&mut payloads.damaged);
         found.missing.append(&mut payloads.missing);
+    }
+    if let (Some(_), None, Some(place)) = (&arguments.keys, &payloads, backup.payloads_elsewhere()?)
+        && has_entries
+    {
+        bail!("the payloads of this backup are in {place:?}: name that place with --payloads-to");
     }
     ensure!(
         arguments.keys.is_none() || payloads.is_some() || !has_entries,
@@ -392,10 +400,17 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
         ""
     };
     let repair = format!(
-        "repair it with `proofline cluster backup {directory} --reread all{with_payloads}`"
+        "repair it with `proofline cluster backup {} --reread all{with_payloads}`",
+        shell::quote(&directory)
     );
     let (verdict, exit) = if !found.damaged.is_empty() {
         (format!("DAMAGED: {repair}"), Exit::ProvenWrong)
+    } else if found.missing == [Manifest::name(1)] {
+        (
+            "INCOMPLETE: this is not a backup, or `proofline cluster backup` never finished there"
+                .to_owned(),
+            Exit::Undecided,
+        )
     } else if !found.missing.is_empty()
         || payloads
             .as_ref()

@@ -15,6 +15,8 @@ pub struct BackupCheck {
     /// Damaged files. For a log without an inventory, only the first damaged or missing file is
     /// listed.
     pub damaged: Vec<String>,
+    /// A segment beyond the last manifest: a run was interrupted, or its manifest is gone.
+    pub continuation: Option<String>,
     /// The first intact log whose checkpoint the policy does not trust, and why.
     pub untrusted: Option<(u32, TrustError)>,
 }

@@ -66,10 +66,15 @@ pub enum PayloadBackupError {
          bucket or a directory with --payloads-to"
     )]
     VersionedBucket(String),
+    /// A backup without payloads was given the keys of another.
+    #[error(
+        "{0} holds the keys of another backup: check the backup's address, or name a new directory"
+    )]
+    KeysInUse(PathBuf),
     /// The keys belong to another backup, or are gone.
     #[error(
-        "{keys} does not hold the keys of {payloads}: name their directory, or, if they are lost, \
-         delete {payloads} and begin anew"
+        "{keys} does not hold the keys of {payloads}: check the path. Only if those keys are lost \
+         for good, delete that folder and begin anew"
     )]
     OtherKeys {
         /// The directory of the keys.

@@ -215,7 +215,7 @@ impl Collector {
         match lost {
             Some(lost) if !is_after_loss => return Err(lost),
             Some(lost) => {
-                tracing::warn!(lane = %self.signer.name(), forgotten, "the ledger lost its majority; read the source again. {lost}. This is reported in the log once that has apply version 3")
+                tracing::warn!(lane = %self.signer.name(), forgotten, "the ledger lost its majority; read the source again. {lost}. From apply version 3 on, the log gets a loss report")
             }
             None => (),
         }

@@ -19,6 +19,7 @@ use proofline_kit::{
     payloads::{commit, put},
     prelude::*,
     succession::{Damage, append_batch, audit, backup, collector, events, policy, signer},
+    told,
 };
 use proofline_proto::v1::ActionVerb;
 use prost::Message as _;
@@ -139,6 +140,29 @@ async fn last_log_is_restored_alone_unless_its_state_is_false() {
         expect(&rehearse(&kit, "backup", " --last-log"), 1, refusal);
     }
     expect(&rehearse(&kit, "backup", ""), 0, "of 2 logs");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_manifest_does_not_go_unnoticed() {
+    const WARNING: &str = "has later entries";
+    let kit = two_logs("backup").await;
+    assert!(!told(&rehearse(&kit, "backup", "")).contains(WARNING));
+
+    Damage::Removed.apply(&root(&kit).join(Manifest::name(2)));
+    expect(&rehearse(&kit, "backup", ""), 0, WARNING);
+    audit(&kit, "backup backup --check", 4, WARNING);
+
+    Damage::Removed.apply(&root(&kit).join(Manifest::name(1)));
+    audit(&kit, "backup backup --check", 4, "this is not a backup");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn printed_commands_quote_the_address() {
+    let kit = two_logs("a&b").await;
+    expect(&rehearse(&kit, "a&b", ""), 0, "backup 'a&b' --check");
+
+    Damage::Removed.apply(&kit.plan().root.join("a&b/genesis.bin"));
+    audit(&kit, "backup a&b --check", 4, "backup 'a&b' --reread all");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,6 +326,18 @@ async fn payloads_go_where_they_are_sent(address: &str, payloads: &str) -> Kit {
     );
     audit(&kit, &format!("backup {address}"), 1, "--payloads-to");
     audit(&kit, &format!("backup {address} --check"), 0, "NOT CHECKED");
+    audit(
+        &kit,
+        &format!("backup {address} --check --keys keys"),
+        1,
+        "--payloads-to",
+    );
+    audit(
+        &kit,
+        "backup second --payloads --keys keys",
+        1,
+        "the keys of another backup",
+    );
     audit(
         &kit,
         &format!("backup {address} --check {apart}"),

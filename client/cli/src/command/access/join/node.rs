@@ -161,7 +161,8 @@ pub(super) fn take(
         return Err(init_command(&path, place.founds).arg("--start").exec()).context(NOT_INSTALLED);
     }
     let notes = if restores {
-        "copy the backup to ./backup on this machine\n".to_owned()
+        "copy the backup to ./backup on this machine, or give its bucket's address instead\n"
+            .to_owned()
     } else if step == NodeStep::WriteFiles {
         String::new()
     } else {

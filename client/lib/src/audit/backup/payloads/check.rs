@@ -126,7 +126,7 @@ impl PayloadBackupCheck {
         if !files.belong_to(keys).map_err(at(keys))? {
             return Err(PayloadBackupError::OtherKeys {
                 keys: keys.to_owned(),
-                payloads: files.root.join("payloads"),
+                payloads: files.folder(),
             });
         }
 

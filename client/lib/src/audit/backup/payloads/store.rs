@@ -50,15 +50,14 @@ impl PayloadStore {
         let backup = &files.root.clone();
         let has_keys = !SegmentName::all_in(keys).map_err(at(keys))?.is_empty()
             || !Group::all(&files, keys).map_err(at(keys))?.is_empty();
-        let is_own = if files.exist().map_err(at(backup))? {
-            files.belong_to(keys).map_err(at(keys))?
-        } else {
-            !has_keys
-        };
-        if !is_own {
+        let has_payloads = files.exist().map_err(at(backup))?;
+        if has_keys && !has_payloads {
+            return Err(PayloadBackupError::KeysInUse(keys.to_owned()));
+        }
+        if has_payloads && !files.belong_to(keys).map_err(at(keys))? {
             return Err(PayloadBackupError::OtherKeys {
                 keys: keys.to_owned(),
-                payloads: backup.join("payloads"),
+                payloads: files.folder(),
             });
         }
 

@@ -17,7 +17,11 @@ pub(in crate::audit::backup) fn check(
     let manifests = Manifests::read(objects).map_err(BackupError::storage)?;
     let Manifest { run, logs, .. } = &manifests.intact;
     let mut faults = manifests.damaged.clone();
-    let mut found = BackupCheck::default();
+    let continuation = manifests.intact.continuation(objects);
+    let mut found = BackupCheck {
+        continuation: continuation.map_err(BackupError::storage)?,
+        ..BackupCheck::default()
+    };
 
     // Without a run, or without a log that the policy knows, a later manifest is missing.
     let genesis = logs.first().and_then(BackedUpLog::genesis);

@@ -295,11 +295,7 @@ impl Run<'_> {
         self.report.fetched_entries += entries;
         self.report.fetched_signature_bytes += signatures.chain(facts).sum::<usize>() as u64;
 
-        let stem = format!(
-            "segments/{}/{:012}",
-            logs::log_of(first),
-            logs::within(first)
-        );
+        let stem = PartRef::segment_stem(first);
         Ok(PartRef {
             first,
             next: first + entries,
