@@ -165,6 +165,12 @@ impl Audit {
             .map(|table| (table.path(), table.csv()))
     }
 
+    /// Returns a file for each rule set of the period, named after the entry that activated it.
+    pub(crate) fn rule_files(&self) -> impl Iterator<Item = (String, String)> {
+        let texts = self.rules.texts_since(self.proof.context.start.index);
+        texts.map(|(entry, text)| (format!("rules/{entry}.cedar"), text.to_owned()))
+    }
+
     pub(crate) fn proof(&self) -> &RecordProof {
         &self.proof
     }

@@ -13,7 +13,7 @@ use v1::entry_core::Body;
 
 pub use self::content::{ContentText, dropped};
 use crate::model::{Currency, SECOND_NS, call};
-pub use crate::model::{Quantities, QuantityTally, grouped};
+pub use crate::model::{Quantities, QuantityTally, Totals, grouped};
 
 /// Describes an entry's action, its target and any amount of money.
 #[must_use]

@@ -89,6 +89,7 @@ impl HtmlReport {
         let mut files: Vec<_> = page
             .into_iter()
             .chain(tables)
+            .chain(contents.audit.iter().flat_map(Audit::rule_files))
             .map(|(name, text)| (name, text.into_bytes()))
             .collect();
 

@@ -39,7 +39,7 @@ pub use self::gaps::{Gap, GapKind, Gaps, SILENCE_NS};
 pub use self::grants::{Granted, Grants};
 pub use self::incidents::{Incident, Incidents, STAGES, StageStatus, stages, uncontained_ns};
 pub use self::money::{Currency, grouped};
-pub use self::quantity::{Quantities, QuantityTally};
+pub use self::quantity::{Quantities, QuantityTally, Totals};
 pub use self::reach::{Reach, ReachTally};
 pub use self::rules::{Rule, RuleChange, RuleHistory};
 pub use self::watch::{

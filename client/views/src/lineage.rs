@@ -287,10 +287,13 @@ pub struct BlastRadius {
     /// The records that outcomes and data accesses report. Where several reporters saw a session,
     /// the one that saw most counts.
     pub records: Decimal,
-    /// The money that outcomes report as paid, in minor units.
+    /// The money that outcomes report as paid, in minor units. It adds up different currencies,
+    /// which `paid` keeps apart.
     pub amount_minor: Decimal,
     /// The currency of that money. Null if the outcomes name none, or several.
     pub currency: Option<String>,
+    /// The minor units that were paid in each currency. The key is empty for amounts without one.
+    pub paid: BTreeMap<String, Decimal>,
     pub summary: QueryResult,
 }
 
@@ -423,13 +426,19 @@ impl BlastRadiusBuilder {
         }
         reached.retain(|_, values| !values.is_empty());
 
-        let total = self.tally.total();
+        let totals = self.tally.totals();
+        let total = totals.in_minor_units();
+        let paid = totals.paid.into_iter().map(|(currency, minor)| {
+            let code = currency.map_or_else(String::new, |currency| currency.to_string());
+            (code, minor.into())
+        });
         BlastRadius {
             reached,
             blocked,
             records: total.records.into(),
             amount_minor: total.amount_minor.into(),
             currency: total.currency.map(|currency| currency.to_string()),
+            paid: paid.collect(),
             summary,
         }
     }

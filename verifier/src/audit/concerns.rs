@@ -27,7 +27,8 @@ impl Audit {
         };
 
         of(Topic::Refusals, self.blocked_calls_that_ran())
-            .chain(of(Topic::Findings, self.observing_concerns()))
+            .chain(of(Topic::Refusals, self.denied_after_they_ran()))
+            .chain(self.unenforced_rules())
             .chain(of(Topic::Incidents, self.incident_concerns()))
             .chain(of(Topic::Containments, self.containment_concerns()))
             .chain(of(Topic::Access, self.access_concerns()))
@@ -39,7 +40,11 @@ impl Audit {
     }
 
     fn blocked_calls_that_ran(&self) -> Vec<String> {
-        let calls = self.calls.ran.iter().map(|ran| {
+        let totals = self.calls.ran_totals();
+        let mut largest_first: Vec<_> = self.calls.ran.iter().collect();
+        largest_first.sort_by_key(|ran| std::cmp::Reverse(totals.share_of(ran.quantities)));
+
+        let calls = largest_first.into_iter().map(|ran| {
             let what = match &ran.call {
                 Some(call) => format!("{} by {}", call.tool, call.agent),
                 None => format!("a call in session {}", ran.session),
@@ -55,7 +60,47 @@ impl Audit {
         Vec::from_iter(listed(&format!("{number} ran anyway"), calls))
     }
 
-    fn observing_concerns(&self) -> Vec<String> {
+    fn denied_after_they_ran(&self) -> Vec<String> {
+        let calls = self
+            .calls
+            .refusals()
+            .filter(|call| call.is_unasked)
+            .map(|call| {
+                format!(
+                    "{} by {} in entry {}",
+                    call.action, call.agent, call.at.index
+                )
+            });
+        Vec::from_iter(listed(
+            "Reported only after they ran, and the rules would have stopped them",
+            calls,
+        ))
+    }
+
+    /// Findings, refusals and approvals all say little about a time in which rules stopped nothing.
+    fn unenforced_rules(&self) -> Vec<String> {
+        let has = |topic| self.topics.contains(&topic);
+        if !(has(Topic::Findings) || has(Topic::Refusals) || has(Topic::Approvals)) {
+            return Vec::new();
+        }
+
+        // A file with the table of gaps names these times among its gaps.
+        let without_rules = self
+            .gaps
+            .iter()
+            .filter(|gap| gap.kind == GapKind::NoRules && !has(Topic::Gaps))
+            .map(|gap| day_in_words(gap.from_unix_ns));
+        let lines = [
+            self.observing_concern(),
+            listed(
+                "No rules were in force for a time that began on",
+                without_rules,
+            ),
+        ];
+        lines.into_iter().flatten().collect()
+    }
+
+    fn observing_concern(&self) -> Option<String> {
         let observing = self.rules.observing_since(self.proof.context.start.index);
         let would_be_stopped: BTreeSet<_> = self
             .calls
@@ -67,16 +112,14 @@ impl Audit {
             .map(|row| row.call.at.index)
             .collect();
 
-        let label = format!(
-            "{} only observed for all or part of the period, and let {} pass",
-            count(observing.len() as u64, "rule", "rules"),
-            count(
-                would_be_stopped.len() as u64,
-                "matching event",
-                "matching events"
-            )
-        );
-        Vec::from_iter(listed(&label, observing.iter().map(|id| (*id).to_owned())))
+        let rules = count(observing.len() as u64, "rule", "rules");
+        let mut label = format!("{rules} only observed for all or part of the period");
+        if self.topics.contains(&Topic::Findings) {
+            let events = would_be_stopped.len() as u64;
+            let events = count(events, "matching event", "matching events");
+            label = format!("{label}, and let {events} pass");
+        }
+        listed(&label, observing.iter().map(|id| (*id).to_owned()))
     }
 
     fn incident_concerns(&self) -> Vec<String> {
@@ -204,7 +247,14 @@ impl Audit {
         let mut others: Vec<_> = others.map(|gap| gap_label(gap.kind).to_owned()).collect();
         others.dedup();
 
+        // A period of a day or less is too short for a silence.
+        let is_short_and_empty = self.query.activity
+            && self.proof.unproven.is_empty()
+            && self.events() == 0
+            && self.gaps.iter().all(|gap| gap.kind != GapKind::Silence);
+
         let lines = [
+            is_short_and_empty.then(|| "No event was recorded in the period".to_owned()),
             listed("Nothing was recorded for", silences),
             listed("Gaps in the record", others),
         ];
@@ -282,10 +332,7 @@ fn reached(reach: Option<Reach>) -> Vec<String> {
         (!phrases.is_empty()).then(|| format!("{intro} {}", phrases.join(" and ")))
     };
     let allowed = phrase("reached at least", reach.allowed.phrases());
-    let blocked = phrase(
-        "had blocked calls run that reported",
-        reach.despite_block.phrases(),
-    );
+    let blocked = phrase("despite a block reached", reach.despite_block.phrases());
     allowed.into_iter().chain(blocked).collect()
 }
 

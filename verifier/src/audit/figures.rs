@@ -8,7 +8,7 @@ use super::tables::gap_label;
 use crate::control::Topic;
 use crate::describe::{duration, grouped};
 use crate::markup;
-use crate::model::{ApprovalFate, Quantities, stages, uncontained_ns};
+use crate::model::{ApprovalFate, stages, uncontained_ns};
 
 /// One figure of an audit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,14 +73,10 @@ impl Audit {
     }
 
     fn ran_despite_block(&self) -> Figure {
-        let reported = self.calls.ran.iter().map(|ran| ran.quantities);
         Figure {
             name: "Ran despite the block",
             value: self.calls.ran.len() as u64,
-            detail: reported
-                .fold(Quantities::default(), Quantities::plus)
-                .phrases()
-                .join(", "),
+            detail: self.calls.ran_totals().phrases().join(", "),
             is_proven: self.is_proven(Topic::Refusals)
                 && self.proof.context.has_blocked_calls_that_ran,
         }

@@ -9,10 +9,10 @@ use proofline_proto::content::ContentKind;
 use proofline_proto::v1::{self, Verdict, event::Body};
 use prost::bytes::Bytes;
 
-use super::tables::{CallCells, Table, optional, time, words};
+use super::tables::{CallCells, Table, amount, optional, time, words};
 use crate::describe::{self, ContentText};
 use crate::explanation::{LinkName, explain};
-use crate::model::{Approvals, call};
+use crate::model::{Approvals, Quantities, call};
 
 /// Ancestors that are searched for the prompt of a sub-agent.
 const ANCESTORS_MAX: usize = 8;
@@ -41,6 +41,8 @@ pub(super) struct SampledAction {
 pub(super) struct Link {
     pub(super) index: EntryIndex,
     pub(super) detail: String,
+    /// What an outcome reports.
+    pub(super) quantities: Quantities,
     pub(super) content: Excerpt,
 }
 
@@ -122,6 +124,7 @@ impl Sessions {
             Some(Link {
                 index: entry.index,
                 detail: detail(entry)?,
+                quantities: Quantities::of(call::event_body(entry)?),
                 content: Excerpt::of(entry, payloads),
             })
         };
@@ -287,6 +290,15 @@ pub(super) fn table(sample: &[SampledAction]) -> Table {
     if sample.iter().any(|action| action.token.is_some()) {
         let ids = sample.iter().map(|action| action.token.as_ref());
         table.add_column("token", ids.map(|token| optional(token.map(|(id, _)| id))));
+    }
+
+    // Likewise. Only apply version 4 records currencies.
+    let paid = sample
+        .iter()
+        .map(|action| Some(action.outcome.as_ref()?.quantities));
+    if paid.clone().flatten().any(|paid| paid.currency.is_some()) {
+        let cell = |paid: Quantities| amount(paid.amount_minor, paid.currency);
+        table.add_column("paid", paid.map(|paid| optional(paid.map(cell))));
     }
     table
 }

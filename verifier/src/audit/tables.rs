@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 
 use proofline_proto::v1;
 
-pub(super) use self::calls::{CallCells, CallRows};
+pub(super) use self::calls::{CallCells, CallRows, amount};
 pub(super) use self::changes::ChangeRows;
 use super::Audit;
 use crate::control::Topic;

@@ -1,6 +1,6 @@
 //! The records and the money that events report.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, iter::Sum};
 
 use proofline_proofs::LogEntry;
 use proofline_proto::v1::{self, OutcomeStatus, event::Body};
@@ -8,7 +8,7 @@ use proofline_proto::v1::{self, OutcomeStatus, event::Body};
 use super::call;
 use super::money::{Currency, grouped};
 
-/// What one event, or many, touched and paid.
+/// What one event touched and paid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Quantities {
@@ -56,41 +56,113 @@ impl Quantities {
     /// Names what is not zero, as in "48,112 records".
     #[must_use]
     pub fn phrases(self) -> Vec<String> {
-        let paid = match self.currency {
-            _ if self.amount_minor == 0 => None,
-            Some(currency) => Some(format!("{} paid", currency.format(self.amount_minor))),
-            None => Some(format!("{} minor units paid", grouped(self.amount_minor))),
-        };
-        self.records_phrase().into_iter().chain(paid).collect()
+        Totals::from(self).phrases()
     }
 
     /// Formats the number of records, unless it is zero.
     pub(crate) fn records_phrase(self) -> Option<String> {
-        let noun = if self.records == 1 {
-            "record"
-        } else {
-            "records"
-        };
-        (self.records > 0).then(|| format!("{} {noun}", grouped(self.records)))
+        records_phrase(self.records)
+    }
+
+    /// Returns the sum of both, whatever their currencies. [`Totals`] keeps those apart.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Totals::from(self).plus(&other.into()).in_minor_units()
+    }
+}
+
+fn records_phrase(records: u64) -> Option<String> {
+    let noun = if records == 1 { "record" } else { "records" };
+    (records > 0).then(|| format!("{} {noun}", grouped(records)))
+}
+
+/// What many events touched and paid. Amounts in different currencies are never added.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Totals {
+    /// Records that were read or written.
+    pub records: u64,
+    /// The minor units that were paid in each currency, and under `None` in an unnamed one. No
+    /// amount is zero.
+    pub paid: BTreeMap<Option<Currency>, u64>,
+}
+
+impl From<Quantities> for Totals {
+    fn from(one: Quantities) -> Self {
+        let paid = (one.amount_minor > 0).then_some((one.currency, one.amount_minor));
+        Self {
+            records: one.records,
+            paid: paid.into_iter().collect(),
+        }
+    }
+}
+
+impl Sum for Totals {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::default(), |sum, part| sum.plus(&part))
+    }
+}
+
+impl Totals {
+    /// Names what is not zero, as in "48,112 records" and "9,000.00 EUR paid".
+    #[must_use]
+    pub fn phrases(&self) -> Vec<String> {
+        let paid = self.paid.iter().map(|(currency, minor)| match currency {
+            Some(currency) => format!("{} paid", currency.format(*minor)),
+            None => format!("{} minor units paid", grouped(*minor)),
+        });
+        records_phrase(self.records)
+            .into_iter()
+            .chain(paid)
+            .collect()
     }
 
     /// Returns the sum of both.
     #[must_use]
-    pub fn plus(self, other: Self) -> Self {
-        self.merge(other, u64::saturating_add)
+    pub fn plus(mut self, other: &Self) -> Self {
+        self.records = self.records.saturating_add(other.records);
+        for (currency, minor) in &other.paid {
+            let sum = self.paid.entry(*currency).or_default();
+            *sum = sum.saturating_add(*minor);
+        }
+        self
     }
 
-    fn merge(self, other: Self, merge: fn(u64, u64) -> u64) -> Self {
-        let currency = match (self.amount_minor, other.amount_minor) {
-            (0, _) => other.currency,
-            (_, 0) => self.currency,
-            _ => self.currency.filter(|_| self.currency == other.currency),
-        };
-        Self {
-            records: merge(self.records, other.records),
-            amount_minor: merge(self.amount_minor, other.amount_minor),
-            currency,
+    /// Adds up the minor units of all currencies. The result has a currency if there is only one.
+    #[must_use]
+    pub fn in_minor_units(&self) -> Quantities {
+        let first = self.paid.keys().next().copied().flatten();
+        Quantities {
+            records: self.records,
+            amount_minor: self.paid.values().copied().fold(0, u64::saturating_add),
+            currency: first.filter(|_| self.paid.len() == 1),
         }
+    }
+
+    /// Returns the greatest part, in millionths, that an event has of the records or of the amount
+    /// in its currency.
+    pub(crate) fn share_of(&self, part: Quantities) -> u128 {
+        let share = |part: u64, all: u64| u128::from(part) * 1_000_000 / u128::from(all.max(1));
+        let paid = self.paid.get(&part.currency).copied().unwrap_or(0);
+        share(part.records, self.records).max(share(part.amount_minor, paid))
+    }
+
+    /// Returns what happened at least, if several reporters may have seen the same events.
+    fn most<'a>(reporters: impl Iterator<Item = &'a Self>) -> Self {
+        let (mut most, mut most_minor) = (Self::default(), 0);
+        for reporter in reporters {
+            most.records = most.records.max(reporter.records);
+            most_minor = most_minor.max(reporter.in_minor_units().amount_minor);
+            for (currency, minor) in reporter.paid.iter().filter(|(it, _)| it.is_some()) {
+                let known = most.paid.entry(*currency).or_default();
+                *known = (*known).max(*minor);
+            }
+        }
+
+        // An amount without a currency may be one that another reporter gave with it.
+        let unnamed = most_minor.saturating_sub(most.in_minor_units().amount_minor);
+        most.paid.extend((unnamed > 0).then_some((None, unnamed)));
+        most
     }
 }
 
@@ -129,7 +201,7 @@ impl QuantityReport {
 #[derive(Clone, Debug, Default)]
 pub struct QuantityTally {
     /// By session, and then by reporter.
-    sessions: BTreeMap<String, BTreeMap<(i32, &'static str), Quantities>>,
+    sessions: BTreeMap<String, BTreeMap<(i32, &'static str), Totals>>,
 }
 
 impl QuantityTally {
@@ -143,21 +215,67 @@ impl QuantityTally {
     pub(super) fn add_report(&mut self, report: &QuantityReport) {
         let session = self.sessions.entry(report.session.clone()).or_default();
         let sum = session.entry(report.reporter).or_default();
-        *sum = sum.plus(report.quantities);
+        *sum = Totals::from(report.quantities).plus(sum);
     }
 
-    /// Returns the sum over all sessions.
+    /// Returns the sums over all sessions.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        let sessions = self.sessions.values();
+        sessions
+            .map(|reporters| Totals::most(reporters.values()))
+            .sum()
+    }
+
+    /// Returns [`Self::totals`] with one amount for all currencies.
     #[must_use]
     pub fn total(&self) -> Quantities {
-        let most = |reporters: &BTreeMap<_, Quantities>| {
-            let reports = reporters.values();
-            reports.fold(Quantities::default(), |most, next| {
-                most.merge(*next, u64::max)
-            })
-        };
-        self.sessions
-            .values()
-            .map(most)
-            .fold(Quantities::default(), Quantities::plus)
+        self.totals().in_minor_units()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each report is a session, a vantage, minor units and a currency.
+    fn paid(reports: &[(&str, i32, u64, &str)]) -> Vec<String> {
+        let mut tally = QuantityTally::default();
+        for (session, vantage, amount_minor, currency) in reports {
+            tally.add_report(&QuantityReport {
+                session: (*session).to_owned(),
+                reporter: (*vantage, "outcome"),
+                quantities: Quantities {
+                    records: 0,
+                    amount_minor: *amount_minor,
+                    currency: Currency::parse(currency),
+                },
+            });
+        }
+        tally.totals().phrases()
+    }
+
+    #[test]
+    fn currencies_are_not_added_up() {
+        assert_eq!(
+            paid(&[
+                ("a", 1, 90_000, "EUR"),
+                ("a", 1, 95_000, "JPY"),
+                ("a", 1, 7, ""),
+                ("b", 1, 150, "EUR"),
+            ]),
+            ["7 minor units paid", "901.50 EUR paid", "95,000 JPY paid"]
+        );
+    }
+
+    #[test]
+    fn payment_that_two_reporters_saw_counts_once() {
+        let relay = ("a", 1, 90_000, "EUR");
+        assert_eq!(paid(&[relay, ("a", 2, 90_000, "EUR")]), ["900.00 EUR paid"]);
+        assert_eq!(paid(&[relay, ("a", 2, 90_000, "")]), ["900.00 EUR paid"]);
+        assert_eq!(
+            paid(&[relay, ("a", 2, 90_005, "")]),
+            ["5 minor units paid", "900.00 EUR paid"]
+        );
     }
 }

@@ -6,16 +6,16 @@ use proofline_proofs::LogEntry;
 use proofline_proto::v1::{self, TargetKind, event::Body};
 
 use super::call;
-use super::quantity::{Quantities, QuantityReport, QuantityTally};
+use super::quantity::{Quantities, QuantityReport, QuantityTally, Totals};
 
 /// What was reached at least: it counts only the entries that were added.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reach {
     /// By calls that were not blocked.
-    pub allowed: Quantities,
+    pub allowed: Totals,
     /// By blocked calls that ran.
-    pub despite_block: Quantities,
+    pub despite_block: Totals,
 }
 
 #[derive(Clone, Debug)]
@@ -112,8 +112,8 @@ impl ReachTally {
             tally.add_report(&touch.report);
         }
         Some(Reach {
-            allowed: allowed.total(),
-            despite_block: despite_block.total(),
+            allowed: allowed.totals(),
+            despite_block: despite_block.totals(),
         })
     }
 

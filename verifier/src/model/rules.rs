@@ -18,6 +18,8 @@ const SCHEMA: &str = include_str!("rules/schema.txt");
 
 #[derive(Clone, Debug, Default)]
 struct RuleSet {
+    /// As it was activated.
+    text: Option<String>,
     /// `None` if a part of the text was not added.
     rules: Option<BTreeMap<String, Rule>>,
     /// The digest that its decisions carry.
@@ -71,7 +73,8 @@ impl RuleHistory {
         let files = activation.bundle.iter().flat_map(|bundle| &bundle.files);
         let set = RuleSet {
             rules: text.as_deref().map(annotations::parse),
-            digest: text.map(|text| digest(&activation.engine, &text)),
+            digest: text.as_ref().map(|text| digest(&activation.engine, text)),
+            text,
             maps: files
                 .filter(|file| !file.tool_maps.is_empty())
                 .map(|file| (file.name.clone(), file.sha256.clone()))
@@ -122,15 +125,25 @@ impl RuleHistory {
             .collect()
     }
 
+    /// Returns the known text of each set that was in force at an index or later, with the entry
+    /// that activated it.
+    pub fn texts_since(&self, index: u64) -> impl Iterator<Item = (u64, &str)> {
+        self.sets_since(index)
+            .filter_map(|(activated, set)| Some((*activated, set.text.as_deref()?)))
+    }
+
     fn in_force_since(
         &self,
         index: u64,
     ) -> impl Iterator<Item = Option<&BTreeMap<String, Rule>>> + Clone {
+        self.sets_since(index).map(|(_, set)| set.rules.as_ref())
+    }
+
+    fn sets_since(&self, index: u64) -> impl Iterator<Item = &(u64, RuleSet)> + Clone {
         let earlier = self
             .sets
             .partition_point(|(activated, _)| *activated < index);
-        let sets = self.sets.iter().skip(earlier.saturating_sub(1));
-        sets.map(|(_, set)| set.rules.as_ref())
+        self.sets.iter().skip(earlier.saturating_sub(1))
     }
 
     /// Returns the rules of an activation: its own text, or else the one file of its bundle that is

@@ -238,10 +238,16 @@ fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
         .map(|line| format!("\n  - {}", escape(line)))
         .collect();
 
+    let renewal = if file.is_policy_current {
+        ""
+    } else {
+        "The profile's trust policy file is out of date. First run: proofline cluster trust-policy \
+         --install\n"
+    };
     let name = escape(&file.checked.file);
     let policy = policy.canonicalize().unwrap_or_else(|_| policy.to_owned());
     format!(
-        "{name}: {} bytes, verified\n{}{concerns}\n\n{}\n{notes}To check the pack and write its \
+        "{name}: {} bytes, verified\n{}{concerns}\n\n{}\n{notes}{renewal}To check the pack and write its \
          report: proofline-verify {name} --policy {} --out-dir DIR\n",
         grouped(file.bytes as u64),
         escape(&audit.title()),

@@ -88,13 +88,11 @@ pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
     if radius.records.0 > 0 {
         quantities.push(("records", grouped(radius.records.0)));
     }
-    match (
-        radius.amount_minor.0,
-        radius.currency.as_deref().and_then(Currency::parse),
-    ) {
-        (0, _) => (),
-        (minor, Some(currency)) => quantities.push(("paid", currency.format(minor))),
-        (minor, None) => quantities.push(("minor units paid", grouped(minor))),
+    for (currency, minor) in &radius.paid {
+        quantities.push(match Currency::parse(currency) {
+            Some(currency) => ("paid", currency.format(minor.0)),
+            None => ("minor units paid", grouped(minor.0)),
+        });
     }
 
     let gap = if quantities.is_empty() { "" } else { "\n" };

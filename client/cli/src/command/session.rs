@@ -247,7 +247,7 @@ async fn show(
     for entry in &detail.log_entries {
         tally.add(entry);
     }
-    let phrases = tally.total().phrases();
+    let phrases = tally.totals().phrases();
     if !phrases.is_empty() {
         rows.push(("reported", phrases.join(", ")));
     }

@@ -253,7 +253,7 @@ impl SessionScreen {
                             " · " (html::count(count, thing))
                         }
                     }
-                    @for quantity in tally.total().phrases() {
+                    @for quantity in tally.totals().phrases() {
                         " · "
                         strong { (quantity) }
                     }

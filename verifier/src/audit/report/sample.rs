@@ -6,7 +6,7 @@ use super::proof_badge;
 use super::tables::minute;
 use crate::audit::Audit;
 use crate::audit::sample::{Excerpt, Link, SampledAction};
-use crate::audit::tables::time;
+use crate::audit::tables::{amount, time};
 use crate::control::Topic;
 use crate::describe::grouped;
 use crate::markup::{block, count, safe};
@@ -57,6 +57,7 @@ fn chain((action, number): (&SampledAction, u64)) -> String {
             safe(action.token.as_ref().map_or("", |(_, words)| words)),
         ),
         ("Outcome", outcome),
+        ("Paid", paid(action)),
     ];
     let links: String = links
         .iter()
@@ -75,6 +76,13 @@ fn chain((action, number): (&SampledAction, u64)) -> String {
         minute(&time(call.observed_unix_ns)),
         safe(&call.session)
     )
+}
+
+fn paid(action: &SampledAction) -> String {
+    let paid = action.outcome.as_ref().map(|outcome| outcome.quantities);
+    paid.map_or_else(String::new, |paid| {
+        safe(&amount(paid.amount_minor, paid.currency))
+    })
 }
 
 fn link(link: Option<&Link>) -> String {

@@ -105,7 +105,7 @@ fn explanation(topic: Topic) -> &'static str {
             "Owners and stage at the end of the period; purposes and activity during it. Unregistered agents come first."
         }
         Topic::Access => {
-            "Each call is judged by what its purpose granted at that time. A sign-off counts if it is for this period or a longer one, and follows the agent's last call in it."
+            "Each call is judged by the tools that its purpose granted at that time; its resources and amounts are not compared with the purpose. A sign-off counts if it is for this period or a longer one, and follows the agent's last call in it."
         }
         Topic::Approvals => {
             "One row for each request that was open in the period. Each decision is a command that its decider signed."

@@ -8,7 +8,7 @@ use proofline_proto::v1::{self, Verdict, event::Body};
 
 use super::{Table, joined, nonzero, optional, time, words};
 use crate::model::call::{self, BlockedCall};
-use crate::model::{Currency, Quantities, Rule};
+use crate::model::{Currency, Quantities, Rule, Totals};
 
 /// What every table of calls says of an event.
 #[derive(Clone, Debug)]
@@ -101,6 +101,14 @@ impl CallRows {
         self.refused
             .values()
             .filter_map(|(call, is_within)| is_within.then_some(call))
+    }
+
+    /// Adds up what the blocked calls that ran report.
+    pub(in crate::audit) fn ran_totals(&self) -> Totals {
+        self.ran
+            .iter()
+            .map(|ran| Totals::from(ran.quantities))
+            .sum()
     }
 
     pub(super) fn refusal_table(&self) -> Table {
@@ -258,7 +266,7 @@ pub(super) fn describe_call(intent: &v1::ActionIntent) -> String {
     ])
 }
 
-pub(super) fn amount(minor: u64, currency: Option<Currency>) -> String {
+pub(in crate::audit) fn amount(minor: u64, currency: Option<Currency>) -> String {
     match currency {
         _ if minor == 0 => String::new(),
         Some(currency) => currency.format(minor),

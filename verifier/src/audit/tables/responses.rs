@@ -70,13 +70,13 @@ pub(super) fn containments(audit: &Audit) -> Table {
                 nonzero(known.summary.released_by_index)
             }),
             ("records_reached", &|(_, reach)| {
-                optional(reach.map(|reach| reach.allowed.records))
+                optional(reach.as_ref().map(|reach| reach.allowed.records))
             }),
             ("amount_paid", &|(_, reach)| {
                 optional(reach.as_ref().map(paid))
             }),
             ("records_despite_block", &|(_, reach)| {
-                optional(reach.map(|reach| reach.despite_block.records))
+                optional(reach.as_ref().map(|reach| reach.despite_block.records))
             }),
         ],
     )
@@ -175,13 +175,13 @@ pub(super) fn incidents(audit: &Audit) -> Table {
             }),
             ("deadlines_missed", &|(incident, _)| missed(incident)),
             ("records_reached", &|(_, reach)| {
-                optional(reach.map(|reach| reach.allowed.records))
+                optional(reach.as_ref().map(|reach| reach.allowed.records))
             }),
             ("amount_paid", &|(_, reach)| {
                 optional(reach.as_ref().map(paid))
             }),
             ("records_despite_block", &|(_, reach)| {
-                optional(reach.map(|reach| reach.despite_block.records))
+                optional(reach.as_ref().map(|reach| reach.despite_block.records))
             }),
         ],
     )
@@ -236,6 +236,10 @@ fn signed_by(incident: &Incident, step: Option<&v1::IncidentStep>) -> String {
 }
 
 fn paid(reach: &Reach) -> String {
-    let all = reach.allowed.plus(reach.despite_block);
-    amount(all.amount_minor, all.currency)
+    let all = reach.allowed.clone().plus(&reach.despite_block);
+    joined(
+        all.paid
+            .into_iter()
+            .map(|(currency, minor)| amount(minor, currency)),
+    )
 }

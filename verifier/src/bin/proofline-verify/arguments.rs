@@ -54,7 +54,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "HTML")]
     pub(crate) report: Option<PathBuf>,
 
-    /// Write the report, the tables of an audit and the trusted timestamps of one file into this
+    /// Write the report, the tables and rules of an audit and the trusted timestamps of one file into this
     /// new directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["entry", "report"])]
     pub(crate) out_dir: Option<PathBuf>,

@@ -24,6 +24,8 @@ pub(crate) struct AuditFile {
     /// `None` unless the file is verified.
     pub(crate) audit: Option<Audit>,
     pub(crate) held: HeldComparison,
+    /// Whether the profile's policy file verifies it without what the profile has learned since.
+    pub(crate) is_policy_current: bool,
     /// Why the checkpoint could not be compared with the stored one.
     undecided: Option<anyhow::Error>,
 }
@@ -82,7 +84,9 @@ impl AuditFile {
             ));
         }
 
+        let policy_file = connection.profile.load_policy()?;
         Ok(Self {
+            is_policy_current: policy_file.verify_checkpoint(&exported.checkpoint).is_ok(),
             bytes: exported.bytes.len(),
             content: exported.bytes,
             page: page.render(),

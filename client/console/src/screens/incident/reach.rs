@@ -47,7 +47,7 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     };
 
     html! {
-        @for quantity in lineage.quantities.total().phrases() {
+        @for quantity in lineage.quantities.totals().phrases() {
             p.lead {
                 strong { (quantity) }
                 @if !lineage.is_complete() { " so far" }

@@ -18,14 +18,20 @@ async fn denied_refund(apply_version: u32, currency: &str) -> Stage {
     let mut stage = Stage::found(apply_version);
     stage.add_tenant("acme");
     stage.activate(RULE, "first");
+    refund(&mut stage, 900_000, currency).await;
+    stage
+}
 
+async fn refund(stage: &mut Stage, amount_minor: u64, currency: &str) {
     let intent = v1::ActionIntent {
         verb: v1::ActionVerb::ToolCall.into(),
         tool: Some(v1::Tool {
             name: "refund".to_owned(),
             ..Default::default()
         }),
-        action_digest: vec![1; 32],
+        action_digest: blake3::hash(&amount_minor.to_be_bytes())
+            .as_bytes()
+            .to_vec(),
         ..Default::default()
     };
     let intent = stage.event(ACTOR, Body::ActionIntent(intent));
@@ -34,13 +40,12 @@ async fn denied_refund(apply_version: u32, currency: &str) -> Stage {
     let outcome = v1::ActionOutcome {
         intent_event_id: intent.event_id,
         status: v1::OutcomeStatus::Failed.into(),
-        amount_minor: 900_000,
+        amount_minor,
         currency: currency.to_owned(),
         ..Default::default()
     };
     let outcome = stage.event(ACTOR, Body::ActionOutcome(outcome));
     stage.append(&outcome).await;
-    stage
 }
 
 /// Returns the names of the figures that a pack's JSON does not call proven.
@@ -85,6 +90,63 @@ async fn call_that_ran_despite_its_block_has_its_amount() {
         ["bot|denied|9,000.00 EUR"]
     );
     expect(&verify(&stage, "pack.zip"), COMPLETE, "9,000.00 EUR");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_currency_has_its_own_total() {
+    let mut stage = denied_refund(4, "EUR").await;
+    refund(&mut stage, 100, "EUR").await;
+    refund(&mut stage, 95_000, "JPY").await;
+    stage.sign("rita", "contain suspend run --tenant acme --reason refunds");
+    let line = "audit --from 0 --sample 3 --seed s";
+    let (pack, output) = export(&stage, line, "pack.zip", COMPLETE);
+
+    assert_eq!(
+        pack.table("containments", "amount_paid"),
+        ["9,001.00 EUR, 95,000 JPY"]
+    );
+    assert_eq!(
+        pack.table("sample", "paid"),
+        ["9,000.00 EUR", "1.00 EUR", "95,000 JPY"]
+    );
+    expect(&output, COMPLETE, "9,001.00 EUR paid, 95,000 JPY paid");
+    let largest_first = "anyway: refund by bot (95,000 JPY paid), refund by bot (9,000.00 EUR";
+    expect(&output, COMPLETE, largest_first);
+
+    let radius = stage.run("acme-auditor", "session blast-radius run --tenant acme");
+    expect(&radius, COMPLETE, "9,001.00 EUR");
+    expect(&radius, COMPLETE, "95,000 JPY");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evidence_of_oversight_shows_rules_that_stopped_nothing() {
+    let stage = denied_refund(4, "").await;
+    let observing = stage.sign(
+        "alice, bob",
+        "rules activate ./own.cedar --observe --demote --reason trial",
+    );
+    stage.activate("", "none");
+
+    let line = "evidence export --control EU-AI-ACT-14 --from 0";
+    export(&stage, line, "control.zip", COMPLETE);
+    let verified = verify(&stage, "control.zip --out-dir control");
+    expect(&verified, COMPLETE, "1 rule only observed");
+    expect(&verified, COMPLETE, "No rules were in force");
+
+    let rules = stage.path(&format!("control/rules/{observing}.cedar"));
+    let rules = fs::read_to_string(rules).unwrap();
+    assert!(rules.contains("No refunds on Sundays"), "{rules}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn day_without_events_says_so() {
+    let stage = denied_refund(4, "").await;
+    stage.go_to(9, 9);
+    stage.activate(RULE, "again");
+
+    let line = format!("audit --from {} --to {}", stage.date(3), stage.date(4));
+    let (_, output) = export(&stage, &line, "pack.zip", COMPLETE);
+    expect(&output, COMPLETE, "No event was recorded in the period");
 }
 
 #[tokio::test(flavor = "multi_thread")]
