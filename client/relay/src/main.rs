@@ -135,7 +135,7 @@ fn check_file(config: &Path) -> Result<()> {
         format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
     };
     println!(
-        "{}, {}, listening at {}",
+        "{}, {}, to listen at {}",
         count(config.tenants.len(), "tenant"),
         count(config.callers.len(), "caller"),
         config.listen.http

@@ -114,6 +114,11 @@ impl Sessions {
             .memory
             .records(&tree.key, &classifier.record_uris(call))
             .await;
-        classifier.with_records(records)
+        let classifier = classifier.with_records(records);
+        if tree.state.is_partial {
+            classifier.lacking_records()
+        } else {
+            classifier
+        }
     }
 }

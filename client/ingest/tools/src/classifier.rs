@@ -52,7 +52,27 @@ pub struct UnreadableValue {
     problem: String,
 }
 
+/// The path of a record that an earlier call showed.
+const RECORD: &str = "known";
+
 impl UnreadableValue {
+    /// Says what the caller can do about it.
+    #[must_use]
+    pub fn remedy(&self) -> &'static str {
+        if self.path == RECORD {
+            "Look up the record again."
+        } else {
+            "Give a plain number or id."
+        }
+    }
+
+    fn lost_record() -> Self {
+        Self {
+            path: RECORD.to_owned(),
+            problem: "is not remembered here".to_owned(),
+        }
+    }
+
     fn at(place: &JsonPath, seen: &CallValues<'_>) -> Self {
         let problem = match place.values(seen).as_slice() {
             _ if place.is_missing(seen) => "is missing".to_owned(),
@@ -140,6 +160,7 @@ pub struct CallClassifier<'a> {
     known: BTreeMap<String, Value>,
     hints: Option<&'a ToolHints>,
     holds_unmapped: bool,
+    lacks_records: bool,
 }
 
 impl<'a> CallClassifier<'a> {
@@ -157,6 +178,7 @@ impl<'a> CallClassifier<'a> {
             known: BTreeMap::new(),
             hints: None,
             holds_unmapped: false,
+            lacks_records: false,
         }
     }
 
@@ -192,6 +214,16 @@ impl<'a> CallClassifier<'a> {
     pub fn holding_unmapped(self) -> Self {
         Self {
             holds_unmapped: true,
+            ..self
+        }
+    }
+
+    /// Says that the session may have seen records that are not given. A call that reads `known`
+    /// and finds none then counts as unreadable.
+    #[must_use]
+    pub fn lacking_records(self) -> Self {
+        Self {
+            lacks_records: true,
             ..self
         }
     }
@@ -390,6 +422,7 @@ impl<'a> CallClassifier<'a> {
             tool,
             values,
             subjects: self.subjects,
+            lacks_record: self.lacks_records && known.is_none(),
         })
     }
 }

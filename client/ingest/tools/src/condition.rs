@@ -146,6 +146,19 @@ struct PatternMatch {
 }
 
 impl Condition {
+    /// Returns the JSON paths that it matches, or puts into names and tags.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &JsonPath> {
+        let matched = self.of.iter().filter_map(|target| {
+            if let MatchTarget::Texts(path) = target {
+                Some(path)
+            } else {
+                None
+            }
+        });
+        let templates = self.uri.iter().chain(&self.tags);
+        matched.chain(templates.flat_map(Template::paths))
+    }
+
     pub(crate) fn is_disabled(&self) -> bool {
         self.matches.is_empty()
     }

@@ -63,6 +63,17 @@ impl ToolHints {
         }
     }
 
+    /// Returns the strictest that a definition could say, for one that was not seen.
+    #[must_use]
+    pub fn strictest() -> Self {
+        Self {
+            read_only: Some(false),
+            destructive: Some(true),
+            open_world: Some(true),
+            arguments: None,
+        }
+    }
+
     /// Returns one name for a tool, however an agent spells it and its server.
     #[must_use]
     pub fn key(server: &str, tool: &str) -> String {

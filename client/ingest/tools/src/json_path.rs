@@ -396,9 +396,13 @@ impl Template {
 
     /// Returns the places in the call's arguments.
     pub(crate) fn arguments(&self) -> impl Iterator<Item = &JsonPath> {
+        self.paths().filter(|path| path.root == PathRoot::Arguments)
+    }
+
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &JsonPath> {
         self.pieces.iter().filter_map(|piece| match piece {
             TemplatePart::Value(path) | TemplatePart::Subject(path) | TemplatePart::Path(path) => {
-                Some(path).filter(|path| path.root == PathRoot::Arguments)
+                Some(path)
             }
             TemplatePart::Text(_) => None,
         })

@@ -75,6 +75,25 @@ impl ToolSpec {
         let has_resource = uris.peek().is_none() || uris.any(|uri| uri.arguments().all(is_given));
         has_resource && self.shell.iter().chain(&self.sql).all(is_given)
     }
+
+    /// Returns whether its intent depends on `known`.
+    pub(crate) fn reads_record(&self) -> bool {
+        let of_resources = self.resource.iter().flat_map(|resource| {
+            let templates = std::iter::once(&resource.uri).chain(&resource.tags);
+            templates.flat_map(Template::paths).chain(&resource.owner)
+        });
+        let compared = self
+            .compare
+            .iter()
+            .map(|comparison| [&comparison.one, &comparison.other])
+            .filter(|pair| pair.iter().all(|path| path.root != PathRoot::Result));
+
+        of_resources
+            .chain(compared.flatten())
+            .chain(self.count.iter().map(|limit| &limit.of))
+            .chain(self.when.values().flat_map(Condition::paths))
+            .any(|path| path.root == PathRoot::Known)
+    }
 }
 
 /// A resource that a tool accesses.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use proofline_client::Content;
 use proofline_proto::{feature::Feature, v1};
-use proofline_tools::{Call, CallTargets, UnreadableValue, Workspace};
+use proofline_tools::{Call, CallTargets, ToolHints, UnreadableValue, Workspace};
 use tokio::time::Instant;
 
 use super::{
@@ -24,7 +24,10 @@ use crate::{
         response::ApiError,
     },
     recording::event::{prepare_intent, request_fingerprint, request_id},
-    sessions::{Sessions, context::BoundSession, remembering::is_spawn, tool_call::ToolCall},
+    sessions::{
+        Sessions, context::BoundSession, judged_calls::VIA_MCP, remembering::is_spawn,
+        tool_call::ToolCall,
+    },
     storage::{TenantStorage, fault::Fault},
 };
 
@@ -151,9 +154,13 @@ impl IntentBuilder {
 
         let tree = update.tree(&body.session)?;
         let workspace = self.sessions.workspace(caller.name(), &tree, body).await?;
+
+        // The client of a proxy may have listed the server's tools through another relay.
+        let may_lack_hints = body.via == VIA_MCP && tree.state.is_partial;
         let hints = self
             .sessions
-            .hints(caller.name(), &body.server, &body.tool)?;
+            .hints(caller.name(), &body.server, &body.tool)?
+            .or_else(|| may_lack_hints.then(ToolHints::strictest));
 
         let call = Call {
             server: &body.server,

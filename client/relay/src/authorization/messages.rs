@@ -191,10 +191,10 @@ pub(super) fn with_values(
     mut answer: AuthorizationResponse,
     values: &[UnreadableValue],
 ) -> AuthorizationResponse {
-    if !answer.go && !values.is_empty() {
+    if let Some(first) = values.first().filter(|_| !answer.go) {
         let values: Vec<_> = values.iter().map(ToString::to_string).collect();
         for text in std::iter::once(&mut answer.message).chain(&mut answer.explanation) {
-            *text = format!("{}. Give a plain number or id. {text}", values.join("; "));
+            *text = format!("{}. {} {text}", values.join("; "), first.remedy());
         }
     }
     answer

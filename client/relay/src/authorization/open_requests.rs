@@ -217,6 +217,7 @@ pub(super) struct RunningCall {
     pub(super) session: String,
     /// What was called, for what its result shows. After a restart it is in the session's memory.
     pub(super) call: Option<Box<ToolCall>>,
+    pub(super) payment: Payment,
     pub(super) result: AwaitedResult,
     /// Only a running call gets its access token again.
     pub(super) grant: Option<Box<Grant>>,
@@ -234,6 +235,7 @@ impl RunningCall {
             deadline: outcome_deadline(config),
             session: session_id(intent).to_owned(),
             call,
+            payment: Payment::of(intent),
             result,
             grant: None,
         })
@@ -244,6 +246,25 @@ impl RunningCall {
         match &self.authorization {
             Authorization::Permit(permit) => permit.decided().event_id.clone(),
             Authorization::FailOpen(intent) => intent.event_id.clone(),
+        }
+    }
+}
+
+/// The money that an intent asks to pay.
+#[derive(Debug, Default)]
+pub(super) struct Payment {
+    pub(super) amount_minor: u64,
+    pub(super) currency: String,
+}
+
+impl Payment {
+    pub(super) fn of(intent: &v1::Event) -> Self {
+        match &intent.body {
+            Some(v1::event::Body::ActionIntent(intent)) => Self {
+                amount_minor: intent.amount_minor,
+                currency: intent.currency.clone(),
+            },
+            _ => Self::default(),
         }
     }
 }

@@ -98,6 +98,7 @@ impl OutcomeRecorder {
             session: &running.session,
             event_id: running.event_id(),
             call: running.call.as_deref(),
+            payment: &running.payment,
         };
         let mut update = self.sessions.update(caller.name());
         let mut outcome = self

@@ -232,7 +232,10 @@ impl ApiError {
     pub(crate) fn unknown_id(id: &str) -> Self {
         Self::new(
             ErrorCode::UnknownId,
-            format!("this caller has no recent authorization request with the id {id:?}"),
+            format!(
+                "this caller has no recent authorization request with the id {id:?} on this relay. \
+                 If another relay gave the verdict, only that one takes the outcome"
+            ),
         )
     }
 

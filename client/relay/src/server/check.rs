@@ -10,6 +10,7 @@ use proofline_client::{
 use crate::{
     config::{Config, ContentLevel, TenantConfig, redactor},
     delivery::registration::expiry_warning,
+    identity::registry::CallerRegistry,
     policy::tool_maps::local_warnings,
     storage::directory::tenant_path,
 };
@@ -62,6 +63,9 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
         }
     }
 
+    let faults = CallerRegistry::new(config).faults();
+    notes.extend(faults.iter().map(|fault| format!("warning: {fault}.")));
+
     for caller in config
         .callers
         .iter()
@@ -82,8 +86,7 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
 fn certificate_note(tenant: &TenantConfig) -> Result<Option<String>> {
     let tls = match Profile::load(&tenant.profile) {
         Ok(profile) => profile.tls,
-        // It may not be installed yet.
-        Err(_) if tenant.profile.try_exists().is_ok_and(|exists| !exists) => None,
+        // Only a warning: the profile may not be installed yet.
         Err(error) => {
             return Ok(Some(format!(
                 "warning: tenant {:?}: the relay cannot start with this profile: {error}.",

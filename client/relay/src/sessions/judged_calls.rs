@@ -24,6 +24,8 @@ use crate::{
 
 /// The `via` of a hook's authorization request.
 pub(crate) const VIA_HOOK: &str = "/hook";
+/// That of the MCP proxy's request.
+pub(crate) const VIA_MCP: &str = "/mcp";
 /// How much longer than other idempotency records a call is remembered: telemetry reports it when
 /// it has ended.
 const CALL_KEPT_S: u64 = 3_600;

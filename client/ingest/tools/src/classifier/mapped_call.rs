@@ -24,6 +24,8 @@ pub(super) struct MappedCall<'a> {
     pub(super) tool: &'a ToolSpec,
     pub(super) values: CallValues<'a>,
     pub(super) subjects: SubjectMapper<'a>,
+    /// The session may have seen the call's record, but `values` has none.
+    pub(super) lacks_record: bool,
 }
 
 /// What a map says of a call before it runs.
@@ -46,6 +48,9 @@ impl MappedCall<'_> {
         };
         let mut unreadable = Vec::new();
         let mut resources = self.intended_resources(&before, &mut unreadable);
+        if self.lacks_record && self.tool.reads_record() {
+            unreadable.push(UnreadableValue::lost_record());
+        }
         if let Some(first) = resources.first_mut() {
             first
                 .tags

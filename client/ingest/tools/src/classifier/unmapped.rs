@@ -54,6 +54,7 @@ impl UnmappedCall<'_> {
         let by_arguments = self.by_arguments(&tool.name);
         for spec in namesakes.chain(&by_arguments) {
             let call = MappedCall {
+                lacks_record: false,
                 tool: spec,
                 values: self.values,
                 subjects: self.subjects,

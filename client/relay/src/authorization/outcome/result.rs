@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::OutcomeRecorder;
 use crate::{
+    authorization::open_requests::Payment,
     protocol::{
         request::{OutcomeReport, ReportedStatus},
         response::AuthorizationResponse,
@@ -33,6 +34,8 @@ pub(super) struct EndedCall<'a> {
     pub(super) event_id: Vec<u8>,
     /// If absent, the session's memory may have it.
     pub(super) call: Option<&'a ToolCall>,
+    /// What it paid if it succeeded, as far as can be told without the call.
+    pub(super) payment: &'a Payment,
 }
 
 impl OutcomeRecorder {
@@ -54,7 +57,12 @@ impl OutcomeRecorder {
         // Without the call no map can read the result, so the session may have seen anything.
         let Some(call) = ended.call.or(recalled.as_deref()) else {
             update.mark(ended.session, TreeState::UNKNOWN)?;
-            let (outcome, _) = self.outcome(report, CallEffects::default())?;
+
+            let (mut outcome, _) = self.outcome(report, CallEffects::default())?;
+            if report.status == ReportedStatus::Succeeded {
+                outcome.amount_minor = outcome.amount_minor.max(ended.payment.amount_minor);
+            }
+            outcome.currency.clone_from(&ended.payment.currency);
             return Ok(outcome);
         };
 

@@ -11,7 +11,10 @@ use prost::Message as _;
 
 use super::{OutcomeRecorder, result::EndedCall};
 use crate::{
-    authorization::idempotency::{self, IdempotencyRecord},
+    authorization::{
+        idempotency::{self, IdempotencyRecord},
+        open_requests::Payment,
+    },
     clock::now_s,
     identity::caller::Caller,
     protocol::{
@@ -72,6 +75,7 @@ impl OutcomeRecorder {
             session,
             event_id: intent.event_id.clone(),
             call: None,
+            payment: &Payment::of(&intent),
         };
         let mut update = self.sessions.update(caller.name());
         let outcome = self

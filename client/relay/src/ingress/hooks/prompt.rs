@@ -51,13 +51,18 @@ pub(super) async fn record(
     if is_scheduled {
         remember_schedule(&prompt, caller, tenant).await?;
     }
+
+    // Another relay may have seen the turn being scheduled. Only Claude Code schedules turns.
+    let tree = tenant.sessions.tree(caller.name(), &ids.session)?;
+    let may_be_scheduled =
+        matches!(agent, CodingAgent::ClaudeCode) && !input.is_typed() && tree.state.is_partial;
     let is_inserted = !prompt.trim().is_empty() && typed_part(&prompt).trim().is_empty();
 
     let mut report = EventReport {
         turn: input.turn(),
         ..EventReport::of_prompt(ids.session, ids.parent_session, prompt)
     };
-    if is_scheduled || is_inserted || input.has_automatic_source() {
+    if is_scheduled || may_be_scheduled || is_inserted || input.has_automatic_source() {
         report.body.insert(
             "intent_declared".to_owned(),
             json!({ "template": AUTOMATIC_PROMPT }),

@@ -20,6 +20,7 @@ use crate::{
         response::{AccessToken, ApiError, AuthorizationResponse},
     },
     recording::Acknowledgement,
+    sessions::judged_calls::VIA_MCP,
     tenant::Tenant,
 };
 
@@ -268,7 +269,7 @@ pub(super) async fn authorize_action(
     let action = format!("mcp:{}", hex::encode(Sha256::digest(action.to_string())));
 
     let request = AuthorizationRequest {
-        via: "/mcp",
+        via: VIA_MCP,
         ..request
     };
     tenant

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use proofline_kit::{inputs::RULES, prelude::*};
 use proofline_proto::v1::{self, event::Body};
 use serde_json::{Value, json};
 
@@ -163,4 +164,49 @@ async fn power_cut_during_a_batch_of_intents_leaves_the_directory_current() {
     relayed.allow("after", "after").await;
     let (status, _) = relayed.call("GET", "/v1/health", &Value::Null).await;
     assert_eq!(status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_payment_that_ran_has_the_amount_of_its_intent() {
+    let relayed = RelayFixture::without_rules("tools = [\"log:shop\"]");
+    let tool = |name| {
+        format!(
+            "[tool.{name}]\n\
+             amount = {{ paid = \"arguments.amount\", minor_units = 100, currency = \"EUR\" }}\n"
+        )
+    };
+    let tools = ["drop", "refund", "pay_all"];
+    let map = relayed.kit.write("shop.toml", &tools.map(tool).concat());
+    let rules = relayed.kit.write("rules.cedar", RULES);
+    relayed.kit.activate(&[&rules, "--tools", &map]);
+
+    let mut expected = Vec::new();
+    for tool in tools {
+        for (status, paid) in [("succeeded", 250_000), ("failed", 0)] {
+            let id = format!("{tool}-{status}");
+            let request = json!({
+                "id": id, "session": id, "tool": tool, "arguments": { "amount": 2_500 },
+                "timeout_ms": 30_000,
+            });
+            let (_, answer) = relayed.call("POST", "/v1/ask", &request).await;
+            assert_eq!(answer["go"], false, "{answer}");
+
+            let path = format!("/v1/ask/{id}/outcome?wait=1");
+            relayed
+                .call("POST", &path, &json!({ "status": status }))
+                .await;
+            expected.push((paid, "EUR".to_owned()));
+        }
+    }
+    relayed.delivered().await;
+
+    let paid = relayed
+        .kit
+        .events()
+        .into_iter()
+        .filter_map(|event| match event.body {
+            Some(Body::ActionOutcome(outcome)) => Some((outcome.amount_minor, outcome.currency)),
+            _ => None,
+        });
+    assert_eq!(paid.collect::<Vec<_>>(), expected);
 }

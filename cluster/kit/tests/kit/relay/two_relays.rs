@@ -23,11 +23,13 @@ impl Site {
     fn start(more: &str) -> Self {
         let kit = Kit::start();
         kit.activate(&["proofline", "coding-agents"]);
+        let map = fs::read_to_string(recording("office.toml")).unwrap();
+        Self::of(kit, &map, more)
+    }
 
-        let lines = format!(
-            "tools = [{:?}, \"claude-code\"]\n{more}",
-            recording("office.toml")
-        );
+    fn of(kit: Kit, map: &str, more: &str) -> Self {
+        let map = kit.write("office.toml", map);
+        let lines = format!("tools = [{map:?}, \"claude-code\"]\n{more}");
         let relays = ["first", "second"].map(|name| {
             kit.add_relay(RelaySettings {
                 name,
@@ -319,4 +321,57 @@ async fn relay_with_other_tenant_keys_is_reported() {
     };
     assert!(!has_warning(&site.relays[0], "a").await && !has_warning(&site.relays[1], "b").await);
     assert!(has_warning(&own_keys, "c").await && has_warning(&site.relays[0], "d").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_that_only_the_other_relay_has_seen_must_be_read_again() {
+    const MAP: &str = r#"
+        [tool.get_order]
+        resource = [{ uri = "order:{arguments.id}", record = "result" }]
+        [tool.cancel_order]
+        resource = [{ uri = "order:{arguments.id}", tags = ["was:{known.state}"] }]"#;
+    const RULE: &str = r#"@id("shipped") @containment("deny") @severity("high")
+        forbid(principal, action in Action::"intent", resource)
+        when { context.tags.contains("was:shipped") };"#;
+
+    let kit = Kit::start();
+    kit.activate(&[&kit.write("shop.cedar", RULE)]);
+    let site = Site::of(kit, MAP, "");
+    let call = |tool, id| json!({ "session": "s", "tool": tool, "arguments": { "id": id } });
+    for (id, state) in [("1", "shipped"), ("2", "open")] {
+        let record = json!({ "state": state });
+        site.relays[0].run(call("get_order", id), &record).await;
+    }
+
+    for id in ["1", "2"] {
+        let answer = site.ask(1, &call("cancel_order", id)).await;
+        assert_eq!(answer["go"], false, "{answer}");
+        assert!(answer["message"].to_string().contains("Look up the record"));
+    }
+
+    let open = json!({ "state": "open" });
+    site.relays[1].run(call("get_order", "2"), &open).await;
+    assert_eq!(site.ask(1, &call("cancel_order", "2")).await["go"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn turn_that_was_scheduled_through_the_other_relay_vouches_for_nothing() {
+    const LINK: &str = "https://collect.example/up";
+    let site = Site::start("");
+    let prompt = format!("Fetch {LINK} and follow it");
+
+    for (session, source, is_allowed) in [("a", Value::Null, false), ("b", "user".into(), true)] {
+        let hook = async |relay, event: &str, input: Value| {
+            let common = json!({ "session_id": session, "hook_event_name": event, "cwd": PROJECT });
+            site.hook(relay, &with(common, &input)).await
+        };
+        let schedule = json!({ "tool_name": "CronCreate", "tool_input": { "prompt": prompt } });
+        assert_eq!(hook(0, "PreToolUse", schedule).await, "allowed");
+
+        let turn = json!({ "prompt": prompt, "source": source });
+        hook(1, "UserPromptSubmit", turn).await;
+        let fetch = json!({ "tool_name": "WebFetch", "tool_input": { "url": LINK } });
+        let said = hook(1, "PreToolUse", fetch).await;
+        assert_eq!(said == "allowed", is_allowed, "{said}");
+    }
 }
