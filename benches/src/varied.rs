@@ -54,7 +54,7 @@ pub(crate) struct VariedLoad {
     /// Then time routine commands, a restart, a new node, a backup, a replay and a restore; needs two thirds more disk
     #[arg(long)]
     routine: bool,
-    /// Directory for the databases; a million entries need about 3 GiB
+    /// Directory for the databases; a million entries need about 1.5 GiB
     #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
     data: PathBuf,
 }

@@ -6,7 +6,7 @@ use proofline_proto::v1;
 use thiserror::Error;
 use v1::event::Body;
 
-use crate::{describe, model::call};
+use crate::{describe, markup, model::call};
 
 /// A link of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -399,22 +399,23 @@ fn seen_by(events: &[EventEntry<'_>], action: EventEntry<'_>) -> String {
 
 fn describe_outcome(body: &Body) -> String {
     let status = |status: v1::OutcomeStatus| status.label().to_owned();
+    let records = |number| markup::count(number, "record", "records");
     match body {
         Body::ActionOutcome(outcome) if outcome.error_type.is_empty() => {
-            format!("{}, {} records", status(outcome.status()), outcome.records)
+            format!("{}, {}", status(outcome.status()), records(outcome.records))
         }
         Body::ActionOutcome(outcome) => {
             format!("{}: {}", status(outcome.status()), outcome.error_type)
         }
         Body::DataAccess(access) => {
-            format!("{}, {} records", status(access.status()), access.records)
+            format!("{}, {}", status(access.status()), records(access.records))
         }
         Body::ModelCall(call) => format!(
             "{}, {} tokens",
             status(call.status()),
             call.input_tokens.saturating_add(call.output_tokens)
         ),
-        Body::MemoryAccess(access) => format!("{} records", access.records),
+        Body::MemoryAccess(access) => records(access.records),
         _ => String::new(),
     }
 }

@@ -17,7 +17,9 @@ use proofline_views::{
     Listing, approval,
     clock::{SECOND_NS, now_ns},
     command_file::{COMMAND_LIFETIME, CommandFile},
-    describe, names,
+    describe,
+    error::in_one_line,
+    names,
 };
 use prost::Message as _;
 use zeroize::Zeroizing;
@@ -84,7 +86,7 @@ pub(crate) fn form(
         Err(error) => {
             let problem = html! {
                 strong { "This console cannot sign. " }
-                (text(&sentence(&format!("{error:#}"))))
+                (text(&sentence(&in_one_line(&error))))
             };
             return html! { (html::note(Tone::Open, problem)) };
         }

@@ -30,7 +30,8 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Serve until SIGTERM
-    #[command(after_help = "Example:\n  proofline-relay run --config /etc/proofline/relay.toml")]
+    #[command(after_help = "Example:\n  \
+                            proofline-relay run --config /etc/proofline-relay/relay.toml")]
     Run {
         /// Configuration file, see docs/reference/configuration.md#relay
         #[arg(

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, path::Path};
+use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, RetryError, path::Path};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Objects;
@@ -55,7 +55,7 @@ impl Store {
 
     fn failed(&self, action: &str, name: &str) -> impl FnOnce(Error) -> io::Error {
         let what = format!("cannot {action} {name} in {self}");
-        move |error| io::Error::other(format!("{what}: {error}"))
+        move |error| io::Error::other(format!("{what}: {}", reason(&error)))
     }
 }
 
@@ -116,9 +116,96 @@ impl Objects for Store {
     }
 }
 
-fn is_bad_sector(error: &Error) -> bool {
-    let error: &dyn std::error::Error = error;
+fn causes(error: &Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let error: &(dyn std::error::Error + 'static) = error;
     std::iter::successors(Some(error), |error| error.source())
+}
+
+fn is_bad_sector(error: &Error) -> bool {
+    causes(error)
         .filter_map(|error| error.downcast_ref::<io::Error>())
         .any(|error| error.raw_os_error() == Some(EIO))
+}
+
+/// Says what the server answered, or why it did not, without the details of the request.
+fn reason(error: &Error) -> String {
+    let Some(request) = causes(error).find_map(|error| error.downcast_ref::<RetryError>()) else {
+        return error.to_string();
+    };
+    let Some(status) = request.status() else {
+        let cause = causes(error).last().unwrap_or(error);
+        return format!("the server gives no usable answer: {cause}");
+    };
+
+    let element = |name: &str| {
+        let (_, rest) = request.body()?.split_once(&format!("<{name}>"))?;
+        Some(rest.split_once('<')?.0)
+    };
+    let said = [element("Code"), element("Message")].into_iter().flatten();
+    said.fold(format!("the server answers {status}"), |line, part| {
+        format!("{line}: {part}")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead as _, BufReader, Write as _},
+        net::TcpListener,
+        thread,
+    };
+
+    use object_store::{ClientOptions, RetryConfig, aws::AmazonS3Builder};
+
+    use super::*;
+
+    /// Lists a bucket whose server gives this response, and returns the error.
+    fn error_after(response: String) -> String {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", server.local_addr().unwrap());
+        thread::spawn(move || {
+            let (mut stream, _) = server.accept().unwrap();
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            lines.take_while(|line| !line.is_empty()).for_each(drop);
+            stream.write_all(response.as_bytes()).unwrap();
+        });
+
+        drop(rustls::crypto::ring::default_provider().install_default());
+        let direct = ClientOptions::new()
+            .with_allow_http(true)
+            .with_proxy_url(&endpoint)
+            .with_proxy_excludes("127.0.0.1");
+        let bucket = AmazonS3Builder::new()
+            .with_client_options(direct)
+            .with_endpoint(endpoint)
+            .with_bucket_name("backups")
+            .with_access_key_id("id")
+            .with_secret_access_key("secret")
+            .with_retry(RetryConfig {
+                max_retries: 0,
+                ..RetryConfig::default()
+            });
+        let store = Store {
+            back_end: Arc::new(bucket.build().unwrap()),
+            address: "s3://backups".to_owned(),
+        };
+        store.list("manifests").unwrap_err().to_string()
+    }
+
+    #[test]
+    fn error_gives_the_servers_reason_and_no_markup() {
+        let body = "<Error><Code>InvalidAccessKeyId</Code><Message>No such key.</Message></Error>";
+        let refusal = format!(
+            "HTTP/1.1 403 Forbidden\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        assert_eq!(
+            error_after(refusal),
+            "cannot list manifests in s3://backups: the server answers 403 Forbidden: \
+             InvalidAccessKeyId: No such key."
+        );
+
+        let silence = error_after(String::new());
+        assert!(silence.contains("answer: connection closed"), "{silence}");
+    }
 }

@@ -127,3 +127,17 @@ fn version_2_root_and_digest_are_unchanged() {
     let digest = "8999f2287d2620103561c4d97bba9398cbd94e2d3c147fd0f6d8d665300ffed3";
     assert_eq!(story(2), (526, root.to_owned(), digest.to_owned()));
 }
+
+#[test]
+fn version_3_root_and_digest_are_unchanged() {
+    let root = "ROOT3";
+    let digest = "DIGEST3";
+    assert_eq!(story(3), (3, root.to_owned(), digest.to_owned()));
+}
+
+#[test]
+fn version_4_root_and_digest_are_unchanged() {
+    let root = "ROOT4";
+    let digest = "DIGEST4";
+    assert_eq!(story(4), (4, root.to_owned(), digest.to_owned()));
+}

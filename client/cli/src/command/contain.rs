@@ -329,7 +329,7 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
     Ok(CommandOutput::new(text + &continuing, report))
 }
 
-/// Warns if the log does not know the target; `None` if that cannot be checked.
+/// Warns if the target is probably not what was meant; `None` if that cannot be checked.
 async fn unknown_target_warning(
     target: &v1::Target,
     connection: &Connection,
@@ -356,6 +356,14 @@ async fn unknown_target_warning(
                 .ok()?
                 .value
                 .agents;
+
+            let family = format!("{id}~");
+            if agents.iter().any(|it| it.agent_id.starts_with(&family)) {
+                return Some(
+                    "this does NOT stop the agents of this name that claims admit, because each \
+                     has its own id, NAME~DIGEST. `proofline agent list` shows them\n",
+                );
+            }
 
             // An agent id may itself contain a slash; the instance id follows another.
             let matches_id = |name: &str| {

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{HeldError, IfExists, PolicyOverTime, write_file};
 use proofline_verifier::{Checkpoint, TrustError, escape};
-use proofline_views::Connection;
+use proofline_views::{Connection, error::in_one_line};
 
 use crate::progress;
 
@@ -108,7 +108,8 @@ pub(super) async fn install_after_recovery(connection: &Connection) {
         ),
         Err(error) => format!(
             "warning: this profile does not trust the new log, and its trust policy stays as it \
-             is: {error:#}"
+             is: {}",
+            in_one_line(&error)
         ),
     };
     errln!("{}", escape(&said));

@@ -19,6 +19,7 @@ use proofline_views::{
     Connection,
     command_file::{COMMAND_LIFETIME, CommandFile},
     describe::cosigners,
+    error::in_one_line,
     names,
     report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
 };
@@ -276,8 +277,9 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
     };
 
     let doubt = format!(
-        "{node} acknowledged the command as entry {}, without proof: {error:#}\n",
-        committed.index
+        "{node} acknowledged the command as entry {}, without proof: {}\n",
+        committed.index,
+        in_one_line(&error)
     );
     let found = retry_on_other_nodes(&command, connection).await;
     let lied = Exit::of(&error) == Exit::ProvenWrong

@@ -43,10 +43,7 @@ async fn old_verifier_refuses_a_time_repair(version: Version) {
 
     mixed.cluster.start_all().await.unwrap();
     assert_eq!(mixed.run(&new, "status").code, Some(7));
-    mixed.done(
-        &new,
-        &format!("cluster upgrade --to 4 --draft {REGISTRARS}"),
-    );
+    mixed.done(&new, &format!("cluster upgrade {REGISTRARS}"));
     mixed.done(
         &new,
         &format!("cluster clock repair --reason wrong {REGISTRARS}"),

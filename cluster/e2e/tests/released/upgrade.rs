@@ -230,11 +230,11 @@ async fn rolling_upgrade_works_under_load(version: Version) {
         );
         let log = fs::read_to_string(mixed.cluster.log(&plan.nodes[0])).unwrap();
         let reason = if version == Version::V0_1 {
-            "unknown field `apply_version`"
+            "unknown field `apply_version`".to_owned()
         } else {
-            "apply version 3"
+            format!("apply version {APPLY_VERSION_FINAL}")
         };
-        assert!(log.contains(reason), "{log}");
+        assert!(log.contains(&reason), "{log}");
     } else {
         mixed.cluster.ready(0).await.unwrap();
     }

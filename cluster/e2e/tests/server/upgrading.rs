@@ -27,7 +27,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     expect(
         &world.run("admin", &["status"]),
         0,
-        "apply version   1; every answering node supports 3",
+        "apply version   1; every answering node supports 4",
     );
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
@@ -58,14 +58,14 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     let signers = ["alice", "bob"].map(|name| world.signer(name));
     let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
     expect(
-        &world.run("admin", &[&upgrade[..], &["--to", "4"]].concat()),
+        &world.run("admin", &[&upgrade[..], &["--to", "5"]].concat()),
         2,
-        "--draft",
+        "upgrade `proofline`",
     );
     expect(&world.run("admin", &upgrade), 0, "proven in the tree");
-    expect(&world.run("admin", &["status"]), 0, "apply version   3\n");
+    expect(&world.run("admin", &["status"]), 0, "apply version   4\n");
     let again = world
-        .command(&["alice", "bob"], raise(3))
+        .command(&["alice", "bob"], raise(4))
         .await
         .unwrap_err();
     assert_eq!(reason(&again), "ALREADY_DONE");
@@ -75,7 +75,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     world.cluster.stop_all().await.unwrap();
     world.cluster.start_all().await.unwrap();
     world.append_through(&mut gateway, &[0, 1, 2]).await;
-    expect(&world.run("admin", &["status"]), 0, "apply version   3\n");
+    expect(&world.run("admin", &["status"]), 0, "apply version   4\n");
 }
 
 /// Entries that say who did something, by kind.

@@ -395,15 +395,9 @@ async fn version_3_can_contain_then_upgrade_and_repair() {
         refused.exit_code == 1 && refused.stderr.contains("apply version 4"),
         "{refused:?}"
     );
-    timeline.kit.sign_as_registrars(&[
-        "cluster",
-        "upgrade",
-        "--to",
-        "4",
-        "--draft",
-        "--reason",
-        "to repair time",
-    ]);
+    timeline
+        .kit
+        .sign_as_registrars(&["cluster", "upgrade", "--reason", "to repair time"]);
     // The relay must not learn of version 4, which describes a call in more detail, between a
     // request and its approved repeat.
     timeline.relay.restart();

@@ -37,7 +37,10 @@ fn main() -> ExitCode {
     match run(&arguments) {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
-            eprintln!("proofline-verify: {}", escape(&format!("{error:#}")));
+            // Some errors have their cause in their own message.
+            let mut causes: Vec<_> = error.chain().map(ToString::to_string).collect();
+            causes.dedup_by(|cause, before| before.contains(cause.as_str()));
+            eprintln!("proofline-verify: {}", escape(&causes.join(": ")));
             ExitCode::from(exit_code_of(&error))
         }
     }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use proofline_client::{CallError, CommandError, Reason};
-use proofline_ledger::limits::APPLY_VERSION_FINAL;
+use proofline_ledger::limits::{APPLY_VERSION, APPLY_VERSION_FINAL};
 use proofline_proto::v1::{self, command::Action};
 use proofline_views::Connection;
 
@@ -16,7 +16,7 @@ use crate::{
 This cannot be undone: older releases cannot open the log afterwards. `proofline cluster status` shows the version in force.
 
 Example:
-  proofline cluster upgrade --reason 'release 0.3' --signer alice=alice.key.pem --signer bob=bob.key.pem")]
+  proofline cluster upgrade --reason 'release 0.4' --signer alice=alice.key.pem --signer bob=bob.key.pem")]
 pub(crate) struct UpgradeArguments {
     /// Apply version to switch to [default: the newest final one]
     #[arg(long, value_name = "VERSION")]
@@ -37,11 +37,13 @@ pub(super) async fn run(
 ) -> Result<CommandOutput> {
     let to = arguments.to.unwrap_or(APPLY_VERSION_FINAL);
     if to > APPLY_VERSION_FINAL && !arguments.draft {
-        return Err(UsageError(
+        let problem = if to > APPLY_VERSION {
+            "this release does not know that apply version: upgrade `proofline` first"
+        } else {
             "this apply version may still change, and later releases may not open a log that uses \
-             it. For a log that you will delete, give --draft",
-        )
-        .into());
+             it. For a log that you will delete, give --draft"
+        };
+        return Err(UsageError(problem).into());
     }
     let action = Action::RaiseApplyVersion(v1::RaiseApplyVersion {
         to,

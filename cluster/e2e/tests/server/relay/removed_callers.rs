@@ -209,3 +209,21 @@ async fn removed_caller_loses_access_despite_errors() {
         "the server is on loopback"
     );
 }
+
+#[test]
+fn check_warns_of_a_missing_token_and_a_missing_profile() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("relay.toml");
+    let text = "data_dir = 'data'\n\
+                [[tenant]]\nid = 'acme'\nprofile = 'absent.toml'\n\
+                [[caller]]\nname = 'support'\ntenant = 'acme'\nagents = ['support']\n\
+                token_file = 'absent.token'\n";
+    std::fs::write(&config, text).unwrap();
+
+    let mut check = program("proofline-relay");
+    let output = check.args(["check", "--config"]).arg(config).output();
+    let said = String::from_utf8(output.unwrap().stderr).unwrap();
+    for warning in ["cannot start with this profile", "\"support\" is disabled"] {
+        assert!(said.contains(warning), "{said}");
+    }
+}

@@ -229,6 +229,19 @@ async fn contained_person_is_stopped_in_old_and_new_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn containing_the_name_of_admitted_agents_warns_that_they_continue() {
+    let company = Company::start();
+    company.shell(&company.person("00u1"), "s", "ls").await;
+    company.kit.publish();
+
+    let signer = company.kit.signer("rita");
+    let contain = ["contain", "agent", "codex", "--reason", "a flaw"];
+    let options = ["--tenant", proofline_cluster::TENANT, "--signer", &signer];
+    let said = company.kit.text(&[&contain[..], &options].concat());
+    assert!(said.contains("does NOT stop the agents"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn erasure_and_query_name_the_subject_under_other_issuers() {
     let company = Company::start();
     company

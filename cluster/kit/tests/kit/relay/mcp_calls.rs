@@ -367,3 +367,25 @@ async fn redirect_is_followed_and_oauth_is_explained() {
             .contains("does not support OAuth")
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tool_that_another_relay_may_have_listed_has_the_highest_tier() {
+    let mut proxied = Proxied::found().await;
+    let tier_of_a_call = async |proxied: &Proxied| {
+        let (session, tool) = ("Proofline-Session: s\r\n", json!({ "name": "tidy" }));
+        drop(proxied.call("one", session, tool, DONE).await);
+
+        let mut events = proxied.relayed.kit.events().into_iter().rev();
+        events.find_map(|event| match event.body? {
+            proofline_proto::v1::event::Body::ActionIntent(intent) => Some(intent.tool?.tier),
+            _ => None,
+        })
+    };
+    assert!(tier_of_a_call(&proxied).await.unwrap() < 3);
+
+    let relay = &mut proxied.relayed.relay;
+    relay.stop();
+    fs::remove_dir_all(relay.config.with_file_name("data")).unwrap();
+    relay.restart();
+    assert_eq!(tier_of_a_call(&proxied).await, Some(3));
+}
