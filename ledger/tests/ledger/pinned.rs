@@ -130,14 +130,14 @@ fn version_2_root_and_digest_are_unchanged() {
 
 #[test]
 fn version_3_root_and_digest_are_unchanged() {
-    let root = "ROOT3";
-    let digest = "DIGEST3";
-    assert_eq!(story(3), (3, root.to_owned(), digest.to_owned()));
+    let root = "c051cf74858e8095fe20cbc70099550fc471e0142dd76997bb4ad582f9fc86c3";
+    let digest = "e4672337b2ceeffd81269e6382d047bba6257d14bec05aafd469aa50a86f710e";
+    assert_eq!(story(3), (527, root.to_owned(), digest.to_owned()));
 }
 
 #[test]
 fn version_4_root_and_digest_are_unchanged() {
-    let root = "ROOT4";
-    let digest = "DIGEST4";
-    assert_eq!(story(4), (4, root.to_owned(), digest.to_owned()));
+    let root = "0388b57de0234dc166e9492a6a28f9ba21e8fbc4367541f7fc6c47f7bff1465e";
+    let digest = "9e37e8fff6c832dbf0877b61dbffa1e8d5a07a863d3c1f6283ffdaa8d4b88b2a";
+    assert_eq!(story(4), (527, root.to_owned(), digest.to_owned()));
 }

@@ -68,7 +68,7 @@ fn plan_yields_valid_genesis_and_policy() {
             genesis.grants.len(),
             genesis.apply_version
         ),
-        (3, 3, 1, 3)
+        (3, 3, 1, 4)
     );
     check_genesis(&genesis).unwrap();
     let policy = proofline_verifier::Policy::parse(policy.as_bytes()).unwrap();
