@@ -17,14 +17,13 @@ use proofline_proto::{
     v1::{self, entry_core::Body},
 };
 use proofline_verifier::{
-    Checkpoint, EntryIndex, LeafIndex, LogEntry, LogHash, Policy, TreeHash as _, TreeHead,
-    TreeSize, TrustError, VerifierKey, fold_path, parse_path, verify_consistency,
+    Checkpoint, EntryIndex, LogEntry, Policy, TrustError, VerifierKey, verify_consistency,
 };
 use tokio::task::JoinSet;
 
 use super::{
     PolicyDerivationError, RegistryReplay,
-    over_time::{PolicyInputs, parse},
+    over_time::{PolicyInputs, parse, proven_head},
 };
 use crate::{
     audit::checkpoint_store::consistency_proof,
@@ -285,32 +284,6 @@ impl RegistryReplay {
         self.proven = Some(head);
         Ok(())
     }
-}
-
-/// Verifies an entry's inclusion proof, and returns the tree that ends with the entry.
-pub(super) fn proven_head(
-    proven: &v1::ProvenEntry,
-    checkpoint: &Checkpoint,
-) -> Result<TreeHead<LogHash>, PolicyDerivationError> {
-    let head = checkpoint.head();
-    let within = logs::within(proven.index);
-    let roots = parse_path(&proven.log_path).and_then(|path| {
-        fold_path(
-            LogHash::leaf(&proven.entry),
-            LeafIndex(within),
-            head.size,
-            &path,
-        )
-    });
-    let is_in_log = (logs::start(checkpoint.size.0)..checkpoint.size.0).contains(&proven.index);
-    let roots = roots
-        .ok()
-        .filter(|roots| roots.whole == head.root && is_in_log)
-        .ok_or(PolicyDerivationError::OtherTree { size: head.size })?;
-    Ok(TreeHead {
-        size: TreeSize(within + 1),
-        root: roots.through_leaf,
-    })
 }
 
 /// A checkpoint of an ended log may still lack its path, which the caller adds.

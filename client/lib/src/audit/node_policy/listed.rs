@@ -15,8 +15,7 @@ use proofline_verifier::{ChangeList, Checkpoint, TreeSize};
 
 use super::{
     RegistryReplay,
-    following::proven_head,
-    over_time::{PolicyInputs, parse},
+    over_time::{PolicyInputs, parse, proven_head},
 };
 use crate::connection::{
     client::{Client, Link, with_timeout},

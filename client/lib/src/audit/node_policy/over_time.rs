@@ -12,11 +12,11 @@ use proofline_proto::{
     v1::{self, command::Action, entry_core::Body},
 };
 use proofline_verifier::{
-    Checkpoint, EndedLog, FormerSet, LogEntry, Policy, TreeSize, TrustError, VerifierKey,
-    action_of, verify_cosigned_by,
+    Checkpoint, EndedLog, FormerSet, LeafIndex, LogEntry, LogHash, Policy, TreeHash as _, TreeHead,
+    TreeSize, TrustError, VerifierKey, action_of, fold_path, parse_path, verify_cosigned_by,
 };
 
-use super::{PolicyDerivationError, RegistryReplay, following::proven_head};
+use super::{PolicyDerivationError, RegistryReplay};
 use crate::{
     admin::genesis::GenesisPolicyError,
     audit::checkpoint_store::{HeldError, consistency_proof},
@@ -475,6 +475,32 @@ impl PolicyInputs<'_> {
             .filter(|size| *size < set.last().size && set.prefixes().all(|known| known != *size))
             .collect()
     }
+}
+
+/// Verifies an entry's inclusion proof, and returns the tree that ends with the entry.
+pub(super) fn proven_head(
+    proven: &v1::ProvenEntry,
+    checkpoint: &Checkpoint,
+) -> Result<TreeHead<LogHash>, PolicyDerivationError> {
+    let head = checkpoint.head();
+    let within = logs::within(proven.index);
+    let roots = parse_path(&proven.log_path).and_then(|path| {
+        fold_path(
+            LogHash::leaf(&proven.entry),
+            LeafIndex(within),
+            head.size,
+            &path,
+        )
+    });
+    let is_in_log = (logs::start(checkpoint.size.0)..checkpoint.size.0).contains(&proven.index);
+    let roots = roots
+        .ok()
+        .filter(|roots| roots.whole == head.root && is_in_log)
+        .ok_or(PolicyDerivationError::OtherTree { size: head.size })?;
+    Ok(TreeHead {
+        size: TreeSize(within + 1),
+        root: roots.through_leaf,
+    })
 }
 
 /// Returns the keys of the nodes that these entries register, if they are proven to be in the log.
