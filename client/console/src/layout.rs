@@ -335,7 +335,7 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
                     @if let Some(signed) = signed {
                         " " (html::ago(signed))
                     }
-                    span { "Parts without a green badge are unverified." }
+                    span { " · Parts without a green badge are unverified." }
                 }
                 Some(Err(_)) => (badge(Tone::Bad, "No verified checkpoint")),
                 None => {}
