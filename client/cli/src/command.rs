@@ -107,7 +107,7 @@ pub(crate) enum Command {
     /// Upload, read and erase payloads; set their retention and legal holds
     #[command(subcommand)]
     Payload(payload::PayloadCommand),
-    /// Write the audit pack of a period: a report, tables, a sample, and the evidence behind them
+    /// Write the audit pack of a period: tables, a sample, and the evidence behind them
     Audit(Box<audit::AuditArguments>),
     /// Export, prove and verify: query results, sessions, decisions, checkpoints, archives
     #[command(subcommand)]

@@ -12,7 +12,7 @@ use proofline_views::Connection;
 #[derive(Debug, Default, Args)]
 pub(crate) struct ToolMapArguments {
     /// Tool map, which says what each tool does: a file, log:NAME, or one of claude-code, codex,
-    /// gemini-cli, mcp-servers. Repeatable: the last wins
+    /// cursor, gemini-cli, mcp-servers, vscode. Repeatable: the last wins
     #[arg(long, value_name = "MAP")]
     pub(crate) tools: Vec<PathBuf>,
 }

@@ -217,7 +217,7 @@ fn check_warns_of_a_missing_token_and_a_missing_profile() {
     let text = "data_dir = 'data'\n\
                 [[tenant]]\nid = 'acme'\nprofile = 'absent.toml'\n\
                 [[caller]]\nname = 'support'\ntenant = 'acme'\nagents = ['support']\n\
-                token_file = 'absent.token'\n";
+                subjects = ['00u1']\ntoken_file = 'absent.token'\n";
     std::fs::write(&config, text).unwrap();
 
     let mut check = program("proofline-relay");

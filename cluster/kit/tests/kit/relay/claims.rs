@@ -235,7 +235,7 @@ async fn containing_the_name_of_admitted_agents_warns_that_they_continue() {
     company.kit.publish();
 
     let signer = company.kit.signer("rita");
-    let contain = ["contain", "agent", "codex", "--reason", "a flaw"];
+    let contain = ["contain", "agent", "claude-code", "--reason", "a flaw"];
     let options = ["--tenant", proofline_cluster::TENANT, "--signer", &signer];
     let said = company.kit.text(&[&contain[..], &options].concat());
     assert!(said.contains("does NOT stop the agents"), "{said}");

@@ -168,7 +168,7 @@ async fn power_cut_during_a_batch_of_intents_leaves_the_directory_current() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_payment_that_ran_has_the_amount_of_its_intent() {
-    let relayed = RelayFixture::without_rules("tools = [\"log:shop\"]");
+    let mut relayed = RelayFixture::without_rules("tools = [\"log:shop\"]");
     let tool = |name| {
         format!(
             "[tool.{name}]\n\
@@ -179,6 +179,7 @@ async fn stopped_payment_that_ran_has_the_amount_of_its_intent() {
     let map = relayed.kit.write("shop.toml", &tools.map(tool).concat());
     let rules = relayed.kit.write("rules.cedar", RULES);
     relayed.kit.activate(&[&rules, "--tools", &map]);
+    relayed.relay.restart();
 
     let mut expected = Vec::new();
     for tool in tools {
@@ -189,7 +190,10 @@ async fn stopped_payment_that_ran_has_the_amount_of_its_intent() {
                 "timeout_ms": 30_000,
             });
             let (_, answer) = relayed.call("POST", "/v1/ask", &request).await;
-            assert_eq!(answer["go"], false, "{answer}");
+            assert!(
+                answer["go"] == false && answer["index"].is_string(),
+                "{answer}"
+            );
 
             let path = format!("/v1/ask/{id}/outcome?wait=1");
             relayed
