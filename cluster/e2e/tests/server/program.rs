@@ -22,7 +22,8 @@ static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
         .unwrap()
         .path("proofline-cluster")
 });
-const IN_TIME: Duration = Duration::from_secs(180);
+/// The demo with its sample takes 100 seconds on a slow machine beside a compiler.
+const IN_TIME: Duration = Duration::from_secs(480);
 
 /// Returns the processes whose command line names a directory.
 pub(crate) fn processes_of(directory: &Path) -> Vec<u32> {
