@@ -126,7 +126,8 @@ class AgentTests(unittest.TestCase):
         deferred = re.findall(r"deferred tools are now available.*?:((?:\\n\w+)+)", text)
         offered = {*tool_names(request), *in_scripts, *"".join(deferred).split("\\n")} - {""}
         self.assertGreater(len(offered), 5)
-        tool_map = (HOME.parent / f".maps/{self.agent.name}.toml").read_text()
+        parts = [self.agent.name, *(["patches"] if self.agent.name == "codex" else [])]
+        tool_map = "".join((HOME.parent / f".maps/{part}.toml").read_text() for part in parts)
         mapped = re.findall(r"^(?:\[tool\.)?(\w+)(?:\]$| = \{|\.when\.)", tool_map, re.MULTILINE)
         self.assertEqual(offered - set(mapped), set())
 

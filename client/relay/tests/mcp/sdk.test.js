@@ -10,7 +10,7 @@ import { after, test } from "node:test";
 
 import { TasksClientExtension } from "@modelcontextprotocol/client/ext/tasks";
 
-import { approve, call, connect, outcomes, PROXIES, proxyArguments, proxyUrl, REVISIONS, startServer, waitFor } from "./harness.js";
+import { approve, call, connect, outcomes, proofline, PROXIES, proxyArguments, proxyUrl, REVISIONS, startServer, waitFor } from "./harness.js";
 
 const TYPESCRIPT = { name: "typescript", command: ["node", "server.js"] };
 const PYTHON = { name: "python", command: ["python", "server.py"] };
@@ -88,10 +88,15 @@ for (const proxy of PROXIES) {
     const { taskId } = started.task;
     assert.equal((await tasks.get(taskId)).status, "working");
     await call(client, "finish_export", { task: taskId });
-    assert.equal(await call(client, "send_mail"), "sent");
+
+    // A result that the relay has not seen counts as untrusted, and the task has no outcome yet.
+    assert.match(await call(client, "send_mail"), /^error: .*no-egress-after-read/s);
+    assert.deepEqual(await outcomes(session, 1), ["succeeded"]);
+
     assert.equal((await tasks.waitFor(taskId)).status, "completed");
     assert.match(await call(client, "send_mail"), /^error: .*no-egress-after-read/s);
-    assert.deepEqual(await outcomes(session, 3), ["succeeded", "succeeded", "succeeded"]);
+    assert.deepEqual(await outcomes(session, 2), ["succeeded", "succeeded"]);
+    assert.match(JSON.stringify(await proofline("session", "show", session)), /crm:\/\/customers\/7/);
   });
 }
 
