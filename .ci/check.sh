@@ -18,10 +18,15 @@ begin() { # NAME COMMAND...
   set +m
 }
 
+# Only `wait` knows that a job has ended: by now, another process may have its id.
 finish() { # NAME
-  tail --lines +1 --follow --pid "${jobs[$1]}" "$logs/$1"
-  wait "${jobs[$1]}"
+  echo "check: waiting for the $1, which writes to $logs/$1"
+  local status=0
+  wait "${jobs[$1]}" || status=$?
   unset "jobs[$1]"
+
+  cat "$logs/$1"
+  return "$status"
 }
 
 begin compiler chrt --idle 0 "${make[@]}" build wasm build-e2e
@@ -35,7 +40,7 @@ while IFS= read -r line <&3; do
   printf '%s\n' "$line"
   if [ "${#jobs[@]}" -eq 0 ] && [[ "$line" == "running "* ]]; then
     begin browser "${make[@]}" "${built[@]}" python-relay python-collector browser
-    begin compiler chrt --idle 0 "${make[@]}" build-tests build-docs alone clippy rustdoc
+    begin compiler chrt --idle 0 "${make[@]}" build-tests build-docs clippy rustdoc
   fi
 done
 wait "$tests"
