@@ -127,6 +127,12 @@ fresh-seeds: build-tests ## run the property tests with a new seed, or repeat on
 		PROPTEST_RNG_SEED="$$seed" cargo test --workspace --no-fail-fast --lib $(addprefix --test ,kit ledger meaning privacy pure storage verifier) \
 		-- --skip with_recordings
 
+.PHONY: simulation
+acceptance: simulation
+simulation: setup ## simulate the replicated core with 100 seeds
+	cargo build $(PROGRAMS) --bin proofline-jepsen
+	$(CARGO_TARGET_DIR)/debug/proofline-jepsen simulate --twice 5
+
 .PHONY: months
 acceptance: months
 months: build-tests ## compare packs, commands and the console with the truth of 200 random months
@@ -179,6 +185,7 @@ bench-index: ## time the console's index on ten million synthetic entries
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
 	cargo bench --package proofline-index --bench index
 
+acceptance: alone
 alone: setup ## check that each package compiles by itself, as `cargo install` builds it
 	.ci/alone.sh
 
@@ -207,7 +214,7 @@ python-kills: setup build ## kill the Python collector at each write to its jour
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: setup ## what CI runs: format, lints, each package by itself, `test`, `e2e`, the manual
+check: setup ## what CI runs: format, lints, `test`, `e2e`, the manual
 	.ci/check.sh
 
 ifdef FROM

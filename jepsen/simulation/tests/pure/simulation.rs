@@ -2,14 +2,14 @@
 
 use proofline_simulation::{Knobs, Topology, simulate, simulate_all};
 
-/// The fast tier.
-const SEEDS: u64 = 100;
+/// `make simulation` runs more.
+const SEEDS: u64 = 25;
 
 #[test]
-fn hundred_seeds_pass_and_five_repeat_exactly() {
-    let summary = simulate_all(0..SEEDS, 5, None, |_| ()).unwrap();
+fn seeds_pass_and_two_repeat_exactly() {
+    let summary = simulate_all(0..SEEDS, 2, None, |_| ()).unwrap();
     assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
-    assert_eq!((summary.seeds, summary.twice), (SEEDS, 5));
+    assert_eq!((summary.seeds, summary.twice), (SEEDS, 2));
     let seen = summary.counts;
     // A campaign in which nothing happens proves nothing.
     let counts = [
@@ -21,7 +21,7 @@ fn hundred_seeds_pass_and_five_repeat_exactly() {
         seen.purges,
         seen.lost_writes,
     ];
-    assert!(counts.iter().all(|count| *count > 10), "{summary}");
+    assert!(counts.iter().all(|count| *count > SEEDS / 10), "{summary}");
     assert_eq!(
         seen.rejected_appends, 0,
         "receivers reject nothing that a correct leader sends"
@@ -30,8 +30,8 @@ fn hundred_seeds_pass_and_five_repeat_exactly() {
         assert!(
             (0..SEEDS)
                 .filter(|seed| Knobs::draw(*seed).topology == topology)
-                .count()
-                > 10,
+                .count() as u64
+                > SEEDS / 10,
             "{topology:?}"
         );
     }
