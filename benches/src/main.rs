@@ -218,7 +218,7 @@ enum Command {
         /// Number of entries
         #[arg(long, default_value_t = 1_000_000)]
         entries: u64,
-        /// Directory for the databases; a million entries need about 3 GiB
+        /// Directory for the databases; a million entries need about 1.5 GiB
         #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
         data: PathBuf,
     },
