@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-CRATES = [f"proofline_{name}" for name in ["proto", "ledger", "verifier", "client", "tools", "traces"]]
+CRATES = [f"proofline_{name}" for name in ["proto", "ledger", "proofs", "verifier", "client", "tools", "traces"]]
 # rustdoc names a foreign item by the private module that defines it. Most are re-exported at the root of their crate.
 FOREIGN_CRATES = {"ed25519_dalek", "prost", "serde_json", "tonic", "http", "zeroize"}
 FOREIGN_PATHS = {
