@@ -256,6 +256,7 @@ const LIBRARIES: &[&str] = &[
     "proofline-kit",
     "proofline-ledger",
     "proofline-node",
+    "proofline-proofs",
     "proofline-proto",
     "proofline-tools",
     "proofline-traces",
