@@ -3,13 +3,18 @@
 use std::{path::Path, process::Command};
 
 use anyhow::{Result, bail};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message;
 
 use crate::{
+    growing::WINDOW,
     latency::Row,
     load::BenchOptions,
     peer::{GrpcClient, KeyValuePair, PeerCluster, when_ready},
 };
+
+const PUT: &str = "/etcdserverpb.KV/Put";
+const TRANSACTION: &str = "/etcdserverpb.KV/Txn";
 
 /// The used part of `StatusResponse`.
 #[derive(Clone, PartialEq, Message)]
@@ -46,6 +51,51 @@ pub(crate) async fn measure(
     program: &Path,
     shapes: &[(usize, usize)],
 ) -> Result<Vec<Row>> {
+    let (servers, leader) = start(bench, program).await?;
+
+    let mut rows = Vec::new();
+    for &shape in shapes {
+        rows.push(match shape {
+            (1, _) => {
+                let put = |mut one: Vec<_>| one.pop().unwrap_or_default();
+                servers.load(bench, (&leader, PUT), shape, put).await?
+            }
+            _ => {
+                servers
+                    .load(bench, (&leader, TRANSACTION), shape, transaction)
+                    .await?
+            }
+        });
+    }
+    Ok(rows)
+}
+
+/// Writes each batch in a transaction, and tells `progress` how many puts are acknowledged.
+pub(crate) async fn fill(
+    leader: &GrpcClient,
+    batches: impl Iterator<Item = Vec<KeyValuePair>>,
+    mut progress: impl FnMut(u64),
+) -> Result<()> {
+    let write = async |puts: Vec<KeyValuePair>| {
+        let count = puts.len() as u64;
+        leader.call::<()>(TRANSACTION, transaction(puts)).await?;
+        anyhow::Ok(count)
+    };
+
+    let mut acknowledged = stream::iter(batches).map(write).buffered(WINDOW);
+    let mut done = 0;
+    while let Some(count) = acknowledged.try_next().await? {
+        done += count;
+        progress(done);
+    }
+    Ok(())
+}
+
+/// Starts three members, and returns them with a client of their leader.
+pub(crate) async fn start(
+    bench: &BenchOptions,
+    program: &Path,
+) -> Result<(PeerCluster, GrpcClient)> {
     let mut servers = PeerCluster::new(bench)?;
     let ports = servers.ports(6)?;
     let (clients, peers) = ports.split_at(3);
@@ -91,28 +141,9 @@ pub(crate) async fn measure(
                 .arg(servers.next_directory()),
         )?;
     }
+
     let leader = when_ready(async || leader(clients).await).await?;
-    let mut rows = Vec::new();
-    for &shape in shapes {
-        rows.push(match shape {
-            (1, _) => {
-                servers
-                    .load(
-                        bench,
-                        (&leader, "/etcdserverpb.KV/Put"),
-                        shape,
-                        |mut one| one.pop().unwrap_or_default(),
-                    )
-                    .await?
-            }
-            _ => {
-                servers
-                    .load(bench, (&leader, "/etcdserverpb.KV/Txn"), shape, transaction)
-                    .await?
-            }
-        });
-    }
-    Ok(rows)
+    Ok((servers, leader))
 }
 
 fn transaction(puts: Vec<KeyValuePair>) -> TxnRequest {

@@ -9,7 +9,7 @@ use proofline_proto::v1;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 /// Batches in flight.
-const WINDOW: usize = 8;
+pub(crate) const WINDOW: usize = 8;
 
 /// Appends a batch, with the client's retries.
 async fn append(client: &Client, request: &v1::AppendRequest) -> Result<v1::AppendResponse> {

@@ -128,6 +128,10 @@ impl PeerCluster {
         Ok(())
     }
 
+    pub(crate) fn processes(&self) -> Vec<u32> {
+        self.children.iter().map(Child::id).collect()
+    }
+
     /// Keeps calls in flight, each of which writes `batch` events under new keys.
     pub(crate) async fn load<M: Message + 'static>(
         &self,
@@ -163,9 +167,7 @@ impl PeerCluster {
             })
         };
         let writers: Vec<_> = (0..in_flight).map(writer).collect();
-        let used = span
-            .processor_time(&self.children.iter().map(Child::id).collect::<Vec<_>>())
-            .await;
+        let used = span.processor_time(&self.processes()).await;
         let mut total = LatencySamples::new();
         for writer in writers {
             total.merge(&writer.await??);

@@ -6,7 +6,7 @@
 //! compactions of those before it.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
 };
@@ -19,10 +19,11 @@ use prost::Message as _;
 use tokio::runtime;
 
 use crate::{
-    conditions,
+    conditions, etcd,
     events::EventTemplate,
     growing::fill,
     load::{BenchOptions, PACK},
+    peer::KeyValuePair,
     releases::newest_apply_version,
     report, routine,
     storage_costs::{self, StorageCosts},
@@ -51,6 +52,9 @@ pub(crate) struct VariedLoad {
     /// last stretch
     #[arg(long, value_name = "DIR")]
     written_by: Option<PathBuf>,
+    /// First write the same events to this etcd, each under its session and id
+    #[arg(long, value_name = "PROGRAM")]
+    etcd: Option<PathBuf>,
     /// Then time routine commands, a restart, a new node, a backup, a replay and a restore; needs two thirds more disk
     #[arg(long)]
     routine: bool,
@@ -78,6 +82,13 @@ impl VariedLoad {
     pub(crate) async fn run(&self) -> Result<()> {
         let bench = BenchOptions::new(self.data.clone(), Duration::ZERO)?;
         report::print_conditions(&conditions::measure(bench.data())?);
+        let stretch = (self.entries / STRETCHES).next_multiple_of(BATCH_EVENTS);
+        let (last, entries) = ((STRETCHES - 1) * stretch, STRETCHES * stretch);
+
+        if let Some(program) = &self.etcd {
+            grow_etcd(&bench, program, stretch).await?;
+        }
+
         let this_build = Binaries::beside_current()?;
         let first_build = self
             .written_by
@@ -93,19 +104,12 @@ impl VariedLoad {
         running.activate(&admin, PACK).await?;
 
         let peak_size = storage_costs::watch_peak_size(running.cluster.plan.root.clone());
-        let stretch = (self.entries / STRETCHES).next_multiple_of(BATCH_EVENTS);
-        let (last, entries) = ((STRETCHES - 1) * stretch, STRETCHES * stretch);
-        let ends = BASELINE.into_iter().chain(
-            (1..=STRETCHES)
-                .map(|n| n * stretch)
-                .filter(|end| *end > BASELINE[1]),
-        );
         let phases = if self.written_by.is_some() {
             vec![(0, last), (last, entries)]
         } else {
             vec![(0, entries)]
         };
-        let (mut ends, mut stretches) = (ends.peekable(), Vec::new());
+        let (mut ends, mut stretches) = (stretch_ends(stretch).peekable(), Vec::new());
         println!(
             "\nvaried load, three nodes, batches of 100, rules in force\n           \
              entries   events/s  CPU µs/event{}",
@@ -117,10 +121,10 @@ impl VariedLoad {
                 running.restart_as(&this_build).await?;
             }
             let (client, mut lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
-            let batches = (from / BATCH_EVENTS..to / BATCH_EVENTS).map(|batch| {
-                let events =
-                    (batch * CALLS_PER_BATCH..(batch + 1) * CALLS_PER_BATCH).flat_map(call);
-                let events = events.map(|event| event.encode_to_vec().into()).collect();
+            let batches = (from / BATCH_EVENTS..to / BATCH_EVENTS).map(|number| {
+                let events = batch(number)
+                    .map(|event| event.encode_to_vec().into())
+                    .collect();
                 Ok(v1::AppendRequest {
                     batch: Some(lane.sign(events)?),
                 })
@@ -182,6 +186,51 @@ impl VariedLoad {
     }
 }
 
+/// Returns the number of entries at the end of each stretch.
+fn stretch_ends(stretch: u64) -> impl Iterator<Item = u64> {
+    let later = (1..=STRETCHES).map(move |number| number * stretch);
+    BASELINE
+        .into_iter()
+        .chain(later.filter(|end| *end > BASELINE[1]))
+}
+
+/// Sends the whole load to a new etcd, and prints its stretches.
+async fn grow_etcd(bench: &BenchOptions, program: &Path, stretch: u64) -> Result<()> {
+    let (servers, leader) = etcd::start(bench, program).await?;
+    let processes = servers.processes();
+    let mark = |entries| ProgressSample {
+        entries,
+        at: Instant::now(),
+        processor_time: total_processor_time(&processes),
+        costs: None,
+    };
+    println!(
+        "\nvaried load, three members of etcd, transactions of 100 puts\n           \
+         entries   events/s  CPU µs/event"
+    );
+
+    let batches = (0..STRETCHES * stretch / BATCH_EVENTS)
+        .map(|number| batch(number).map(|event| put(&event)).collect());
+    let (mut ends, mut since) = (stretch_ends(stretch).peekable(), mark(0));
+    let measure = |done| {
+        if ends.next_if(|end| done >= *end).is_some() {
+            let now = mark(done);
+            IntervalResult::printed(since, now);
+            since = now;
+        }
+    };
+    etcd::fill(&leader, batches, measure).await
+}
+
+/// Returns the event under a key by which its session can be listed.
+fn put(event: &v1::Event) -> KeyValuePair {
+    let session = event.session.as_ref().map_or("", |it| &it.session_id);
+    KeyValuePair {
+        key: [session.as_bytes(), b"/", &event.event_id].concat().into(),
+        value: event.encode_to_vec().into(),
+    }
+}
+
 /// Reads the counts on a thread of its own, because the caller cannot yield to its runtime.
 fn read_costs(plan: &Plan) -> Result<Option<StorageCosts>> {
     let read = || {
@@ -216,6 +265,11 @@ impl IntervalResult {
             processor_us,
         }
     }
+}
+
+/// Returns the events of the batch with this number.
+fn batch(number: u64) -> impl Iterator<Item = v1::Event> {
+    (number * CALLS_PER_BATCH..(number + 1) * CALLS_PER_BATCH).flat_map(call)
 }
 
 /// Returns the intent and the outcome of the call with this number. Ids are scattered, as random
