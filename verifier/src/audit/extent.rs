@@ -7,7 +7,7 @@ use super::Audit;
 use super::tables::time;
 use crate::control::{Control, Topic, query_for};
 use crate::describe::{grouped, reported_loss};
-use crate::model::Gaps;
+use crate::model::{Gaps, call::BlockedCall};
 
 impl Audit {
     /// If the period had not ended at the export, returns the commit time through which it is
@@ -82,7 +82,13 @@ impl Audit {
             .agents
             .iter()
             .flat_map(|(_, agent)| agent.access.tools.values());
-        let absent = self.calls.ran.iter().filter(|ran| ran.call.is_none());
+        // A first report in an earlier log may have been blocked too, and then nothing counts it.
+        let lacks_first_report = |call: &BlockedCall| {
+            call.first_report < self.proof.context.start.index
+                && logs::log_of(call.first_report) < logs::log_of(call.at.index)
+        };
+        let calls = self.calls.ran.iter().map(|ran| ran.call.as_ref());
+        let absent = calls.filter(|call| call.is_none_or(lacks_first_report));
         tools
             .map(|uses| uses.unjudged)
             .fold(absent.count() as u64, u64::saturating_add)

@@ -4,13 +4,14 @@
 //! The tables are the verifier's: a draft of the file is verified, and what that rebuilds is added.
 //! A draft that does not verify is returned as it is, because it is evidence against the node.
 
+mod links;
+
 use std::collections::BTreeMap;
 
-use proofline_proto::v1::{self, EntryKind, command::Action};
+use proofline_proto::v1;
 use proofline_verifier::{
-    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize, action_of,
-    model::{Containments, Incidents},
-    sample_positions, verify_audit,
+    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize, sample_positions,
+    verify_audit,
 };
 use prost::Message as _;
 use tonic::Streaming;
@@ -29,10 +30,6 @@ use crate::{
 /// Decisions whose facts go into the evidence for a control. Each takes a request, and a member of
 /// the file.
 const FACTS_MAX: usize = 10_000;
-/// The most subjects that a node accepts in `reach_of`.
-const REACH_SUBJECTS_MAX: usize = 64;
-/// The same for `inherited_purposes`.
-const INHERITED_PURPOSES_MAX: usize = 1_024;
 
 /// The parameters of an audit file.
 #[derive(Clone, Debug)]
@@ -69,10 +66,6 @@ struct Draft<'a> {
     file: EvidenceFile<Vec<u8>>,
     logs: BTreeMap<u32, LogDependencies>,
     pages: u64,
-    /// The subjects whose reach the file shows.
-    reach_of: Vec<v1::Target>,
-    /// The purposes with an expiry with which each log began.
-    inherited_purposes: BTreeMap<u32, Vec<v1::DeclarePurpose>>,
 }
 
 impl Client {
@@ -95,8 +88,6 @@ impl Client {
             file: EvidenceFile::in_memory(),
             logs: BTreeMap::new(),
             pages: 0,
-            reach_of: Vec::new(),
-            inherited_purposes: BTreeMap::new(),
         };
 
         draft.scope.loss_reports = self
@@ -120,28 +111,21 @@ impl Client {
             }
         }
 
-        self.read_ahead(&mut draft, newest).await?;
+        let links = self.read_links(&draft, newest).await?;
         let mut offsets = self.draw_sample(&mut draft, newest).await?;
         let mut log = 0;
         // The newest log may end while it is read.
         while log <= self.newest_log() {
             let sample_offsets = offsets.remove(&log).unwrap_or_default();
-            if let Some(pages) = self
-                .open_record(
-                    log,
-                    v1::ReadTenantRecordRequest {
-                        sample_offsets,
-                        context: true,
-                        reach_of: draft.reach_of.clone(),
-                        inherited_purposes: draft
-                            .inherited_purposes
-                            .remove(&log)
-                            .unwrap_or_default(),
-                        ..draft.read_request(log)
-                    },
-                )
-                .await?
-            {
+            let read = v1::ReadTenantRecordRequest {
+                sample_offsets,
+                context: true,
+                reach_of: links.reach_of.clone(),
+                inherited_purposes: links.inherited_purposes(log),
+                blocked_calls_of: links.blocked_calls_of(log),
+                ..draft.read_request(log)
+            };
+            if let Some(pages) = self.open_record(log, read).await? {
                 self.of_log(log)
                     .add_record(&mut draft, (log, pages), policy, &mut progress)
                     .await?;
@@ -203,74 +187,6 @@ impl Client {
             bytes: self.assemble(&draft, Some(&audit)).await?,
             checkpoint: note,
         })
-    }
-
-    /// Finds out what one log needs to know of the others: who was contained, as a session may have
-    /// begun in an earlier log than its containment, and when the purposes of earlier logs expire.
-    /// Nothing here needs a proof.
-    async fn read_ahead(
-        &self,
-        draft: &mut Draft<'_>,
-        newest: u32,
-    ) -> Result<(), EvidenceExportError> {
-        let query = draft.scope.query.clone().unwrap_or_default();
-        let has_containments = query.kinds().any(|kind| kind == EntryKind::Containment);
-        if !(has_containments || (query.activity && newest > 0)) {
-            return Ok(());
-        }
-
-        let mut expiries = BTreeMap::<String, u64>::new();
-        let mut containments = Containments::default();
-        let mut incidents = Incidents::default();
-        let mut start = u64::MAX;
-        for log in 0..=newest {
-            let expiring = expiries
-                .iter()
-                .filter(|(_, expiry)| **expiry > query.from_unix_ns);
-            let inherited = expiring.map(|(id, expiry)| v1::DeclarePurpose {
-                purpose_id: id.clone(),
-                expires_unix_ns: *expiry,
-                ..Default::default()
-            });
-            draft
-                .inherited_purposes
-                .insert(log, inherited.take(INHERITED_PURPOSES_MAX).collect());
-
-            let mut request = v1::ReadTenantRecordRequest {
-                context: true,
-                ..draft.read_request(log)
-            };
-            if let Some(query) = &mut request.query {
-                query.kinds = [
-                    EntryKind::Containment,
-                    EntryKind::Incident,
-                    EntryKind::Change,
-                ]
-                .map(i32::from)
-                .into();
-                query.activity = false;
-            }
-
-            let add = |entry: &LogEntry| {
-                if entry.committed_unix_ns >= query.from_unix_ns
-                    && entry.index.0 >= query.from_index
-                {
-                    start = start.min(entry.index.0);
-                }
-                if let Some(Action::DeclarePurpose(purpose)) = action_of(entry) {
-                    expiries.insert(purpose.purpose_id, purpose.expires_unix_ns);
-                }
-                containments.add(entry);
-                incidents.add(entry);
-            };
-            self.scan_record(log, request, add).await?;
-        }
-
-        if has_containments {
-            draft.reach_of = containments.subjects_since(start, &incidents);
-            draft.reach_of.truncate(REACH_SUBJECTS_MAX);
-        }
-        Ok(())
     }
 
     /// Fixes where the population ends, and returns the offsets that the seed chooses in each log.

@@ -235,7 +235,7 @@ fn end_of(summary: &QueryResult, window: &Window) -> Moment {
     }
 }
 
-/// Adds the blocked calls from before the window that ran in it.
+/// Adds the blocked calls from before the window that ran in it, each with its first report.
 async fn with_earlier_calls(
     entries: Vec<LogEntry>,
     tenant: &str,
@@ -243,19 +243,26 @@ async fn with_earlier_calls(
     connection: &Connection,
 ) -> Result<Vec<LogEntry>> {
     let mut blocked = BlockedCalls::default();
-    let mut wanted = BTreeSet::new();
+    let mut sessions = BTreeSet::new();
+    let mut named = BTreeSet::new();
+    let mut first_reports = BTreeSet::new();
     for entry in &entries {
-        if let (Some(RanDespiteBlock::UnknownCall), Some(outcome)) =
-            (blocked.add(entry), call::outcome(entry))
-        {
-            wanted.insert((call::session_id(entry), outcome.intent_event_id.as_slice()));
-        }
+        let session = call::session_id(entry);
+        match (blocked.add(entry), call::outcome(entry)) {
+            (Some(RanDespiteBlock::UnknownCall), Some(outcome)) => {
+                named.insert((session, outcome.intent_event_id.as_slice()))
+            }
+            (Some(RanDespiteBlock::Call(ran)), _) if ran.first_report < entries[0].index.0 => {
+                first_reports.insert(ran.first_report)
+            }
+            _ => continue,
+        };
+        sessions.insert(session);
     }
-    if wanted.is_empty() {
+    if sessions.is_empty() {
         return Ok(entries);
     }
 
-    let sessions: BTreeSet<_> = wanted.iter().map(|(session, _)| *session).collect();
     let keys = sessions
         .iter()
         .map(|session| lineage::key(tenant, Dimension::Session, session));
@@ -265,11 +272,23 @@ async fn with_earlier_calls(
     };
     let (mut earlier, _) = lineage::entries(keys.collect(), &since_start, connection).await?;
 
-    earlier.retain(|entry| {
+    let is_named = |entry: &LogEntry| {
         let id = entry.event.as_ref().map(|event| event.event_id.as_slice());
-        call::is_blocked(entry)
-            && id.is_some_and(|id| wanted.contains(&(call::session_id(entry), id)))
-    });
+        id.is_some_and(|id| named.contains(&(call::session_id(entry), id)))
+    };
+    let is_new = |entry: &LogEntry| {
+        let place = entries.binary_search_by_key(&entry.index, |known| known.index);
+        place.is_err()
+    };
+
+    earlier.retain(|entry| call::is_blocked(entry) && is_new(entry));
+    first_reports.extend(
+        earlier
+            .iter()
+            .filter(|entry| is_named(entry))
+            .map(call::first_report),
+    );
+    earlier.retain(|entry| is_named(entry) || first_reports.contains(&entry.index.0));
     earlier.extend(entries);
     Ok(earlier)
 }

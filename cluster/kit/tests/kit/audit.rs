@@ -1,5 +1,6 @@
 //! Audit packs and the evidence for controls, of a quarter whose every row the test knows.
 
+mod across_logs;
 mod altered;
 mod months;
 mod quarter;

@@ -133,6 +133,11 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         let reached =
             reached::of_subjects(store, &query.tenant_id, &request.reach_of, plan.period.end)?;
         plan.entries.extend(reached);
+        for session in &request.blocked_calls_of {
+            check_cancelled(should_continue)?;
+            let calls = chain::blocked_calls(store, &query.tenant_id, session, plan.period.end)?;
+            plan.entries.extend(calls);
+        }
 
         for offset in &request.sample_offsets {
             let index = match offset

@@ -30,6 +30,7 @@ use crate::api::access::{Caller, Rpc, TenantScope};
 const PAGE_ENTRIES: usize = 500;
 const REACH_SUBJECTS_MAX: usize = 64;
 const INHERITED_PURPOSES_MAX: usize = 1_024;
+const BLOCKED_SESSIONS_MAX: usize = 64;
 
 pub(super) type TenantRecordStream =
     Pin<Box<dyn Stream<Item = Result<TenantRecordPage, Status>> + Send>>;
@@ -60,6 +61,10 @@ impl OpenLog {
         if request.inherited_purposes.len() > INHERITED_PURPOSES_MAX {
             let message =
                 format!("`inherited_purposes` has at most {INHERITED_PURPOSES_MAX} purposes");
+            return Err(malformed(Reason::MalformedQuestion, message));
+        }
+        if request.blocked_calls_of.len() > BLOCKED_SESSIONS_MAX {
+            let message = format!("`blocked_calls_of` has at most {BLOCKED_SESSIONS_MAX} sessions");
             return Err(malformed(Reason::MalformedQuestion, message));
         }
         check_purpose(&request.purpose)?;

@@ -62,7 +62,7 @@ class TenantQuery(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., from_unix_ns: _Optional[int] = ..., to_unix_ns: _Optional[int] = ..., from_index: _Optional[int] = ..., to_index: _Optional[int] = ..., kinds: _Optional[_Iterable[_Union[EntryKind, str]]] = ..., activity: bool = ...) -> None: ...
 
 class ReadTenantRecordRequest(_message.Message):
-    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "reach_of", "inherited_purposes")
+    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "reach_of", "inherited_purposes", "blocked_calls_of")
     QUERY_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
@@ -71,6 +71,7 @@ class ReadTenantRecordRequest(_message.Message):
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     REACH_OF_FIELD_NUMBER: _ClassVar[int]
     INHERITED_PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_CALLS_OF_FIELD_NUMBER: _ClassVar[int]
     query: TenantQuery
     purpose: str
     count_only: bool
@@ -79,7 +80,8 @@ class ReadTenantRecordRequest(_message.Message):
     context: bool
     reach_of: _containers.RepeatedCompositeFieldContainer[_containment_pb2.Target]
     inherited_purposes: _containers.RepeatedCompositeFieldContainer[_entry_pb2.DeclarePurpose]
-    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., reach_of: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ...) -> None: ...
+    blocked_calls_of: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., reach_of: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ..., blocked_calls_of: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TenantRecordPage(_message.Message):
     __slots__ = ("proof", "unproven_activity", "population")

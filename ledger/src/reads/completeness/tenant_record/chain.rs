@@ -1,7 +1,7 @@
 //! Selects the entries that explain a sampled action, a gap or a blocked call that ran. All are of
 //! the same tenant, and nothing proves that the selection is whole.
 
-use proofline_proto::v1;
+use proofline_proto::{logs::log_of, v1};
 use v1::command::Action;
 use v1::entry_core::Body;
 use v1::event::Body as EventBody;
@@ -318,7 +318,8 @@ pub(super) fn around_gap(
     Ok(None)
 }
 
-/// Returns the report of a call that an outcome names, and the call's first report.
+/// Returns the report of a call that an outcome names, and the call's first report, as far as they
+/// are in the outcome's log.
 pub(super) fn call_of(store: &impl Store, outcome: u64) -> Result<Vec<u64>, StoreFault> {
     let Some((event, mut list)) = with_session(store, outcome)? else {
         return Ok(Vec::new());
@@ -340,11 +341,36 @@ pub(super) fn call_of(store: &impl Store, outcome: u64) -> Result<Vec<u64>, Stor
             .decision
             .filter(|decision| decision.verdict() != v1::Verdict::Allow);
         if let Some(decision) = blocked.filter(|_| is_named) {
-            let first = Some(decision.same_call_as).filter(|index| *index != 0);
+            let first = Some(decision.same_call_as)
+                .filter(|index| *index != 0 && log_of(*index) == log_of(outcome));
             return Ok(first.into_iter().chain([core.index]).collect());
         }
     }
     Ok(Vec::new())
+}
+
+/// Returns the denied and held calls among a session's last entries before `end`.
+pub(super) fn blocked_calls(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+    end: u64,
+) -> Result<Vec<u64>, StoreFault> {
+    let mut list = KeyList::open(store, map_key(Dimension::Session, tenant, session))?;
+    let at = list.position_of(end)?;
+
+    let mut found = Vec::new();
+    for position in at.saturating_sub(SEARCHED_MAX)..at {
+        let ParsedEntry { core, event } = ParsedEntry::read(store, list.index(position)?)?;
+        let body = event.and_then(|event| event.body);
+        let verdict = core.decision.unwrap_or_default().verdict();
+
+        let is_blocked = !matches!(verdict, v1::Verdict::Allow | v1::Verdict::Unspecified);
+        if is_blocked && matches!(body, Some(EventBody::ActionIntent(_))) {
+            found.push(core.index);
+        }
+    }
+    Ok(found)
 }
 
 /// Returns an outcome which shows that a call ran, if one follows it closely.
