@@ -107,8 +107,12 @@ impl Machines {
         machines
     }
 
-    /// Moves every clock.
+    /// Moves every clock. The nodes are down meanwhile, because a running one ignores such a step.
     pub(crate) fn pass_days(&mut self, days: u32) {
+        let mut nodes = Vec::from_iter(self.running.keys().cloned());
+        nodes.retain(|who| who.starts_with("node"));
+        nodes.iter().for_each(|node| self.stop(node));
+
         self.days += days;
         fs::write(self.file("next-clock"), format!("+{}d\n", self.days)).unwrap();
         fs::rename(self.file("next-clock"), self.file("clock")).unwrap();
@@ -118,6 +122,10 @@ impl Machines {
         } else {
             Duration::from_secs(2)
         });
+
+        for node in &nodes {
+            self.start(node, "proofline-node run");
+        }
     }
 
     /// Returns a path in the working directory.

@@ -157,6 +157,15 @@ impl Years {
             }
         }
         self.check("the expiry of all certificates");
+        self.accept_time();
+    }
+
+    /// Ends the pause of retention that follows the days in which the nodes were down.
+    fn accept_time(&self) {
+        let accept = "proofline cluster clock accept";
+        wait_for("the acceptance of the time", || {
+            self.machines.attempt("alice", accept).0 == 0
+        });
     }
 
     fn feed_has_everything(&mut self) {
@@ -284,6 +293,7 @@ fn people_change(years: &mut Years) {
     );
 
     years.machines.pass_days(80);
+    years.accept_time();
     wait_for("the relay's warning", || {
         years.http("GET /v1/health", "").contains("expires in")
     });
