@@ -22,6 +22,7 @@ mod link;
 mod machine;
 mod network;
 mod node;
+mod panics;
 mod run;
 mod trace;
 mod work;
@@ -110,19 +111,17 @@ pub fn simulate(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
-        .unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime)
         .rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_be_bytes()))
         .build()?;
     let thread = thread::Builder::new()
         .name(format!("seed {seed}"))
         .stack_size(STACK_BYTES)
-        .spawn(move || runtime.block_on(run::run(seed, planted, keeps)))?;
-    thread.join().map_err(|panic| {
+        .spawn(move || runtime.block_on(panics::until_panic(run::run(seed, planted, keeps))))?;
+
+    let result = thread.join().unwrap_or_else(|panic| {
         let what = panic.downcast_ref::<String>().cloned();
         let what = what.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        SimulationError::Panicked {
-            seed,
-            what: what.unwrap_or_default(),
-        }
-    })
+        Err(what.unwrap_or_default())
+    });
+    result.map_err(|what| SimulationError::Panicked { seed, what })
 }
