@@ -15,8 +15,9 @@ def ledger(tmp_path):
 
 
 @pytest.fixture
-def collector(ledger):
-    """Its deadline is short, because many tests wait for it to pass."""
-    collector = Collector(ledger.profile, timeout_s=1)
+def collector(ledger, request):
+    """A test that waits for the deadline to pass marks itself `short_deadline`."""
+    is_short = request.node.get_closest_marker("short_deadline")
+    collector = Collector(ledger.profile, timeout_s=1 if is_short else 30)
     yield collector
     collector._disconnect()

@@ -76,6 +76,7 @@ def test_contested_lane_is_not_reopened_for_ever(ledger, collector):
 
 
 @pytest.mark.parametrize("fault", ["drop_requests", "drop_responses"])
+@pytest.mark.short_deadline
 def test_unanswered_batch_is_recorded_once_by_the_next_call(ledger, collector, fault):
     getattr(ledger, fault)("Append")
     with pytest.raises(Pending):
@@ -87,6 +88,7 @@ def test_unanswered_batch_is_recorded_once_by_the_next_call(ledger, collector, f
 
 
 @pytest.mark.parametrize("fault", ["drop_requests", "drop_responses"])
+@pytest.mark.short_deadline
 def test_unanswered_batch_is_recorded_once_after_a_crash(ledger, collector, fault):
     getattr(ledger, fault)("Append")
     with pytest.raises(Pending):
@@ -118,6 +120,7 @@ def test_unacceptable_batch_is_refused_to_its_caller_and_dropped(ledger, collect
     assert recorded(ledger) == []
 
 
+@pytest.mark.short_deadline
 def test_unacceptable_batch_without_a_caller_is_set_aside(ledger, collector):
     def refuse_first(request, handle):
         if b"first" in request.batch.events[0]:
@@ -146,6 +149,7 @@ def test_rejection_is_raised_with_its_proof(ledger, collector):
     assert raised.value.receipts[0].proof
 
 
+@pytest.mark.short_deadline
 def test_rejection_without_a_caller_is_set_aside(ledger, collector):
     leave_pending(ledger, collector, note("a"))
     ledger.rejection = entry_pb2.REJECTION_REASON_SESSION_SEALED
@@ -153,6 +157,7 @@ def test_rejection_without_a_caller_is_set_aside(ledger, collector):
         collector.close()
 
 
+@pytest.mark.short_deadline
 def test_batch_in_a_log_that_no_node_keeps_is_not_resent(ledger, collector):
     ledger.drop_responses("Append")
     with pytest.raises(Pending):
@@ -178,6 +183,7 @@ def test_loss_of_acknowledged_batches_is_reported(ledger, collector):
     ("fault", "expected"),
     [("drop_requests", []), ("drop_responses", ["intent", "CANCELLED"])],
 )
+@pytest.mark.short_deadline
 def test_abandoned_proposal_is_never_appended_late(ledger, collector, fault, expected):
     getattr(ledger, fault)("Append")
     with pytest.raises(Unavailable):
@@ -214,6 +220,7 @@ def test_allowed_action_gets_one_outcome(ledger, collector):
     assert recorded(ledger) == ["intent", "SUCCEEDED"]
 
 
+@pytest.mark.short_deadline
 def test_content_stays_on_disk_until_it_is_uploaded(ledger, collector):
     ledger.drop_requests("PutPayloads")
     with pytest.raises(Pending) as raised:
