@@ -242,6 +242,7 @@ async fn with_earlier_calls(
     window: &Window,
     connection: &Connection,
 ) -> Result<Vec<LogEntry>> {
+    let start = entries.first().map_or(0, |first| first.index.0);
     let mut blocked = BlockedCalls::default();
     let mut sessions = BTreeSet::new();
     let mut named = BTreeSet::new();
@@ -252,7 +253,7 @@ async fn with_earlier_calls(
             (Some(RanDespiteBlock::UnknownCall), Some(outcome)) => {
                 named.insert((session, outcome.intent_event_id.as_slice()))
             }
-            (Some(RanDespiteBlock::Call(ran)), _) if ran.first_report < entries[0].index.0 => {
+            (Some(RanDespiteBlock::Call(ran)), _) if ran.first_report < start => {
                 first_reports.insert(ran.first_report)
             }
             _ => continue,
