@@ -137,35 +137,45 @@ pub(crate) fn obstacle(problems: &[HealthProblem]) -> Option<&HealthProblem> {
 
 /// Returns how many more nodes may fail before writes or checkpoints stop.
 ///
-/// A voter counts if it responds, is ready, and can call the other voters that respond: otherwise
-/// it could not take the lead.
+/// A node counts if it responds and is ready. A voter must also be able to call the other voters
+/// that respond: otherwise it could not take the lead. A learner only cosigns, so each of those
+/// voters must be able to call it.
 pub(crate) fn failure_tolerance(
     nodes: &[NodeStatus],
     voters: &BTreeSet<u64>,
     cosigners: &BTreeSet<u64>,
 ) -> u32 {
-    let responding = || {
-        nodes
+    let responding = || nodes.iter().filter(|node| node.error.is_empty());
+    let responding_voters = || responding().filter(|node| voters.contains(&node.node_id));
+    let can_call = |caller: &NodeStatus, callee: &NodeStatus| {
+        caller
+            .unreached
             .iter()
-            .filter(|node| node.error.is_empty() && voters.contains(&node.node_id))
+            .all(|unreached| unreached.node_id != callee.node_id)
     };
-    let can_lead = |node: &NodeStatus| {
-        node.unreached
-            .iter()
-            .all(|callee| responding().all(|other| other.node_id != callee.node_id))
+    let is_connected = |node: &NodeStatus| {
+        if voters.contains(&node.node_id) {
+            responding_voters().all(|voter| can_call(node, voter))
+        } else {
+            responding_voters().all(|voter| can_call(voter, node))
+        }
     };
     let healthy: BTreeSet<u64> = responding()
-        .filter(|node| obstacle(&node.problems).is_none() && can_lead(node))
+        .filter(|node| obstacle(&node.problems).is_none() && is_connected(node))
         .map(|node| node.node_id)
         .collect();
 
+    // Writes need a majority of the first group, and checkpoints one of each of the others.
     let spare = |group: &BTreeSet<u64>| {
         healthy
             .intersection(group)
             .count()
             .saturating_sub(group.len() / 2 + 1)
     };
-    u32::try_from(spare(voters).min(spare(cosigners))).unwrap_or(u32::MAX)
+    let least = spare(voters)
+        .min(spare(cosigners))
+        .min(spare(&(voters & cosigners)));
+    u32::try_from(least).unwrap_or(u32::MAX)
 }
 
 /// Returns the message of a problem, if the node has it.
@@ -464,6 +474,52 @@ mod tests {
             tolerance(with(healthy()), &BTreeSet::from([1, 2, 3, 4])),
             0,
             "a checkpoint needs three of four registered nodes"
+        );
+    }
+
+    #[test]
+    fn a_learner_counts_as_a_cosigner_only() {
+        let tolerance = |cosigners: &[u64], change: fn(&mut [NodeStatus; 5])| {
+            let mut nodes = [1, 2, 3, 4, 5].map(|node_id| NodeStatus {
+                node_id,
+                ..NodeStatus::default()
+            });
+            change(&mut nodes);
+            let cosigners = cosigners.iter().copied().collect();
+            failure_tolerance(&nodes, &BTreeSet::from([1, 2, 3]), &cosigners)
+        };
+        let four = [1, 2, 3, 4];
+
+        assert_eq!(tolerance(&four, |_| ()), 1);
+        assert_eq!(
+            tolerance(&[1, 2, 3, 4, 5], |_| ()),
+            1,
+            "writes need two of three voters"
+        );
+        assert_eq!(
+            tolerance(&[1, 2, 4, 5], |_| ()),
+            0,
+            "a checkpoint needs both registered voters"
+        );
+        assert_eq!(
+            tolerance(&four, |[_, _, _, learner, _]| {
+                learner.problems = assess(&Vitals {
+                    overdue_entries: 9,
+                    ..healthy()
+                });
+            }),
+            0,
+            "the learner lags"
+        );
+        assert_eq!(
+            tolerance(&four, |[voter, ..]| {
+                voter.unreached = vec![Unreached {
+                    node_id: 4,
+                    reason: String::new(),
+                }];
+            }),
+            0,
+            "as the leader, this voter would lack the learner's cosignature"
         );
     }
 }

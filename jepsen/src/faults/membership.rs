@@ -12,7 +12,7 @@ use crate::{nodes::Place, schedule::Planned};
 /// How long the cluster may take until it has done without a node.
 const REMOVED_WITHIN: Duration = Duration::from_secs(60);
 /// How much longer than planned the others may take to compact their logs. Five voters on two cores
-/// commit about half as many Raft entries as the plan expects.
+/// may commit only half as many Raft entries as the plan expects.
 const COMPACTION_GRACE: Duration = Duration::from_secs(90);
 /// How long a node may take to install a snapshot.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(60);
