@@ -35,8 +35,8 @@ def fires(*alerts: str) -> Callable[[Callable[[Cluster, Prometheus], Iterator[Cu
 
 @fires("ProoflineAppendsSlow")
 def every_fsync_is_slow(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
-    # A batch waits for four of them in a row. A much longer delay would let elections time out.
-    delay = ["--follow-forks", "--trace=fdatasync", "--inject=fdatasync:delay_exit=150ms"]
+    # A batch may wait for only one, which must exceed the alert's limit. A much longer delay would let elections time out.
+    delay = ["--follow-forks", "--trace=fdatasync", "--inject=fdatasync:delay_exit=550ms"]
     nodes = [f"--attach={node.process.pid}" for node in cluster.nodes]
     with cluster.traffic(), running("strace", *delay, *nodes, log=cluster.logs / "strace.log"):
         yield WHOLE_CLUSTER
