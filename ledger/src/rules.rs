@@ -17,7 +17,7 @@ mod statement;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cedar_policy::{
-    Authorizer, Context, Decision, Entities, EntityId, EntityTypeName, EntityUid, Policy, PolicyId,
+    Authorizer, Context, Decision, Entities, EntityId, EntityTypeName, EntityUid, PolicyId,
     PolicySet, Request,
 };
 use foldhash::HashMap;
@@ -25,7 +25,8 @@ use proofline_proto::{feature::Feature, v1};
 
 pub(crate) use annotations::Approver;
 pub use annotations::{Consequence, Mode, Rule};
-use attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA};
+use attributes::{Attribute, BASE_SCHEMA, SCHEMA};
+use check::CheckedPolicy;
 pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
 pub use literals::ImpossibleLiteral;
@@ -156,8 +157,8 @@ impl RuleSet {
         let mut by_action = HashMap::default();
         for (action, _) in ACTIONS {
             let uid = checked.action(action)?;
-            let applies = |(_, (policy, _)): &(usize, &(Policy, Rule))| {
-                check::applies(policy, &uid, &checked.groups)
+            let applies = |(_, it): &(usize, &CheckedPolicy)| {
+                check::applies(&it.policy, &uid, &checked.groups)
             };
             let candidates: Vec<usize> = checked
                 .policies
@@ -171,35 +172,24 @@ impl RuleSet {
             }
         }
 
-        let candidate = |(policy, rule): &(Policy, Rule)| {
-            let read = check::attributes_read(policy);
-            Ok(Candidate {
-                id: rule.id.clone(),
-                guard: Guard::of(policy),
-                policies: checked.with_permit(policy)?,
-                attributes: ATTRIBUTES
-                    .iter()
-                    .filter(|attribute| read.contains(attribute.name))
-                    .collect(),
-            })
-        };
-        let candidates = checked
-            .policies
-            .iter()
-            .map(candidate)
-            .collect::<Result<_, Vec<RuleProblem>>>()?;
-
         let confirmable = checked
             .policies
             .iter()
-            .filter(|(policy, _)| matches!(Approver::of(policy), Ok(Approver::Initiator)))
-            .map(|(_, rule)| rule.id.clone())
+            .filter(|it| matches!(Approver::of(&it.policy), Ok(Approver::Initiator)))
+            .map(|it| it.rule.id.clone())
             .collect();
-        let rules = checked
-            .policies
-            .into_iter()
-            .map(|(_, rule)| (rule.id.clone(), rule))
-            .collect();
+
+        let mut candidates = Vec::new();
+        let mut rules = BTreeMap::new();
+        for it in checked.policies {
+            candidates.push(Candidate {
+                id: it.rule.id.clone(),
+                guard: it.guard,
+                policies: check::with_permit(it.policy)?,
+                attributes: it.attributes,
+            });
+            rules.insert(it.rule.id.clone(), it.rule);
+        }
 
         Ok(Self {
             text: text.to_owned(),

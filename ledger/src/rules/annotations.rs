@@ -109,10 +109,8 @@ pub(crate) enum Approver {
 impl Approver {
     /// Reads `@approver`.
     pub(super) fn of(policy: &Policy) -> Result<Self, RuleFault> {
-        let consequence = policy
-            .annotation("containment")
-            .and_then(Consequence::parse);
-        match policy.annotation(APPROVER) {
+        let consequence = annotation(policy, "containment").and_then(Consequence::parse);
+        match annotation(policy, APPROVER) {
             None | Some("second_person") => Ok(Self::SecondPerson),
             Some("initiator") if consequence == Some(Consequence::RequireApproval) => {
                 Ok(Self::Initiator)
@@ -169,13 +167,13 @@ impl Rule {
         }
         faults.sort_by_key(ToString::to_string);
 
-        let id = policy.annotation("id").unwrap_or_default().to_owned();
+        let id = annotation(policy, "id").unwrap_or_default().to_owned();
         if !is_rule_id(&id) {
             faults.push(RuleFault::BadId(id.clone()));
         }
 
         let mut read = |name: &'static str| {
-            let text = policy.annotation(name)?;
+            let text = annotation(policy, name)?;
             let parsed = Consequence::parse(text);
             if parsed.is_none() {
                 faults.push(RuleFault::BadValue {
@@ -193,7 +191,7 @@ impl Rule {
         }
 
         let severity = severity(policy, &mut faults);
-        let mode = match policy.annotation("mode") {
+        let mode = match annotation(policy, "mode") {
             None | Some("enforce") => Mode::Enforce,
             Some("observe") => Mode::Observe,
             Some(other) => {
@@ -205,7 +203,7 @@ impl Rule {
                 Mode::Enforce
             }
         };
-        let with_identities = match policy.annotation("with_identities") {
+        let with_identities = match annotation(policy, "with_identities") {
             None | Some("false") => false,
             Some("true") => true,
             Some(other) => {
@@ -232,7 +230,7 @@ impl Rule {
         } else {
             Consequence::Alert
         };
-        let text = |name| policy.annotation(name).unwrap_or_default().to_owned();
+        let text = |name| annotation(policy, name).unwrap_or_default().to_owned();
         let on_error = on_error.unwrap_or(by_default);
 
         Ok(Self {
@@ -252,8 +250,14 @@ impl Rule {
     }
 }
 
+/// Returns the value of an annotation. `Policy::annotation` would run Cedar's parser on the name.
+pub(super) fn annotation<'a>(policy: &'a Policy, name: &str) -> Option<&'a str> {
+    let mut annotations = policy.annotations();
+    annotations.find_map(|(key, value)| (key == name).then_some(value))
+}
+
 fn severity(policy: &Policy, faults: &mut Vec<RuleFault>) -> v1::Severity {
-    match policy.annotation("severity") {
+    match annotation(policy, "severity") {
         Some("info") => v1::Severity::Info,
         Some("low") => v1::Severity::Low,
         Some("medium") => v1::Severity::Medium,

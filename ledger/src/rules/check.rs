@@ -1,7 +1,7 @@
 //! Validates a rule set before activation. An invalid set is refused whole, with the location and
 //! reason of every fault.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::str::FromStr as _;
 use std::sync::LazyLock;
 
@@ -12,9 +12,10 @@ use cedar_policy::{
 use miette::Diagnostic;
 use proofline_proto::feature::Feature;
 
-use super::annotations::Rule;
-use super::attributes::{ATTRIBUTES, BASE_SCHEMA, SCHEMA, SCHEMA_3};
+use super::annotations::{Rule, annotation};
+use super::attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3};
 use super::fault::{RuleFault, RuleProblem, line_and_column};
+use super::guard::Guard;
 use super::policy_id;
 use super::statement::statements;
 use crate::limits::{
@@ -24,10 +25,20 @@ use crate::limits::{
 /// The parts of a validated rule set.
 #[derive(Debug)]
 pub(super) struct CheckedRules {
-    pub(super) policies: Vec<(Policy, Rule)>,
+    pub(super) policies: Vec<CheckedPolicy>,
     pub(super) groups: Entities,
     pub(super) agent: EntityTypeName,
     pub(super) session: EntityTypeName,
+}
+
+/// One policy of a rule set.
+#[derive(Debug)]
+pub(super) struct CheckedPolicy {
+    pub(super) policy: Policy,
+    pub(super) rule: Rule,
+    pub(super) guard: Guard,
+    /// The attributes of the context that it reads.
+    pub(super) attributes: Vec<&'static Attribute>,
 }
 
 /// The Cedar objects shared by all rule sets.
@@ -123,14 +134,26 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
     let mut rules = Vec::new();
     let mut ids = BTreeSet::new();
     for (number, policy) in policies.into_iter().enumerate() {
-        let id = policy.annotation("id").unwrap_or_default().to_owned();
-        let mut faults = of_policy(&policy);
+        let id = annotation(&policy, "id").unwrap_or_default().to_owned();
+        let mut faults = Vec::new();
+        if policy.effect() != Effect::Forbid {
+            faults.push(RuleFault::Permit);
+        }
+        let json = shallow_json(&policy).map_err(|fault| faults.push(fault));
+
         match Rule::read(&policy, version) {
             Ok(rule) => {
                 if !ids.insert(id.clone()) {
                     faults.push(RuleFault::DuplicateId);
                 }
-                rules.push((policy.new_id(policy_id(&id)), rule));
+                if let Ok(json) = json {
+                    rules.push(CheckedPolicy {
+                        policy: policy.new_id(policy_id(&id)),
+                        rule,
+                        guard: Guard::of(&json),
+                        attributes: attributes_read(&json),
+                    });
+                }
             }
             Err(annotation_faults) => faults.extend(annotation_faults),
         }
@@ -170,23 +193,17 @@ fn number(id: &str) -> usize {
         .unwrap_or(usize::MAX)
 }
 
-fn of_policy(policy: &Policy) -> Vec<RuleFault> {
-    let mut faults = Vec::new();
-    if policy.effect() != Effect::Forbid {
-        faults.push(RuleFault::Permit);
-    }
+/// Converts a policy to Cedar's JSON, and refuses one that nests too deeply. Each conversion parses
+/// the policy's text again.
+fn shallow_json(policy: &Policy) -> Result<serde_json::Value, RuleFault> {
+    let json = policy
+        .to_json()
+        .map_err(|error| RuleFault::Syntax(error.to_string()))?;
 
-    match policy.to_json() {
-        Ok(json) => {
-            let depth = depth(&json);
-            if depth > RULE_DEPTH_MAX {
-                faults.push(RuleFault::TooDeep { depth });
-            }
-        }
-        Err(error) => faults.push(RuleFault::Syntax(error.to_string())),
+    match depth(&json) {
+        depth if depth > RULE_DEPTH_MAX => Err(RuleFault::TooDeep { depth }),
+        _ => Ok(json),
     }
-
-    faults
 }
 
 /// Returns how deep the expressions of a policy nest: in Cedar's JSON each level is an operator and
@@ -213,8 +230,8 @@ fn depth(json: &serde_json::Value) -> usize {
         .div_ceil(2)
 }
 
-fn against_schema(schema: &Schema, text: &str, found: &[(Policy, Rule)]) -> Vec<RuleProblem> {
-    let set = match PolicySet::from_policies(found.iter().map(|(policy, _)| policy.clone())) {
+fn against_schema(schema: &Schema, text: &str, found: &[CheckedPolicy]) -> Vec<RuleProblem> {
+    let set = match PolicySet::from_policies(found.iter().map(|it| it.policy.clone())) {
         Ok(set) => set,
         Err(error) => return of_set(RuleFault::Syntax(error.to_string())),
     };
@@ -260,12 +277,12 @@ impl CheckedRules {
         EntityUid::from_str(&format!("Action::\"{name}\""))
             .map_err(|error| of_set(RuleFault::Schema(error.to_string())))
     }
+}
 
-    /// Puts a policy beside the permit that lets everything else through.
-    pub(super) fn with_permit(&self, policy: &Policy) -> Result<PolicySet, Vec<RuleProblem>> {
-        PolicySet::from_policies([policy.clone(), CEDAR.permit.clone()])
-            .map_err(|error| of_set(RuleFault::Syntax(error.to_string())))
-    }
+/// Puts a policy beside the permit that lets everything else through.
+pub(super) fn with_permit(policy: Policy) -> Result<PolicySet, Vec<RuleProblem>> {
+    PolicySet::from_policies([policy, CEDAR.permit.clone()])
+        .map_err(|error| of_set(RuleFault::Syntax(error.to_string())))
 }
 
 /// Whether a policy's action constraint can match an action.
@@ -280,23 +297,12 @@ pub(super) fn applies(policy: &Policy, action: &EntityUid, groups: &Entities) ->
 
 /// Returns the attributes of the context that a policy reads; all of them where it uses the context
 /// as a whole.
-pub(super) fn attributes_read(policy: &Policy) -> BTreeSet<&'static str> {
+fn attributes_read(policy: &serde_json::Value) -> Vec<&'static Attribute> {
     let mut read = BTreeSet::new();
-    match policy.to_json() {
-        Ok(json) => collect(&json, &mut read),
-        Err(_) => return ATTRIBUTES.iter().map(|attribute| attribute.name).collect(),
-    }
+    collect(policy, &mut read);
 
-    let by_name: BTreeMap<&str, &'static str> = ATTRIBUTES
-        .iter()
-        .map(|attribute| (attribute.name, attribute.name))
-        .collect();
-    if read.contains("") {
-        return by_name.into_values().collect();
-    }
-    read.iter()
-        .filter_map(|name| by_name.get(name.as_str()).copied())
-        .collect()
+    let is_read = |attribute: &&Attribute| read.contains("") || read.contains(attribute.name);
+    ATTRIBUTES.iter().filter(is_read).collect()
 }
 
 /// Collects `context.NAME` and `context has NAME`; the empty name stands for the context without

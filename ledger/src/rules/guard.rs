@@ -5,7 +5,6 @@
 //! find the conditions false without an error. Operands are evaluated in the engine's order, and
 //! anything unsupported or fallible is left to the engine.
 
-use cedar_policy::Policy;
 use proofline_proto::v1::Facts;
 use serde_json::Value as Json;
 
@@ -55,16 +54,15 @@ enum Operand {
 }
 
 impl Guard {
-    /// Reads the conditions of a policy.
-    pub(super) fn of(policy: &Policy) -> Self {
+    /// Reads the conditions of a policy in Cedar's JSON.
+    pub(super) fn of(policy: &Json) -> Self {
         let mut guard = Self {
             steps: Vec::new(),
             first: Next::Engine,
         };
-        let json = policy.to_json().unwrap_or_default();
 
         // Built in reverse, because a step refers to its successors.
-        for condition in json
+        for condition in policy
             .get("conditions")
             .and_then(Json::as_array)
             .into_iter()
@@ -239,6 +237,8 @@ fn attribute(operands: &Json) -> Option<&'static Attribute> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
+    use std::sync::LazyLock;
+
     use proptest::prelude::*;
     use prost::Message as _;
     use prost_reflect::{DescriptorPool, DynamicMessage, Kind, Value};
@@ -267,9 +267,22 @@ mod tests {
             when { context.hour + context.weekday == 3 && context.egress == true && -1 < context.depth };
     "#;
 
+    static RULE_SETS: LazyLock<[RuleSet; 3]> = LazyLock::new(|| {
+        [
+            include_str!("../../../client/rules/proofline.cedar"),
+            include_str!("../../../client/rules/airline.cedar"),
+            TRAPS,
+        ]
+        .map(|text| RuleSet::parse(text).unwrap())
+    });
+
+    static DESCRIPTORS: LazyLock<DescriptorPool> =
+        LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap());
+
     fn message(values: &[u8]) -> Facts {
-        let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
-        let facts = pool.get_message_by_name("proofline.v1.Facts").unwrap();
+        let facts = DESCRIPTORS
+            .get_message_by_name("proofline.v1.Facts")
+            .unwrap();
         let texts = [
             "",
             "a",
@@ -310,8 +323,7 @@ mod tests {
         fn guard_skips_only_non_matching_rules(values in prop::collection::vec(any::<u8>(), 101), action in 0..34_usize) {
             let (name, _) = *crate::model::act::ACTIONS.get(action).unwrap();
             let facts = Facts { action: name.to_owned(), ..message(&values) };
-            for text in [include_str!("../../../client/rules/proofline.cedar"), include_str!("../../../client/rules/airline.cedar"), TRAPS] {
-                let rules = RuleSet::parse(text).unwrap();
+            for rules in &*RULE_SETS {
                 let Some(of) = rules.by_action.get(name) else { continue };
                 for candidate in rules.of_action(of).filter(|it| !it.guard.may_match(&facts)) {
                     prop_assert_eq!(rules.evaluate_rule(&of.uid, candidate, &facts), None, "{}", candidate.id);
