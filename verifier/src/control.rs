@@ -5,6 +5,7 @@
 //! names are their publishers'; the descriptions are ours.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use proofline_proofs::{LogEntry, kinds_of};
 use proofline_proto::v1::{self, EntryKind, FindingKind};
@@ -15,6 +16,9 @@ pub(crate) const BUILT_IN: &str = "built-in/";
 /// Columns: id, source, description of the evidence, the relevant rules by `@asi` code or id (`*`
 /// all, `-` every entry, `none`), the [`Topic`]s, and the framework.
 const TABLE: &str = include_str!("control/table.tsv");
+
+static CONTROLS: LazyLock<Vec<Control>> =
+    LazyLock::new(|| TABLE.lines().filter_map(parse).collect());
 
 /// Columns: id, name, and what the mapping leaves out.
 const FRAMEWORKS: &str = include_str!("control/frameworks.tsv");
@@ -144,7 +148,7 @@ impl Topic {
 
 /// Returns every control of the table, in its order.
 pub fn controls() -> impl Iterator<Item = Control> {
-    TABLE.lines().filter_map(parse)
+    CONTROLS.iter().cloned()
 }
 
 /// Returns every framework, in the order of the controls.
@@ -224,7 +228,8 @@ impl Control {
     /// Finds a control by its id, ignoring case.
     #[must_use]
     pub fn find(id: &str) -> Option<Self> {
-        controls().find(|control| control.id.eq_ignore_ascii_case(id))
+        let mut controls = CONTROLS.iter();
+        controls.find(|it| it.id.eq_ignore_ascii_case(id)).cloned()
     }
 
     /// Returns the id of its framework.

@@ -1,7 +1,7 @@
 //! The tool map: a file that gives each tool's verb, its resources and their owners, and the parts
 //! of its arguments and results that rules may see.
 
-use std::{collections::BTreeMap, str::FromStr};
+use std::{collections::BTreeMap, str::FromStr, sync::LazyLock};
 
 use serde::Deserialize;
 
@@ -19,6 +19,21 @@ const PROGRAMS: &str = include_str!("../../../rules/tools/programs.toml");
 const CONDITIONS: &str = include_str!("../../../rules/tools/conditions.toml");
 /// Tools of MCP servers that many people run.
 const SERVERS: &str = include_str!("../../../rules/tools/servers.toml");
+
+/// The files that every shipped map begins with.
+const COMMON_FILES: [(&str, &str); 3] = [
+    ("programs", PROGRAMS),
+    ("conditions", CONDITIONS),
+    ("servers", SERVERS),
+];
+
+/// Parsed once, so that all shipped maps share its compiled patterns.
+static COMMON_MAP: LazyLock<Option<ToolMap>> = LazyLock::new(|| {
+    let mut files = COMMON_FILES.into_iter();
+    files.try_fold(ToolMap::default(), |map, (_, text)| {
+        Some(map.with(text.parse().ok()?))
+    })
+});
 
 /// The maps that are shipped, by name.
 const SHIPPED: [(&str, &str); 6] = [
@@ -103,11 +118,8 @@ impl ToolMap {
     /// servers, and what shell commands and files mean.
     #[must_use]
     pub fn shipped(name: &str) -> Option<Self> {
-        Self::shipped_files(name)?
-            .into_iter()
-            .try_fold(Self::default(), |map, (_, text)| {
-                Some(map.with(text.parse().ok()?))
-            })
+        let (_, own) = SHIPPED.iter().find(|(known, _)| *known == name)?;
+        Some(COMMON_MAP.clone()?.with(own.parse().ok()?))
     }
 
     /// Returns the files that make up a shipped map, in order: each name without its extension, and
@@ -115,12 +127,8 @@ impl ToolMap {
     #[must_use]
     pub fn shipped_files(name: &str) -> Option<[(&'static str, &'static str); 4]> {
         let own = SHIPPED.iter().find(|(known, _)| *known == name)?;
-        Some([
-            ("programs", PROGRAMS),
-            ("conditions", CONDITIONS),
-            ("servers", SERVERS),
-            *own,
-        ])
+        let [programs, conditions, servers] = COMMON_FILES;
+        Some([programs, conditions, servers, *own])
     }
 
     /// Adds another map: what it says of a tool or under the name of a condition takes the place of
