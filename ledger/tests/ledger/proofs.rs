@@ -1,3 +1,5 @@
+use std::cell::{Cell, RefCell};
+
 use proofline_ledger::{
     ContentHash, Direction, EntryIndex, Hash, KeyRange, LogHash, LogTree, MapStore, Position, Row,
     SignedBatch, Store, StoreFault, Table, TreeHash, TreeSize, listing, session_at,
@@ -62,6 +64,27 @@ fn naive_consistency<H: TreeHash>(leaves: &[Hash], first: usize, is_whole: bool)
     path
 }
 
+/// [`LogHash`], memoised: the definitions hash the whole tree again for each path.
+enum MemoisedLogHash {}
+
+impl TreeHash for MemoisedLogHash {
+    fn leaf(data: &[u8]) -> Hash {
+        LogHash::leaf(data)
+    }
+
+    fn node(left: &Hash, right: &Hash) -> Hash {
+        thread_local!(static NODES: RefCell<foldhash::HashMap<[Hash; 2], Hash>> = RefCell::default());
+        NODES.with_borrow_mut(|nodes| {
+            let node = nodes.entry([*left, *right]);
+            *node.or_insert_with(|| LogHash::node(left, right))
+        })
+    }
+
+    fn empty() -> Hash {
+        LogHash::empty()
+    }
+}
+
 fn grown(sessions: usize, entries: usize) -> World {
     let (mut world, mut collector) = World::with_collector();
     for from in (0..entries).step_by(100) {
@@ -74,7 +97,7 @@ fn grown(sessions: usize, entries: usize) -> World {
 }
 
 /// Counts the bytes that are read from it.
-struct Counting<'a>(&'a MapStore, std::cell::Cell<usize>);
+struct Counting<'a>(&'a MapStore, Cell<usize>);
 
 impl Store for Counting<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
@@ -103,7 +126,7 @@ fn entry_chunk_is_bounded_before_reading() {
     let sizes: Vec<usize> = all.iter().map(Vec::len).collect();
     for wanted in [1, 40, 299, 300] {
         let bytes = sizes[..wanted].iter().sum();
-        let store = Counting(&world.store, std::cell::Cell::new(0));
+        let store = Counting(&world.store, Cell::new(0));
         let chunk = listing::entries_within(&store, first, behind, 512, bytes).unwrap();
         assert_eq!(chunk, all[..wanted]);
         let most = sizes.iter().max().unwrap();
@@ -170,7 +193,7 @@ fn log_paths_match_the_definition() {
         let mut tree = LogTree::new(&world.store, TreeSize(size as u64));
         assert_eq!(
             tree.root().unwrap(),
-            naive_root::<LogHash>(at),
+            naive_root::<MemoisedLogHash>(at),
             "size {size}"
         );
         for index in [0, 1, size / 3, size / 2, size - 1] {
@@ -178,7 +201,7 @@ fn log_paths_match_the_definition() {
             if index < size {
                 assert_eq!(
                     path.unwrap(),
-                    naive_path::<LogHash>(at, index),
+                    naive_path::<MemoisedLogHash>(at, index),
                     "index {index} of {size}"
                 );
             }
@@ -191,13 +214,16 @@ fn log_paths_match_the_definition() {
                     .unwrap();
                 assert_eq!(
                     path,
-                    naive_consistency::<LogHash>(at, first, true),
+                    naive_consistency::<MemoisedLogHash>(at, first, true),
                     "{first} in {size}"
                 );
             }
         }
     }
-    assert_eq!(world.ledger.log_root(), naive_root::<LogHash>(&leaves));
+    assert_eq!(
+        world.ledger.log_root(),
+        naive_root::<MemoisedLogHash>(&leaves)
+    );
 }
 
 #[test]
@@ -211,14 +237,14 @@ fn every_small_tree_is_exact() {
                 .inclusion_path(EntryIndex(index as u64))
                 .unwrap()
                 .unwrap();
-            assert_eq!(path, naive_path::<LogHash>(&leaves[..size], index));
+            assert_eq!(path, naive_path::<MemoisedLogHash>(&leaves[..size], index));
             let path = tree
                 .consistency_path(TreeSize(index as u64 + 1))
                 .unwrap()
                 .unwrap();
             assert_eq!(
                 path,
-                naive_consistency::<LogHash>(&leaves[..size], index + 1, true)
+                naive_consistency::<MemoisedLogHash>(&leaves[..size], index + 1, true)
             );
         }
     }

@@ -1,5 +1,7 @@
 //! A ledger with a genesis, its operators and collectors, and a clock that the test turns.
 
+use std::sync::OnceLock;
+
 use ed25519_dalek::{Signer, SigningKey};
 use proofline_ledger::{
     ApplyOutput, Change, Changes, ContentHash, Direction, Frontier, Hash, KeyRange, Ledger,
@@ -16,7 +18,9 @@ pub const SECOND_NS: u64 = 1_000_000_000;
 pub const HOUR_NS: u64 = 3_600 * SECOND_NS;
 
 pub fn key(seed: u8) -> SigningKey {
-    SigningKey::from_bytes(&[seed; 32])
+    static KEYS: [OnceLock<SigningKey>; 256] = [const { OnceLock::new() }; 256];
+    let derive = || SigningKey::from_bytes(&[seed; 32]);
+    KEYS[usize::from(seed)].get_or_init(derive).clone()
 }
 
 pub fn public(key: &SigningKey) -> Vec<u8> {

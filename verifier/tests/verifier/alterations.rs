@@ -22,19 +22,20 @@ fn meaning(of: &Report) -> Vec<Fact> {
         .collect()
 }
 
-fn policy() -> Policy {
-    Policy::parse(world::policy().as_bytes()).unwrap()
-}
+static POLICY: LazyLock<Policy> =
+    LazyLock::new(|| Policy::parse(world::policy().as_bytes()).unwrap());
 
-fn check(original: &[u8], altered: &[u8], how: &str) {
-    let report = verify(altered, &policy(), None);
+/// Verifies an altered file, which must fail or mean what the original does.
+fn check(original: &[u8], altered: &[u8], how: &str) -> Integrity {
+    let report = verify(altered, &POLICY, None);
     if altered != original && report.integrity() == Integrity::Verified {
         assert_eq!(
             meaning(&report),
-            meaning(&verify(original, &policy(), None)),
+            meaning(&verify(original, &POLICY, None)),
             "{how}"
         );
     }
+    report.integrity()
 }
 
 static FILES: LazyLock<BTreeMap<String, Vec<u8>>> = LazyLock::new(|| {
@@ -74,7 +75,7 @@ fn checkpointed_receipt_resists_bit_flips() {
         proof: None,
     };
     let verdict = |file: &[u8], entry: &[u8]| {
-        verify_cose_receipt(file, Some(entry), &policy(), Some(&held)).integrity()
+        verify_cose_receipt(file, Some(entry), &POLICY, Some(&held)).integrity()
     };
     assert_eq!(verdict(&original, &entry), Integrity::Verified);
     let flipped = |of: &[u8], bit: usize| {
@@ -113,13 +114,9 @@ fn flip_each(name: &str, step: usize) {
     for bit in (0..original.len() * 8).step_by(step) {
         let mut altered = original.clone();
         altered[bit / 8] ^= 1 << (bit % 8);
-        check(original, &altered, &format!("{name}, bit {bit}"));
+        let integrity = check(original, &altered, &format!("{name}, bit {bit}"));
         if !spared.contains(&(bit / 8)) {
-            assert_ne!(
-                verify(&altered, &policy(), None).integrity(),
-                Integrity::Verified,
-                "{name}, bit {bit}"
-            );
+            assert_ne!(integrity, Integrity::Verified, "{name}, bit {bit}");
         }
     }
 }
@@ -161,7 +158,7 @@ proptest! {
 
     #[test]
     fn evidence_members_must_match_the_manifest(member in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
-        let report = verify(&flipped(member, bit).pack(), &policy(), None);
+        let report = verify(&flipped(member, bit).pack(), &POLICY, None);
         prop_assert_ne!(report.integrity(), Integrity::Verified);
     }
 
@@ -209,17 +206,17 @@ proptest! {
         let head = FILES.values().nth(one.index(FILES.len())).unwrap();
         let tail = FILES.values().nth(other.index(FILES.len())).unwrap();
         let spliced = [&head[..at.index(head.len())], &tail[from.index(tail.len())..]].concat();
-        let report = verify(&spliced, &policy(), None);
+        let report = verify(&spliced, &POLICY, None);
         if report.integrity() == Integrity::Verified {
-            let told = [head, tail].map(|file| meaning(&verify(file, &policy(), None)));
+            let told = [head, tail].map(|file| meaning(&verify(file, &POLICY, None)));
             prop_assert!(told.contains(&meaning(&report)));
         }
     }
 
     #[test]
     fn arbitrary_bytes_neither_verify_nor_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
-        prop_assert_ne!(verify(&bytes, &policy(), None).integrity(), Integrity::Verified);
-        prop_assert_ne!(verify(&[b"c2sp.org/tlog-proof@v1\n", &bytes[..]].concat(), &policy(), None).integrity(), Integrity::Verified);
+        prop_assert_ne!(verify(&bytes, &POLICY, None).integrity(), Integrity::Verified);
+        prop_assert_ne!(verify(&[b"c2sp.org/tlog-proof@v1\n", &bytes[..]].concat(), &POLICY, None).integrity(), Integrity::Verified);
         prop_assert!(Policy::parse(&bytes).is_err());
     }
 }
