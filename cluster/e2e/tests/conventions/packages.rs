@@ -392,6 +392,32 @@ fn no_unit_tests_in_untested_binaries() {
     }
 }
 
+/// Returns whether a doc comment has a code block that rustdoc would run.
+fn has_doc_example(source: &str) -> bool {
+    let comments = source.lines().filter_map(|line| {
+        let line = line.trim_start();
+        line.strip_prefix("///").or(line.strip_prefix("//!"))
+    });
+    let fences = comments.filter_map(|comment| comment.trim_start().strip_prefix("```"));
+    fences.step_by(2).any(|language| language != "text")
+}
+
+/// Rustdoc compiles a crate again just to look for examples.
+#[test]
+fn doctests_are_on_exactly_where_there_are_examples() {
+    let sources = sources();
+    for package in packages() {
+        let directory = package.directory.join("src");
+        let mut own = sources.iter().filter(|path| path.starts_with(&directory));
+        let has_examples = own.any(|path| has_doc_example(&fs::read_to_string(path).unwrap()));
+        assert_eq!(
+            package.has_doctests, has_examples,
+            "set `doctest = {has_examples}` under [lib] of {}",
+            package.name
+        );
+    }
+}
+
 fn library_name(package: &str) -> String {
     match package {
         "rustls-webpki" => "webpki".to_owned(),

@@ -26,6 +26,8 @@ pub(crate) struct Package {
     pub(crate) uses: BTreeSet<(String, bool, bool)>,
     /// The main files of programs that are not compiled a second time for unit tests.
     pub(crate) untested: Vec<PathBuf>,
+    /// Whether `cargo test` runs the examples in its documentation.
+    pub(crate) has_doctests: bool,
 }
 
 pub(crate) fn packages() -> Vec<Package> {
@@ -64,6 +66,11 @@ pub(crate) fn packages() -> Vec<Package> {
                 .filter(|it| it["kind"][0] == "bin" && it["test"] == false)
                 .map(|it| it["src_path"].as_str().unwrap().into())
                 .collect(),
+            has_doctests: package["targets"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|it| it["doctest"] == true),
         })
         .collect()
 }
