@@ -118,7 +118,7 @@ pub enum PolicyLineError {
     /// A line about an ended log is malformed, repeated, or stands above a former set.
     #[error(
         "expected below all former sets, once for each log: {ENDED} VKEY SIZE ROOT [lost ENTRIES \
-         MAP_ROOT]"
+         MAP_ROOT | misdated AFTER_UNIX_NS UNTIL_UNIX_NS]"
     )]
     EndedForm,
 }
