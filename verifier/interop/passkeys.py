@@ -60,15 +60,22 @@ def is_signed(passkey: Message, message: bytes, signature: Message) -> bool:
 
 def has_members(client_data: bytes, challenge: str, page_origin: str) -> bool:
     try:
-        members = json.loads(client_data.decode())
+        pairs = json.loads(client_data.decode(), object_pairs_hook=tuple, parse_constant=refuse_constant)
     except (ValueError, RecursionError):
         return False
+    if not isinstance(pairs, tuple):
+        return False
+    members, names = dict(pairs), [name for name, _ in pairs]
     return (
-        isinstance(members, dict)
+        all(names.count(name) <= 1 for name in ("type", "challenge", "origin", "crossOrigin", "topOrigin"))
         and (members.get("type"), members.get("challenge"), members.get("origin")) == ("webauthn.get", challenge, page_origin)
         and (members.get("crossOrigin") is None or members["crossOrigin"] is False)
         and members.get("topOrigin") is None
     )
+
+
+def refuse_constant(name: str) -> None:
+    raise ValueError(f"{name} is not JSON")
 
 
 def is_es256(public_key: bytes, message: bytes, signature: bytes) -> bool:

@@ -4,6 +4,7 @@
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use p256::ecdsa::{Signature, VerifyingKey, signature::Verifier as _};
 use proofline_proto::v1::{self, command::Action};
+use serde::{Deserialize, de::IgnoredAny};
 use sha2::{Digest as _, Sha256};
 
 use crate::signed::{SignedError, command_signed_bytes};
@@ -14,6 +15,19 @@ const AUTHENTICATOR_DATA_BYTES: std::ops::RangeInclusive<usize> = 37..=512;
 const CLIENT_DATA_BYTES_MAX: usize = 1_024;
 const USER_PRESENT: u8 = 0x01;
 const USER_VERIFIED: u8 = 0x04;
+
+/// The members of client data that are checked. Parsing fails if one of them is repeated; the
+/// others may hold any JSON.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct CheckedMembers {
+    #[serde(rename = "type")]
+    kind: String,
+    challenge: String,
+    origin: String,
+    cross_origin: Option<bool>,
+    top_origin: Option<IgnoredAny>,
+}
 
 /// Returns whether a command that was committed at this time is within what the registration
 /// allows.
@@ -47,17 +61,19 @@ pub(crate) fn may_sign(
 
 /// Reads client data in any form of JSON.
 fn has_members(client_data: &[u8], challenge: &str, page_origin: &str) -> bool {
-    let Ok(members) = serde_json::from_slice::<serde_json::Map<_, _>>(client_data) else {
+    // serde would also take an array, and does not check the encoding of what it skips.
+    if !client_data.trim_ascii_start().starts_with(b"{") || str::from_utf8(client_data).is_err() {
+        return false;
+    }
+    let Ok(members) = serde_json::from_slice::<CheckedMembers>(client_data) else {
         return false;
     };
-    let has = |name: &str, text: &str| members.get(name).is_some_and(|value| value == text);
-    let given = |name: &str| members.get(name).filter(|value| !value.is_null());
 
-    has("type", "webauthn.get")
-        && has("challenge", challenge)
-        && has("origin", page_origin)
-        && given("crossOrigin").is_none_or(|value| value == false)
-        && given("topOrigin").is_none()
+    members.kind == "webauthn.get"
+        && members.challenge == challenge
+        && members.origin == page_origin
+        && matches!(members.cross_origin, None | Some(false))
+        && members.top_origin.is_none()
 }
 
 /// Verifies that a passkey signed a command on its own page.

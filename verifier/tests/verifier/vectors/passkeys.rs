@@ -114,6 +114,83 @@ fn swap_verdict(command: &mut v1::SignedCommand) {
     });
 }
 
+/// Returns vectors whose client data does not begin in the specified form, and so is parsed.
+fn parsed_client_data() -> Vec<Vector> {
+    let file = |name: &str| format!("passkey-{name}.session-evidence");
+    let with_data = |client_data: String| told(|it| it.client_data = client_data);
+    let members = format!(
+        r#""type":"webauthn.get","challenge":"CHALLENGE","origin":"{PAGE}","crossOrigin":false,"topOrigin":null"#
+    );
+    let beginning_with = |first: &str| with_data(format!("{{{first},{members}}}"));
+
+    let valid = [
+        (
+            "other-member-twice",
+            r#""more":1,"more":2"#,
+            "a repeated member that is not checked",
+        ),
+        (
+            "nested-members",
+            r#""more":{"type":1,"type":2}"#,
+            "checked names in an inner object",
+        ),
+        (
+            "huge-number",
+            r#""more":1e999"#,
+            "a number that no float can hold",
+        ),
+        (
+            "lone-surrogate",
+            r#""more":"\ud800""#,
+            "half of a surrogate pair",
+        ),
+    ]
+    .map(|(name, first, why)| Vector::valid(&file(name), beginning_with(first), why));
+
+    let wrong = [
+        ("type-twice", r#""type":"webauthn.create""#, "two types"),
+        (
+            "challenge-twice",
+            r#""challenge":"other""#,
+            "two challenges",
+        ),
+        (
+            "origin-twice",
+            r#""origin":"https://example.com""#,
+            "two origins",
+        ),
+        (
+            "cross-origin-twice",
+            r#""crossOrigin":true"#,
+            "framed and not framed",
+        ),
+        (
+            "top-origin-twice",
+            r#""topOrigin":"https://example.com""#,
+            "two top origins",
+        ),
+        ("not-a-number", r#""more":NaN"#, "a value that is not JSON"),
+    ]
+    .map(|(name, first, why)| {
+        Vector::wrong(
+            &file(name),
+            beginning_with(first),
+            "command-signatures",
+            why,
+        )
+    });
+
+    let array = Vector::wrong(
+        &file("array"),
+        with_data(format!(
+            r#"["webauthn.get","CHALLENGE","{PAGE}",false,null]"#
+        )),
+        "command-signatures",
+        "client data that is an array",
+    );
+    valid.into_iter().chain(wrong).chain([array]).collect()
+}
+
 pub(super) fn vectors() -> Vec<Vector> {
     let file = |name: &str| format!("passkey-{name}.session-evidence");
     let wrong = |name, why, alter: &dyn Fn(&mut Story)| {
@@ -135,7 +212,7 @@ pub(super) fn vectors() -> Vec<Vector> {
         tenant_id: "*".to_owned(),
         id: String::new(),
     });
-    vec![
+    let mut vectors = vec![
         Vector::valid(
             &file("valid"),
             told(|_| ()),
@@ -231,5 +308,7 @@ pub(super) fn vectors() -> Vec<Vector> {
         wrong("revoked", "the passkey was revoked", &|it| {
             it.before.push(revoke_device(CREDENTIAL_ID))
         }),
-    ]
+    ];
+    vectors.extend(parsed_client_data());
+    vectors
 }
