@@ -97,9 +97,9 @@ fn grown(sessions: usize, entries: usize) -> World {
 }
 
 /// Counts the bytes that are read from it.
-struct Counting<'a>(&'a MapStore, Cell<usize>);
+struct CountingStore<'a>(&'a MapStore, Cell<usize>);
 
-impl Store for Counting<'_> {
+impl Store for CountingStore<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
         self.0.get(table, key)
     }
@@ -126,7 +126,7 @@ fn entry_chunk_is_bounded_before_reading() {
     let sizes: Vec<usize> = all.iter().map(Vec::len).collect();
     for wanted in [1, 40, 299, 300] {
         let bytes = sizes[..wanted].iter().sum();
-        let store = Counting(&world.store, Cell::new(0));
+        let store = CountingStore(&world.store, Cell::new(0));
         let chunk = listing::entries_within(&store, first, behind, 512, bytes).unwrap();
         assert_eq!(chunk, all[..wanted]);
         let most = sizes.iter().max().unwrap();
