@@ -57,7 +57,7 @@ impl AuditBench {
                 batch: Some(lane.sign(events)?),
             })
         });
-        fill(&client, batches, |_| ()).await?;
+        fill(&client, batches, |_| Ok(())).await?;
         running.catch_up(&admin).await?;
 
         let (plan, binaries) = (&running.cluster.plan, Binaries::beside_current()?);
@@ -89,7 +89,7 @@ impl AuditBench {
                 .processes()
                 .into_iter()
                 .map(peak_mib)
-                .collect::<Vec<_>>()
+                .collect::<Result<Vec<_>>>()?
         );
         Ok(())
     }
@@ -120,7 +120,10 @@ impl AuditBench {
 async fn measure(label: &str, mut command: Command) -> Result<()> {
     let (began, mut child, mut peak) = (Instant::now(), command.stdout(Stdio::null()).spawn()?, 0);
     let status = loop {
-        peak = peak.max(peak_mib(child.id()));
+        // The program may have ended already. Its exit status tells how.
+        if let Ok(mib) = peak_mib(child.id()) {
+            peak = peak.max(mib);
+        }
         match child.try_wait()? {
             Some(status) => break status,
             None => tokio::time::sleep(Duration::from_millis(10)).await,

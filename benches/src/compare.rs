@@ -155,7 +155,7 @@ impl Comparison {
                         .processes()
                         .into_iter()
                         .map(peak_mib)
-                        .collect::<Vec<_>>()
+                        .collect::<Result<Vec<_>>>()?
                 );
             }
         }

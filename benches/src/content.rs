@@ -166,7 +166,7 @@ impl ContentBench {
         );
         println!(
             "  peak memory of the relay       {} MiB",
-            peak_mib(all.process.id())
+            peak_mib(all.process.id())?
         );
         println!(
             "  disk of a node, 1,000 calls    {:.2} MiB",

@@ -74,7 +74,7 @@ pub(crate) async fn measure(
 pub(crate) async fn fill(
     leader: &GrpcClient,
     batches: impl Iterator<Item = Vec<KeyValuePair>>,
-    mut progress: impl FnMut(u64),
+    mut progress: impl FnMut(u64) -> Result<()>,
 ) -> Result<()> {
     let write = async |puts: Vec<KeyValuePair>| {
         let count = puts.len() as u64;
@@ -86,7 +86,7 @@ pub(crate) async fn fill(
     let mut done = 0;
     while let Some(count) = acknowledged.try_next().await? {
         done += count;
-        progress(done);
+        progress(done)?;
     }
     Ok(())
 }

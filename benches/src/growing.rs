@@ -22,7 +22,7 @@ async fn append(client: &Client, request: &v1::AppendRequest) -> Result<v1::Appe
 pub(crate) async fn fill(
     client: &Client,
     mut batches: impl Iterator<Item = Result<v1::AppendRequest>>,
-    mut progress: impl FnMut(u64),
+    mut progress: impl FnMut(u64) -> Result<()>,
 ) -> Result<()> {
     let (mut under_way, mut done) = (VecDeque::new(), 0);
     let mut count = |receipt: v1::AppendResponse| {
@@ -38,8 +38,7 @@ pub(crate) async fn fill(
             "an event was denied"
         );
         done += receipt.events.len() as u64;
-        progress(done);
-        Ok(())
+        progress(done)
     };
     loop {
         let (sender, requests) = tokio::sync::mpsc::unbounded_channel();

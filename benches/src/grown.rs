@@ -60,7 +60,7 @@ pub(crate) async fn measure(bench: &BenchOptions, entries: u64) -> Result<Grown>
         memory_mib: (0..3)
             .filter_map(|place| running.cluster.process_id(place))
             .map(memory_mib)
-            .collect(),
+            .collect::<Result<_>>()?,
     })
 }
 
@@ -94,6 +94,7 @@ async fn grow(running: &RunningCluster, admin: &Client, entries: u64) -> Result<
             });
             (from, since) = (done, Instant::now());
         }
+        Ok(())
     };
     fill(&client, batches, measure).await?;
     Ok(growth)

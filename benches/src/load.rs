@@ -239,7 +239,7 @@ impl BenchOptions {
                 })
             })
             .collect();
-        let used = span.processor_time(&running.processes()).await;
+        let used = span.processor_time(&running.processes()).await?;
         let mut total = LatencySamples::new();
         for load in loads {
             total.merge(&load.await??);

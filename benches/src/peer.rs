@@ -167,7 +167,7 @@ impl PeerCluster {
             })
         };
         let writers: Vec<_> = (0..in_flight).map(writer).collect();
-        let used = span.processor_time(&self.processes()).await;
+        let used = span.processor_time(&self.processes()).await?;
         let mut total = LatencySamples::new();
         for writer in writers {
             total.merge(&writer.await??);

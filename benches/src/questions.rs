@@ -77,9 +77,9 @@ pub(crate) async fn grow_and_query(
         (0..3)
             .filter_map(|place| running.cluster.process_id(place))
             .map(memory_mib)
-            .collect::<Vec<_>>()
+            .collect::<Result<Vec<_>>>()
     };
-    let memory_before_mib = memory();
+    let memory_before_mib = memory()?;
     let session_proof = session_proofs(&admin, size).await?;
     let policy = Policy::parse(&std::fs::read(running.cluster.plan.policy())?)?;
     let (page, pages) = pages(running, &policy).await?;
@@ -98,7 +98,7 @@ pub(crate) async fn grow_and_query(
         report.integrity() == Integrity::Verified,
         "the evidence does not verify: {report}"
     );
-    let memory_after_mib = memory();
+    let memory_after_mib = memory()?;
     let evidence_bytes = bytes.len();
     Ok(QueryResults {
         size,
@@ -157,6 +157,7 @@ pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, size: LedgerSi
         if done.is_multiple_of(1_000_000) {
             eprintln!("{done} entries after {:.0?}", began.elapsed());
         }
+        Ok(())
     };
     fill(client, batches, tell).await
 }

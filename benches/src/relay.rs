@@ -120,7 +120,7 @@ impl RunningRelay {
         let events = 2 * total.events();
         Ok(Row {
             batch: usize::try_from((events + batches / 2) / batches)?,
-            processor_us: total.micros_each(used),
+            processor_us: total.micros_each(used?),
             ..total.row(3, 1, callers, bench.over)
         })
     }
@@ -196,7 +196,7 @@ pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
         }
     }
 
-    let memory_mib = memory_mib(relay.process.id());
+    let memory_mib = memory_mib(relay.process.id())?;
     for place in 0..3 {
         running.cluster.kill(place)?;
     }

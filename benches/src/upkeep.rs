@@ -225,9 +225,13 @@ impl CommandRunner {
         let (process, mut peak) = (child.id().context("no process")?, 0);
         let mut ended = std::pin::pin!(child.wait_with_output());
         let output = loop {
-            match tokio::time::timeout(Duration::from_millis(200), &mut ended).await {
-                Ok(output) => break output?,
-                Err(_) => peak = peak.max(crate::usage::peak_mib(process)),
+            if let Ok(output) = tokio::time::timeout(Duration::from_millis(200), &mut ended).await {
+                break output?;
+            }
+
+            // The program may have ended just now. Its exit status tells how.
+            if let Ok(mib) = crate::usage::peak_mib(process) {
+                peak = peak.max(mib);
             }
         };
         ensure!(

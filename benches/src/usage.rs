@@ -1,6 +1,12 @@
-//! The resource usage of processes, read from /proc.
+//! The resource usage of processes, read from /proc. A process that has ended is an error: counted
+//! as zero, it would improve the result.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
 
 /// The start and end of a measurement.
 #[derive(Clone, Copy, Debug)]
@@ -12,54 +18,57 @@ pub(crate) struct MeasurementWindow {
 impl MeasurementWindow {
     /// Waits for the end, and returns the processor time that the processes used in the span, in
     /// the kernel too.
-    pub(crate) async fn processor_time(self, processes: &[u32]) -> Duration {
+    pub(crate) async fn processor_time(self, processes: &[u32]) -> Result<Duration> {
         tokio::time::sleep_until(self.from.into()).await;
-        let before = total_processor_time(processes);
+        let before = total_processor_time(processes)?;
         tokio::time::sleep_until(self.to.into()).await;
-        total_processor_time(processes).saturating_sub(before)
+        Ok(total_processor_time(processes)?.saturating_sub(before))
     }
 }
 
 /// Returns the processor time that the processes have used so far, in the kernel too.
-pub(crate) fn total_processor_time(processes: &[u32]) -> Duration {
-    processes
-        .iter()
-        .filter_map(|process| processor_time(*process))
-        .sum()
+pub(crate) fn total_processor_time(processes: &[u32]) -> Result<Duration> {
+    processes.iter().copied().map(processor_time).sum()
 }
 
-fn processor_time(process: u32) -> Option<Duration> {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+fn processor_time(process: u32) -> Result<Duration> {
+    let stat = read(process, "stat")?;
+    let fields: Vec<_> = stat
+        .rsplit_once(')')
+        .map_or_else(Vec::new, |(_, after_name)| {
+            after_name.split_whitespace().collect()
+        });
+
+    // A child keeps its entry until its parent waits for it.
+    ensure!(fields.first() != Some(&"Z"), "process {process} has ended");
+
     // utime and stime, which Linux gives in hundredths of a second.
-    let ticks = stat
-        .rsplit_once(')')?
-        .1
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .map(|it| it.parse::<u64>().ok())
-        .sum::<Option<u64>>()?;
-    Some(Duration::from_millis(ticks * 10))
+    let Some([user, kernel]) = fields.get(11..13) else {
+        bail!("/proc/{process}/stat has no processor times");
+    };
+    let ticks = user.parse::<u64>()? + kernel.parse::<u64>()?;
+    Ok(Duration::from_millis(ticks * 10))
 }
 
 /// Returns the most memory that a process has held so far.
-pub(crate) fn peak_mib(process: u32) -> u64 {
+pub(crate) fn peak_mib(process: u32) -> Result<u64> {
     mib(process, "VmHWM:")
 }
 
-pub(crate) fn memory_mib(process: u32) -> u64 {
+pub(crate) fn memory_mib(process: u32) -> Result<u64> {
     mib(process, "VmRSS:")
 }
 
-fn mib(process: u32, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let line = status
+fn mib(process: u32, field: &str) -> Result<u64> {
+    let status = read(process, "status")?;
+    let kib = status
         .lines()
-        .find_map(|line| line.strip_prefix(field))
-        .unwrap_or_default();
-    line.split_whitespace()
-        .next()
-        .and_then(|kib| kib.parse::<u64>().ok())
-        .unwrap_or(0)
-        / 1024
+        .find_map(|line| line.strip_prefix(field)?.split_whitespace().next())
+        .with_context(|| format!("process {process} has ended"))?;
+    Ok(kib.parse::<u64>()? / 1024)
+}
+
+fn read(process: u32, file: &str) -> Result<String> {
+    fs::read_to_string(format!("/proc/{process}/{file}"))
+        .with_context(|| format!("cannot read the usage of process {process}"))
 }

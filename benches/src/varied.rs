@@ -132,23 +132,24 @@ impl VariedLoad {
             let processes = running.processes();
             let mark = |entries| {
                 let costs = read_costs(&running.cluster.plan);
-                ProgressSample {
+                anyhow::Ok(ProgressSample {
                     entries,
                     at: Instant::now(),
-                    processor_time: total_processor_time(&processes),
+                    processor_time: total_processor_time(&processes)?,
                     costs: costs
                         .inspect_err(|error| println!("no counts: {error}"))
                         .ok()
                         .flatten(),
-                }
+                })
             };
-            let mut since = mark(from);
+            let mut since = mark(from)?;
             let measure = |done| {
                 if ends.next_if(|end| from + done >= *end).is_some() {
-                    let now = mark(from + done);
+                    let now = mark(from + done)?;
                     stretches.push(IntervalResult::printed(since, now));
                     since = now;
                 }
+                Ok(())
             };
             fill(&client, batches, measure).await?;
         }
@@ -174,7 +175,7 @@ impl VariedLoad {
                 .processes()
                 .into_iter()
                 .map(peak_mib)
-                .collect::<Vec<_>>()
+                .collect::<Result<Vec<_>>>()?
         );
         println!("a node's directory had at most {} MiB", *peak_size.borrow());
         drop(peak_size);
@@ -198,11 +199,13 @@ fn stretch_ends(stretch: u64) -> impl Iterator<Item = u64> {
 async fn grow_etcd(bench: &BenchOptions, program: &Path, stretch: u64) -> Result<()> {
     let (servers, leader) = etcd::start(bench, program).await?;
     let processes = servers.processes();
-    let mark = |entries| ProgressSample {
-        entries,
-        at: Instant::now(),
-        processor_time: total_processor_time(&processes),
-        costs: None,
+    let mark = |entries| {
+        anyhow::Ok(ProgressSample {
+            entries,
+            at: Instant::now(),
+            processor_time: total_processor_time(&processes)?,
+            costs: None,
+        })
     };
     println!(
         "\nvaried load, three members of etcd, transactions of 100 puts\n           \
@@ -211,13 +214,14 @@ async fn grow_etcd(bench: &BenchOptions, program: &Path, stretch: u64) -> Result
 
     let batches = (0..STRETCHES * stretch / BATCH_EVENTS)
         .map(|number| batch(number).map(|event| put(&event)).collect());
-    let (mut ends, mut since) = (stretch_ends(stretch).peekable(), mark(0));
+    let (mut ends, mut since) = (stretch_ends(stretch).peekable(), mark(0)?);
     let measure = |done| {
         if ends.next_if(|end| done >= *end).is_some() {
-            let now = mark(done);
+            let now = mark(done)?;
             IntervalResult::printed(since, now);
             since = now;
         }
+        Ok(())
     };
     etcd::fill(&leader, batches, measure).await
 }
