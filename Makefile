@@ -122,10 +122,9 @@ go: build ## build the Go collector, and kill it while it appends to three nodes
 
 .PHONY: fresh-seeds
 acceptance: fresh-seeds
-fresh-seeds: build-tests ## run the property tests with a new seed, or repeat one (SEED=N)
+fresh-seeds: ## run the quick tests with a new seed for the property tests, or repeat one (SEED=N)
 	seed="$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '))" && echo "fresh-seeds: SEED=$$seed" && \
-		PROPTEST_RNG_SEED="$$seed" cargo test --workspace --no-fail-fast --lib $(addprefix --test ,kit ledger meaning privacy pure storage verifier) \
-		-- --skip with_recordings
+		PROPTEST_RNG_SEED="$$seed" $(MAKE) --no-print-directory test
 
 .PHONY: simulation
 acceptance: simulation
