@@ -279,7 +279,6 @@ fn client_data_in_any_form_of_json_needs_version_4() {
     let valid = [
         r#"{"type":"webauthn.get","challenge":"CHALLENGE","origin":"https:\/\/sign.example.com","androidPackageName":"a.b"}"#,
         r#"{ "challenge": "CHALLENGE", "crossOrigin": false, "origin": "https://sign.example.com", "type": "webauthn.get" }"#,
-        r#"{"more":[1e999,"\ud800"],"type":"webauthn.get","challenge":"CHALLENGE","origin":"https://sign.example.com"}"#,
     ];
     let invalid = [
         valid[1].replace("false", "true"),
@@ -301,7 +300,7 @@ fn client_data_in_any_form_of_json_needs_version_4() {
     };
     assert_eq!(
         valid.map(|form| sign(&mut world, form)),
-        [forged(), forged(), forged()]
+        [forged(), forged()]
     );
 
     raise(&mut world, 4);

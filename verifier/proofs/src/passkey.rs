@@ -4,7 +4,7 @@
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use p256::ecdsa::{Signature, VerifyingKey, signature::Verifier as _};
 use proofline_proto::v1::{self, command::Action};
-use serde::{Deserialize, de::IgnoredAny};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::signed::{SignedError, command_signed_bytes};
@@ -15,19 +15,6 @@ const AUTHENTICATOR_DATA_BYTES: std::ops::RangeInclusive<usize> = 37..=512;
 const CLIENT_DATA_BYTES_MAX: usize = 1_024;
 const USER_PRESENT: u8 = 0x01;
 const USER_VERIFIED: u8 = 0x04;
-
-/// The members of client data that are checked. Parsing fails if one of them is repeated; the
-/// others may hold any JSON.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct CheckedMembers {
-    #[serde(rename = "type")]
-    kind: String,
-    challenge: String,
-    origin: String,
-    cross_origin: Option<bool>,
-    top_origin: Option<IgnoredAny>,
-}
 
 /// Returns whether a command that was committed at this time is within what the registration
 /// allows.
@@ -59,21 +46,48 @@ pub(crate) fn may_sign(
         && command.expires_unix_ns.saturating_sub(committed_unix_ns) <= COMMAND_LIFE_MAX_NS
 }
 
-/// Reads client data in any form of JSON.
+/// Reads client data in any form of JSON. A member that is checked must not be repeated.
 fn has_members(client_data: &[u8], challenge: &str, page_origin: &str) -> bool {
-    // serde would also take an array, and does not check the encoding of what it skips.
-    if !client_data.trim_ascii_start().starts_with(b"{") || str::from_utf8(client_data).is_err() {
-        return false;
-    }
-    let Ok(members) = serde_json::from_slice::<CheckedMembers>(client_data) else {
+    let Some(members) = list_members(client_data) else {
         return false;
     };
+    let values = |name: &str| -> Vec<&Value> {
+        let named = members.iter().filter(|(other, _)| other == name);
+        named.map(|(_, value)| value).collect()
+    };
+    let has = |name: &str, text: &str| values(name) == [text];
 
-    members.kind == "webauthn.get"
-        && members.challenge == challenge
-        && members.origin == page_origin
-        && matches!(members.cross_origin, None | Some(false))
-        && members.top_origin.is_none()
+    has("type", "webauthn.get")
+        && has("challenge", challenge)
+        && has("origin", page_origin)
+        && matches!(
+            values("crossOrigin").as_slice(),
+            [] | [Value::Null | Value::Bool(false)]
+        )
+        && matches!(values("topOrigin").as_slice(), [] | [Value::Null])
+}
+
+/// Lists the names and values of a JSON object, with the repeated names that a map would drop.
+fn list_members(json: &[u8]) -> Option<Vec<(Value, Value)>> {
+    // The loop relies on this check of the syntax.
+    serde_json::from_slice::<Value>(json).ok()?;
+    let mut rest = json.trim_ascii().strip_prefix(b"{")?;
+
+    let mut members = Vec::new();
+    while rest.trim_ascii() != b"}" {
+        let (name, after_name) = split_value(rest)?;
+        let (value, after_value) = split_value(after_name.strip_prefix(b":")?)?;
+        members.push((name, value));
+        rest = after_value.strip_prefix(b",").unwrap_or(after_value);
+    }
+    Some(members)
+}
+
+/// Parses the first JSON value, and returns it with what follows the white space after it.
+fn split_value(json: &[u8]) -> Option<(Value, &[u8])> {
+    let mut values = serde_json::Deserializer::from_slice(json).into_iter();
+    let first = values.next()?.ok()?;
+    Some((first, json.get(values.byte_offset()..)?.trim_ascii_start()))
 }
 
 /// Verifies that a passkey signed a command on its own page.

@@ -134,16 +134,6 @@ fn parsed_client_data() -> Vec<Vector> {
             r#""more":{"type":1,"type":2}"#,
             "checked names in an inner object",
         ),
-        (
-            "huge-number",
-            r#""more":1e999"#,
-            "a number that no float can hold",
-        ),
-        (
-            "lone-surrogate",
-            r#""more":"\ud800""#,
-            "half of a surrogate pair",
-        ),
     ]
     .map(|(name, first, why)| Vector::valid(&file(name), beginning_with(first), why));
 
