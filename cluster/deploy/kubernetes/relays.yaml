@@ -108,7 +108,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: join
-          image: registry.example/proofline:0.4.0
+          image: registry.example/proofline:0.5.0-dev
           command: [sh, /etc/proofline-relay/wait.sh]
           workingDir: /var/lib/proofline-relay
           env:
@@ -127,7 +127,7 @@ spec:
               drop: [ALL]
       containers:
         - name: relay
-          image: registry.example/proofline:0.4.0
+          image: registry.example/proofline:0.5.0-dev
           command: [sh, /etc/proofline-relay/run.sh]
           workingDir: /var/lib/proofline-relay
           terminationMessagePolicy: FallbackToLogsOnError
