@@ -12,8 +12,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use proofline_backup::payloads::BackupFiles;
 use proofline_backup::{Address, BackedUpLog, Manifests, Objects, Segment};
-use proofline_payload_backup::BackupFiles;
 use proofline_proto::{logs, v1};
 use prost::Message;
 

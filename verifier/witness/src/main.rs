@@ -1,12 +1,21 @@
 //! `proofline-witness`: a small witness for logs that speak C2SP tlog-witness.
 
-use std::{fs, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{
+    fs,
+    net::SocketAddr,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
-use proofline_client::read_key;
+use ed25519_dalek::{SigningKey, pkcs8::DecodePrivateKey as _};
+use proofline_proto::text_file::read_text;
 use proofline_witness::{Witness, serve};
 use tokio::net::TcpListener;
+use zeroize::Zeroizing;
 
 /// Includes the commit, if the build knows it.
 const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
@@ -58,7 +67,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     );
     let policy =
         fs::read(&arguments.policy).with_context(|| arguments.policy.display().to_string())?;
-    let key = read_key(&arguments.key)?;
+    let key = read_key(&arguments.key).with_context(|| arguments.key.display().to_string())?;
     let witness = Witness::open(&policy, &arguments.name, key, &arguments.data)?;
     let listener = TcpListener::bind(arguments.listen)
         .await
@@ -69,4 +78,16 @@ async fn run(arguments: Arguments) -> Result<()> {
         served = serve(Arc::new(witness), listener) => Ok(served?),
         interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
     }
+}
+
+fn read_key(path: &Path) -> Result<SigningKey> {
+    let mode = fs::metadata(path)?.permissions().mode() & 0o7777;
+    ensure!(
+        mode & 0o007 == 0,
+        "other users can read the key: its mode is {mode:o}, and must be 600"
+    );
+
+    let pem = Zeroizing::new(read_text(path)?);
+    SigningKey::from_pkcs8_pem(pem.trim())
+        .context("not an Ed25519 key file (PKCS#8 PEM) without a passphrase")
 }

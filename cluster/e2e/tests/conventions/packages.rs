@@ -30,11 +30,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-daemon", &[], &[]),
     ("proofline-http", &["proofline-proto"], &[]),
     ("proofline-backup", &["proofline-proto"], &[]),
-    (
-        "proofline-payload-backup",
-        &["proofline-backup", "proofline-proto"],
-        &[],
-    ),
+    ("proofline-payload-backup", &["proofline-backup"], &[]),
     (
         "proofline-node",
         &[
@@ -42,7 +38,6 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-daemon",
             "proofline-http",
             "proofline-ledger",
-            "proofline-payload-backup",
             "proofline-proto",
             "proofline-verifier",
         ],
@@ -53,7 +48,6 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         "proofline-client",
         &[
             "proofline-backup",
-            "proofline-payload-backup",
             "proofline-privacy",
             "proofline-proto",
             "proofline-verifier",
@@ -170,7 +164,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "proofline-witness",
-        &["proofline-client", "proofline-proto", "proofline-verifier"],
+        &["proofline-proto", "proofline-verifier"],
         &[],
     ),
     ("proofline-cluster", LIBRARIES, &[]),
@@ -196,12 +190,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-relay",
             "proofline-verifier",
         ],
-        &[
-            "proofline-backup",
-            "proofline-payload-backup",
-            "proofline-traces",
-            "proofline-witness",
-        ],
+        &["proofline-backup", "proofline-traces", "proofline-witness"],
     ),
     (WORKSPACE_HACK, &[], &[]),
     ("proofline-e2e", &[], LIBRARIES),
@@ -239,7 +228,6 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-daemon",
             "proofline-http",
             "proofline-ledger-planted",
-            "proofline-payload-backup",
             "proofline-proto",
             "proofline-verifier",
         ],
@@ -312,6 +300,31 @@ fn dependencies_follow_the_architecture() {
                 || uses.contains(&name.as_str())
                 || (*is_dev && tests.contains(&name.as_str()));
             assert!(is_allowed, "{} may not depend on {name}", package.name);
+        }
+    }
+}
+
+#[test]
+fn imports_between_top_level_folders_run_one_way() {
+    let from_the_bottom = [
+        "proto", "verifier", "ledger", "common", "node", "client", "cluster", "jepsen", "benches",
+        "docs",
+    ];
+    let packages = packages();
+    let layer = |package: &Package| {
+        let is_around = |folder: &&str| package.directory.starts_with(root().join(folder));
+        from_the_bottom.iter().position(is_around).unwrap()
+    };
+
+    for package in &packages {
+        let is_used = |other: &&Package| package.uses.iter().any(|(name, ..)| *name == other.name);
+        for used in packages.iter().filter(is_used) {
+            assert!(
+                layer(used) <= layer(package),
+                "{} imports {} from a folder above it",
+                package.name,
+                used.name
+            );
         }
     }
 }

@@ -3,8 +3,8 @@
 
 use std::{fmt, path::Path};
 
+use proofline_backup::payloads::{PayloadCounts, Survey};
 use proofline_ledger::{CommittedPayload, EntryIndex, listing};
-use proofline_payload_backup::{PayloadCounts, Survey};
 use proofline_proto::{content::DroppedPayload, logs, v1};
 
 use super::refuse;

@@ -16,7 +16,7 @@ use std::{
 };
 
 use proofline_backup::Manifests;
-use proofline_payload_backup::{KeyState, Segment};
+use proofline_backup::payloads::{KeyState, Segment};
 use proofline_proto::{clock, content::PAYLOAD_READ_MAX, v1};
 use proofline_verifier::EntryIndex;
 use thiserror::Error;

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use proofline_backup::payloads::{KeyFile, SegmentName};
 use proofline_client::PayloadUpload;
 use proofline_cluster::TENANT;
 use proofline_kit::{
@@ -18,7 +19,6 @@ use proofline_kit::{
     prelude::*,
     succession::Damage,
 };
-use proofline_payload_backup::{KeyFile, SegmentName};
 
 const PAYLOADS_MISSING: i32 = 18;
 const DAY: Duration = Duration::from_hours(24);

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use proofline_payload_backup::{BackupFiles, PayloadCounts, SegmentName, Survey};
+use proofline_backup::payloads::{BackupFiles, PayloadCounts, SegmentName, Survey};
 use proofline_proto::v1;
 
 use super::{PayloadBackupError, Result, committed::ArchivedEntries, store::at};

@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proofline_payload_backup::{
+use proofline_backup::payloads::{
     BackupFiles, KeyFile, Segment, SegmentName, encode_inventory, legacy::Group,
 };
 use proofline_proto::v1;

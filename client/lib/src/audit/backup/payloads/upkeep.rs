@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, io};
 
-use proofline_payload_backup::{KeyFile, KeyRecord, Segment, SegmentName, legacy::Group};
+use proofline_backup::payloads::{KeyFile, KeyRecord, Segment, SegmentName, legacy::Group};
 use proofline_proto::{Reason, content::PAYLOAD_READ_MAX, v1};
 use proofline_verifier::EntryIndex;
 

@@ -16,6 +16,7 @@ mod address;
 mod manifest;
 mod objects;
 mod part;
+pub mod payloads;
 #[cfg(feature = "stores")]
 mod store;
 

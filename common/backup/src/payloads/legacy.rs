@@ -13,7 +13,7 @@ use prost::Message as _;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
-use crate::{
+use super::{
     BackupFiles,
     files::{is_segment, read, stems},
     segment::matches_digest,

@@ -9,7 +9,7 @@ use std::{
 
 use proofline_proto::v1::UploadedPayload;
 
-use crate::{BackupFiles, KeyState, SegmentName, legacy::Group};
+use super::{BackupFiles, KeyState, SegmentName, legacy::Group};
 
 /// Entries with missing payloads that the counts name.
 const NAMED_MAX: usize = 10;

@@ -6,12 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use proofline_backup::Objects;
 use proofline_proto::v1::{PayloadBackupProgress, PayloadInventory};
 use prost::Message as _;
 use zeroize::Zeroizing;
 
-use crate::KeyFile;
+use super::KeyFile;
+use crate::Objects;
 
 const SEGMENT_PREFIX: &str = "segment-";
 /// The Linux error number for a bad sector.
