@@ -25,10 +25,18 @@ const NAME_BYTES_MAX: usize = 96;
 const ORDINARY_TOKENS: &str = "page next continuation pagination sync cursor idempotency \
                                cancellation eos bos pad";
 /// Keys that are published, or that find a record.
-const ORDINARY_KEYS: &str = "bucket cache dedup file foreign gpg group hash host idempotency \
-                             index issue item lock lookup object partition primary project pub \
-                             public publishable range record routing row s3 shard site sort \
-                             storage unique";
+const ORDINARY_KEYS: &str = "bucket cache dedup duplicate file foreign gpg group hash host \
+                             idempotency index issue item lock lookup missing object partition \
+                             primary project pub public publishable range record routing row s3 \
+                             shard site sort storage unique";
+/// Ordinary keys that are credentials where they are a service's: `AZURE_STORAGE_KEY`.
+const SERVICE_KEYS: &str = "host primary project routing s3 secondary storage";
+const VENDORS: &str = "aws az azure b2 backblaze bunny cloudflare cosmos cosmosdb gcp gcs google \
+                       minio pagerduty r2 supabase wasabi";
+/// Storage whose keys find a record. Any other word before `storage` is taken for a vendor.
+const RECORD_STORES: &str = "async browser local session";
+/// A label begins after one of these, as in `restored from key:`.
+const PREPOSITIONS: &str = "at by for from in of on to under with";
 /// Words that make a key a credential, even outside an environment variable.
 const CREDENTIAL_KEYS: &str = "admin anthropic consumer deploy gemini hmac jwt mailgun openai \
                                role sendgrid stripe webhook";
@@ -73,9 +81,25 @@ impl SecretName {
                 kind,
                 strength: Strength::Strong,
             }),
-            None if name.len() <= NAME_BYTES_MAX => Self::of_parts(name),
-            None => None,
+            None if name.len() > NAME_BYTES_MAX => None,
+            None if name.contains(' ') => Self::of_parts(name).or_else(|| Self::of_words(name)),
+            None => Self::of_parts(name),
         }
+    }
+
+    /// Reads words that end with a secret's noun, such as `Secret access key`. They may be prose, so
+    /// the value must look like a secret too.
+    pub(super) fn of_words(words: &str) -> Option<Self> {
+        let parts = parts(words);
+        let label = parts.rsplit(|part| is_listed(PREPOSITIONS, part)).next()?;
+        let variable = label.join("_").to_ascii_uppercase();
+
+        let kind = kind_of_ending(&variable)
+            .or_else(|| is_credential_key(&variable).then_some("secret"))?;
+        Some(Self {
+            kind,
+            strength: Strength::Weak,
+        })
     }
 
     /// Reads the label or the selector of a form field, such as `Password field` or `#api-key`.
@@ -123,15 +147,31 @@ impl SecretName {
             return (!is_attribute && !is_other_sense).then_some(weak(kind));
         }
 
-        // Outside the environment, most keys find a record, which an approver has to see.
-        let [.., qualifier, last] = parts.as_slice() else {
-            return None;
-        };
-        let is_variable = !name.contains(char::is_lowercase);
-        let is_credential = is_listed(CREDENTIAL_KEYS, qualifier)
-            || (is_variable && !is_listed(ORDINARY_KEYS, qualifier));
-        (is_listed("key", last) && is_credential).then_some(weak("secret"))
+        is_credential_key(name).then_some(weak("secret"))
     }
+}
+
+/// Returns whether a name that ends with `key` is that of a credential.
+fn is_credential_key(name: &str) -> bool {
+    let parts = parts(name);
+    let [prefix @ .., qualifier, last] = parts.as_slice() else {
+        return false;
+    };
+    if !is_listed("key", last) {
+        return false;
+    }
+
+    let has_prefix = |list| prefix.iter().any(|part| is_listed(list, part));
+    if is_listed(CREDENTIAL_KEYS, qualifier)
+        || (is_listed(SERVICE_KEYS, qualifier) && has_prefix(VENDORS))
+    {
+        return true;
+    }
+
+    // Outside the environment, most keys find a record, which an approver has to see.
+    let is_variable = !name.contains(char::is_lowercase);
+    let is_remote_storage = is_listed("storage", qualifier) && !has_prefix(RECORD_STORES);
+    is_variable && (is_remote_storage || !is_listed(ORDINARY_KEYS, qualifier))
 }
 
 /// Returns the kind of secret that a name ends with.

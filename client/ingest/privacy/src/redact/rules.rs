@@ -163,6 +163,13 @@ const STATEMENT: &str = concat!(
     r"(?: (?:for|of|on|to)(?: [\w.@'-]+){1,3}?)? (?:is|was|to)(?: now)?:? +`?",
 );
 
+/// The end of a label: `Access key:`, `**API key (staging):**`, `Token for CI:`
+const LABEL: &str = concat!(
+    r"(?i)\b(pass(?:word|phrase|code)|secret|token|credentials?|key)",
+    r"(?: ?[0-9]| value| \([\w .-]{1,32}\)| (?:for|of)(?: [\w.@-]{1,32}){1,3})?",
+    r#"[*`"'\\]{0,3}[ \t]*[:=]\*{0,2}[ \t]*(?:(?:\r?\n|\\n)[ \t]*)?(?:`|\*\*)?"#,
+);
+
 /// A secret that a rule found.
 #[derive(Clone, Debug)]
 pub(super) struct Secret<'r> {
@@ -179,6 +186,7 @@ pub(super) enum Extraction {
     Pattern(Option<usize>),
     AfterPrefix,
     AfterName,
+    AfterLabel,
     AfterPair,
     AfterStatement,
     AfterBearer,
@@ -232,6 +240,7 @@ impl RuleSet {
                 Extraction::QueryValue,
             ),
             ("secret", KEYWORDS, &names, Extraction::AfterName),
+            ("secret", KEYWORDS, LABEL, Extraction::AfterLabel),
             ("secret", KEYWORDS, PAIR, Extraction::AfterPair),
             (
                 "secret",
@@ -404,6 +413,9 @@ impl Rule {
                     ranges.extend(value::cookies(text, group().unwrap_or(found)));
                 }
                 Extraction::AfterName => named = scanner.after_name(found),
+                Extraction::AfterLabel => {
+                    named = group().and_then(|noun| scanner.after_label(noun.end, found.end));
+                }
                 Extraction::AfterPair => {
                     named = name().and_then(|name| scanner.after_pair(name, found.end));
                 }

@@ -116,6 +116,29 @@ impl<'t> Scanner<'t> {
         (has_form && may_be_secret(kind, text)).then(|| Found::new(value.range.start, text, kind))
     }
 
+    /// `start` follows a label, whose noun ends at `noun_end`.
+    pub(super) fn after_label(&self, noun_end: usize, start: usize) -> Option<Found> {
+        let label = trailing(window(self.text, noun_end, 48), |character| {
+            character.is_ascii_alphanumeric() || character == ' '
+        });
+        let separator = self.text.get(noun_end..start)?;
+
+        // A single name has its own rule. So have `let key = …`, `get key=…` and `get secret:…`.
+        let is_name = !label.trim_start().contains(' ')
+            && !separator.contains(|it: char| it.is_alphanumeric() || it == '*');
+        let is_title = label.contains(char::is_uppercase);
+        if is_name || (!is_title && (separator == ":" || separator.contains('='))) {
+            return None;
+        }
+
+        let name = SecretName::of_words(label)?;
+        let value = self.short_value(start, "")?;
+        let text = value.without_ending(&['.', ',', '*']);
+        let is_code = after(self.text, value.range.end).starts_with(['(', '{'])
+            || (is_expression(text) && !words::is_generated(text));
+        (!is_code && name.holds(text)).then(|| Found::new(value.range.start, text, name.kind))
+    }
+
     /// `found` is the end of a name, and the separator after it.
     pub(super) fn after_name(&mut self, found: Range<usize>) -> Option<Found> {
         let is_part = |character: char| words::is_name_char(character) || character == '-';

@@ -99,6 +99,12 @@ pub(super) fn is_generated(word: &str) -> bool {
     let has_both_cases = word.contains(char::is_uppercase) && word.contains(char::is_lowercase);
     let is_file = word.contains('/') && word.contains('.');
 
+    // One key of 40 characters in a hundred has fewer than two digits. No identifier of that length
+    // has so many capitals.
+    if is_base64(word) && has_both_cases && count(word, u8::is_ascii_uppercase) * 4 >= word.len() {
+        return true;
+    }
+
     word.chars().all(is_key_char)
         && count(word, u8::is_ascii_digit) >= 2
         && !is_file

@@ -58,6 +58,60 @@ fn weak_name_masks_a_value_with_the_form_of_a_secret() {
 }
 
 #[test]
+fn key_of_a_service_is_masked_and_key_of_a_record_is_kept() {
+    assert_texts_in_both_modes(&[
+        "AZURE_STORAGE_KEY=«Zm9vQmFy/kXq+LwPzRtYvNbMcDeFgHiJkLmNoPqRsTuVwXyZaBcD==»",
+        "export ACME_STORAGE_KEY='«KEY»'",
+        "STORAGE_KEY=«KEY»",
+        "azure_storage_key: «KEY»",
+        "COSMOS_PRIMARY_KEY=«KEY» PAGERDUTY_ROUTING_KEY=«KEY»",
+        "APP_STORAGE_KEY=user-settings-v2",
+        "LOCAL_STORAGE_KEY=aB3dE6gH9jK2mN5pQ8sT ORDER_PRIMARY_KEY=aB3dE6gH9jK2mN5pQ8sT",
+    ]);
+    assert_json_in_both_modes(&[
+        json!({ "azureStorageKey": "«KEY»", "storage_key": "cD4eF7hJ0kL3nP6qR9tU" }),
+    ]);
+}
+
+#[test]
+fn label_of_several_words_masks_a_value_with_the_form_of_a_secret() {
+    for label in [
+        "Access key",
+        "secret access key",
+        "Your API Key",
+        "Storage account key 2",
+        "Recovery key",
+        "API key (staging)",
+        "Token for the CI",
+        "Client secret value",
+    ] {
+        for form in [
+            "LABEL: «KEY»",
+            "- **LABEL:** `«KEY»`",
+            "**LABEL**: «KEY». Keep it safe",
+            "Done. LABEL:\n  «KEY»\n",
+            r#"got {"LABEL": "«KEY»"}"#,
+        ] {
+            assert_texts_in_both_modes(&[&form.replace("LABEL", label)]);
+        }
+    }
+    assert_json_in_both_modes(&[json!({ "Access key": "«KEY»" })]);
+}
+
+#[test]
+fn label_keeps_prose_and_ids() {
+    assert_texts_in_both_modes(&[
+        "Access key: rotated yesterday",
+        "API key: see https://example.org/keys",
+        "Public key: aB3dE6gH9jK2mN5pQ8sT",
+        "Primary key: aB3dE6gH9jK2mN5pQ8sT",
+        "Access key fingerprint: aB3dE6gH9jK2mN5pQ8sT",
+        "Cache restored from key: aB3dE6gH9jK2mN5pQ8sT",
+        "store get key=aB3dE6gH9jK2mN5pQ8sT",
+    ]);
+}
+
+#[test]
 fn weak_name_keeps_settings_and_ids() {
     assert_texts_in_both_modes(&[
         "SORT_KEY=created_at THEME_KEY=dark-mode-v2",
