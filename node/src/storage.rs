@@ -5,7 +5,6 @@ pub(crate) mod archive;
 pub(crate) mod backup;
 pub mod data_dir;
 pub mod directories;
-pub(crate) mod durable;
 pub mod history;
 pub mod last_backup;
 pub mod log_keys;

@@ -17,6 +17,8 @@ pub mod content;
 pub mod cut;
 #[doc(hidden)]
 pub mod device;
+#[doc(hidden)]
+pub mod durable;
 pub mod feature;
 pub mod fields;
 #[doc(hidden)]

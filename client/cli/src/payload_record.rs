@@ -3,6 +3,7 @@
 use std::{fs::File, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path};
 
 use anyhow::{Context as _, Result, bail};
+use proofline_proto::durable;
 use serde_json::{Value, json};
 
 /// Schema of a line.
@@ -33,7 +34,8 @@ impl PayloadRecord {
                 .mode(0o600)
                 .open(path)?;
             file.write_all(format!("{line}\n").as_bytes())?;
-            file.sync_all()
+            file.sync_all()?;
+            durable::sync_parent(path)
         };
         write().with_context(|| path.display().to_string())
     }

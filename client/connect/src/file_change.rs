@@ -1,12 +1,12 @@
 //! A change of one file, which is shown before it is made.
 
 use std::{
-    fs,
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, ensure};
+use proofline_proto::durable::{AtomicFile, IfExists, Readers};
 use similar::TextDiff;
 
 /// The text of a file before and after. `None` means that there is no file.
@@ -86,19 +86,12 @@ impl FileChange {
         };
         let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         fs::create_dir_all(directory)?;
-        let mut file = tempfile::NamedTempFile::new_in(directory)?;
+
+        let file = AtomicFile::create(&path, Readers::Owner)?;
         if self.before.is_some() {
             copy_access(&fs::metadata(&path)?, file.as_file())?;
         }
-        file.write_all(text.as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(&path)?;
-
-        // Windows does not open a directory as a file.
-        if cfg!(unix) {
-            fs::File::open(directory)?.sync_all()?;
-        }
-        Ok(())
+        file.finish_with(text.as_bytes(), &path, IfExists::Replaced)
     }
 }
 

@@ -58,7 +58,8 @@ pub use proofline_proto::{
 };
 
 pub use error_kind::{ErrorKind, OperationError};
-pub use files::atomic_write::{IfExists, write_file};
+#[doc(inline)]
+pub use proofline_proto::durable::{IfExists, write_file};
 pub use renamed::*;
 
 // Every item is also available at the root.

@@ -10,9 +10,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_proto::durable;
 use serde::{Deserialize, Serialize};
 
-use crate::{failure::Failure, storage::durable};
+use crate::failure::Failure;
 
 const FILE: &str = "contradiction";
 

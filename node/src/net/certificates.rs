@@ -19,6 +19,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use proofline_proto::durable;
 use proofline_proto::v1::{Certificate, EndingCertificate};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,6 @@ use self::{
 };
 use crate::{
     net::tls::{CertificateUsage, Credentials, certificates},
-    storage::durable,
     time::unix_ns,
 };
 

@@ -12,6 +12,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
+use proofline_proto::durable;
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     rand::{SecureRandom as _, SystemRandom},
@@ -19,14 +20,11 @@ use ring::{
 use zeroize::Zeroizing;
 
 use super::VaultError;
-use crate::storage::durable;
 
 const KEY_BYTES: usize = 32;
 const MARK_BYTES: usize = 16;
 /// The derivation context of a key's fingerprint (its mark).
 const MARK_CONTEXT: &str = "proofline/v1 mark of a payload key";
-/// Extension of partly written key files. A key is never used under this name.
-const STAGED: &str = "new";
 
 /// A key's subject, and the erasure after which it was generated (0 before the first).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -157,7 +155,7 @@ impl SubjectKeyFiles {
             if since.is_some_and(|since| since >= erasure) {
                 continue;
             }
-            overwrite(&path)
+            durable::overwrite_with_zeros(&path)
                 .and_then(|()| fs::remove_file(&path))
                 .map_err(|source| VaultError::File {
                     action: "destroying",
@@ -313,22 +311,5 @@ fn private_directory(path: &Path) -> io::Result<()> {
 fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     private_directory(directory)?;
-    let staged = path.with_extension(STAGED);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&staged)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&staged, path)?;
-    durable::sync_directory(directory)
-}
-
-fn overwrite(path: &Path) -> io::Result<()> {
-    let length = usize::try_from(fs::metadata(path)?.len()).unwrap_or(KEY_BYTES);
-    let mut file: File = OpenOptions::new().write(true).open(path)?;
-    file.write_all(&vec![0; length])?;
-    file.sync_all()
+    durable::write_secret(path, content)
 }

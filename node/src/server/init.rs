@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use proofline_proto::durable;
+
 use super::NodeError;
 use crate::{
     config::{Config, MemberEntry},
@@ -9,7 +11,6 @@ use crate::{
     storage::{
         data_dir::{DataDir, DataDirError, NodeIdentity},
         directories::DirectoryIds,
-        durable,
         signed_tree::{SignedTreeError, SignedTreeFile},
         state::StateStore,
     },

@@ -25,10 +25,11 @@ use std::{
     sync::Arc,
 };
 
+use proofline_proto::durable;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{failure::damage::REPLACE, storage::durable};
+use crate::failure::damage::REPLACE;
 
 /// The identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,12 +14,11 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use proofline_proto::durable;
 use tonic::{
     Request,
     metadata::{Ascii, MetadataMap, MetadataValue},
 };
-
-use crate::storage::durable;
 
 /// The metadata key that names the expected directory of the called node.
 const NAMED: &str = "proofline-directory";

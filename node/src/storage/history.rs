@@ -9,13 +9,11 @@ use std::{
 };
 
 use proofline_ledger::{Hash, TreeSize};
+use proofline_proto::durable;
 use proofline_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    durable,
-    signed_tree::{SignedTree, SignedTreeError},
-};
+use super::signed_tree::{SignedTree, SignedTreeError};
 
 /// A node whose cosignature counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

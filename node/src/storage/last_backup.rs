@@ -1,6 +1,8 @@
 //! When the cluster was last backed up. The node that is told stores the time, and the others copy
 //! it from that node's status.
 
+use proofline_proto::durable;
+
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -9,8 +11,6 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
 };
-
-use super::durable;
 
 /// The time of the last backup. Clones share it.
 #[derive(Clone, Debug)]

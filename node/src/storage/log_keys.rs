@@ -12,13 +12,14 @@ use ed25519_dalek::{
     Signer as _, SigningKey,
     pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes},
 };
+use proofline_proto::durable;
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _,
     TreeSize, VerifierKey,
 };
 use zeroize::Zeroizing;
 
-use crate::storage::{durable, signed_tree::SignedTree, state::StateDb};
+use crate::storage::{signed_tree::SignedTree, state::StateDb};
 
 const FIRST_ENDED: &str = "first-log-ended";
 

@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::durable;
+use proofline_proto::durable;
+
 use crate::member::Member;
 
 fn path(data_dir: &Path) -> PathBuf {

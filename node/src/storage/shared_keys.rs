@@ -13,6 +13,7 @@ use ed25519_dalek::{
     Signature, SigningKey, VerifyingKey,
     pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _},
 };
+use proofline_proto::durable;
 use proofline_proto::{
     peer::{GetSharedKeysRequest, GetSharedKeysResponse, SharedFile},
     v1::NodeKey,
@@ -20,7 +21,7 @@ use proofline_proto::{
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::storage::{durable, log_keys::key_pem};
+use crate::storage::log_keys::key_pem;
 
 /// Domain separation label of the request's signature.
 const LABEL: &str = "proofline/shared-keys/v1";

@@ -13,10 +13,11 @@ use std::{
 };
 
 use proofline_ledger::{Hash, LogHash, TreeHash as _, TreeSize};
+use proofline_proto::durable;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{failure::damage::REPLACE, storage::durable};
+use crate::failure::damage::REPLACE;
 
 /// A disk writes this much whole or not at all.
 const SECTOR_BYTES: usize = 512;

@@ -1,11 +1,11 @@
 //! A witness's store of its last cosigned checkpoints: one note for each log, replaced atomically.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
+use proofline_proto::durable;
 use proofline_verifier::{Checkpoint, KeyName, SignedNote};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{Mutex, MutexGuard};
@@ -68,13 +68,7 @@ impl StoreGuard<'_> {
     }
 
     pub(super) fn save(&mut self, origin: &KeyName, note: &str) -> io::Result<()> {
-        let path = self.path(origin);
-        let fresh = path.with_extension("fresh");
-        let mut file = File::create(&fresh)?;
-        file.write_all(note.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&fresh, &path)?;
-        File::open(self.directory)?.sync_all()
+        durable::replace(&self.path(origin), note.as_bytes())
     }
 
     fn path(&self, origin: &KeyName) -> PathBuf {

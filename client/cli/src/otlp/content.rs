@@ -10,6 +10,7 @@ use std::{
 };
 
 use proofline_client::Content;
+use proofline_proto::durable;
 use proofline_proto::v1;
 use serde_json::json;
 use thiserror::Error;
@@ -80,6 +81,7 @@ impl PayloadStore {
         for path in std::mem::take(&mut self.unsynced) {
             File::open(&path)
                 .and_then(|file| file.sync_all())
+                .and_then(|()| durable::sync_parent(&path))
                 .map_err(|source| ContentError::File { path, source })?;
         }
         Ok(())

@@ -2,18 +2,17 @@
 //! outlets whose receivers require RSA.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    fs, io,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use ed25519_dalek::{SigningKey, pkcs8::KeypairBytes};
 use pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _};
+use proofline_proto::durable::{self, IfExists};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-const OWNER_ONLY: u32 = 0o600;
 /// Required by the CAEP interoperability profile.
 const RSA_BITS: usize = 2_048;
 /// A key that every account of the machine can read is no secret.
@@ -112,18 +111,11 @@ pub fn generate_rsa_key() -> Result<Zeroizing<String>, KeyFileError> {
 /// # Errors
 /// [`KeyFileError::File`]; a file that exists is never overwritten.
 pub fn write_pem(path: &Path, pem: &str) -> Result<(), KeyFileError> {
-    let write = || {
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(OWNER_ONLY)
-            .open(path)?;
-        file.write_all(pem.as_bytes())?;
-        file.sync_all()
-    };
-    write().map_err(|source| KeyFileError::File {
-        path: path.to_owned(),
-        source,
+    durable::write_secret_file(path, pem.as_bytes(), IfExists::Kept).map_err(|source| {
+        KeyFileError::File {
+            path: path.to_owned(),
+            source,
+        }
     })
 }
 

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use proofline_proto::durable::{IfExists, write_file};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
     ConsistencyError, ConsistencyProof, HeldCheckpoint, LogHash, Outcome, Policy, Refusal as _,
@@ -29,10 +30,7 @@ use crate::{
         refusal::Reason,
         retry::CallError,
     },
-    files::{
-        atomic_write::{IfExists, write_file},
-        lock::FileLock,
-    },
+    files::lock::FileLock,
 };
 
 const SCHEMA: &str = "proofline.held/v1";

@@ -6,6 +6,7 @@ use std::{
     path::PathBuf,
 };
 
+use proofline_proto::durable::IfExists;
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
     AnswerSummary, EVIDENCE_FORMAT, LogEnd, LogSegment, Manifest, Policy, TreeSize,
@@ -17,7 +18,6 @@ use crate::{
         EvidenceExportError, EvidenceFile, IncludePayloads, LogDependencies, checkpoint, file_error,
     },
     connection::client::Client,
-    files::atomic_write::IfExists,
 };
 
 /// The parameters of an evidence export.

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_proto::durable::{AtomicFile, Readers};
 use proofline_proto::v1::{self, command::Action, disclosed_payload::State, entry_core::Body};
 use proofline_proto::{Reason, logs};
 use proofline_verifier::{
@@ -22,7 +23,7 @@ use crate::{
         client::{Client, Link},
         retry::CallError,
     },
-    files::{atomic_write::AtomicFile, zip::ArchiveWriter},
+    files::zip::ArchiveWriter,
     ingest::payload::{PayloadError, PayloadRead, PayloadReader, PayloadState},
 };
 
@@ -89,7 +90,9 @@ pub(super) struct EvidenceFile<W> {
 impl EvidenceFile<AtomicFile> {
     /// Creates a temporary file next to `path`.
     pub(super) fn create(path: &Path) -> Result<Self, EvidenceExportError> {
-        let archive = ArchiveWriter::new(AtomicFile::create(path).map_err(file_error(path))?);
+        let archive = ArchiveWriter::new(
+            AtomicFile::create(path, Readers::Default).map_err(file_error(path))?,
+        );
         Ok(Self {
             path: path.to_owned(),
             archive,

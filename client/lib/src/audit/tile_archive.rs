@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proofline_proto::durable::{IfExists, write_file};
 use proofline_proto::logs;
 use proofline_verifier::{
     Checkpoint, EntryIndex, KeyName, LogHash, SignedNote, TreeHead, TreeSize, VerifiedCheckpoint,
@@ -25,10 +26,7 @@ use crate::{
         tile::{TileFile, TileTree, WIDTH, bundle, bundle_path, unbundle},
     },
     connection::{client::Client, retry::CallError},
-    files::{
-        atomic_write::{IfExists, write_file},
-        lock::FileLock,
-    },
+    files::lock::FileLock,
 };
 
 const CHECKPOINT: &str = "checkpoint";

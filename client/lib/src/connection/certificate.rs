@@ -12,16 +12,14 @@ use std::{
 };
 
 use proofline_proto::clock;
+use proofline_proto::durable::{IfExists, write_file};
 use rustls::{crypto::ring, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
-use crate::{
-    connection::{fault::Fault, profile::TlsFiles, transport::roots},
-    files::atomic_write::{IfExists, write_file},
-};
+use crate::connection::{fault::Fault, profile::TlsFiles, transport::roots};
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";

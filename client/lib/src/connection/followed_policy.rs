@@ -10,12 +10,10 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use proofline_proto::durable::{IfExists, write_file};
 use proofline_verifier::{Policy, escape};
 
-use crate::{
-    connection::profile::{Profile, ProfileError},
-    files::atomic_write::{IfExists, write_file},
-};
+use crate::connection::profile::{Profile, ProfileError};
 
 /// Begins the first line, which continues with the digest of the own policy and the indexes of the
 /// commands.

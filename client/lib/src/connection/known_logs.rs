@@ -13,11 +13,10 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
+use proofline_proto::durable::{IfExists, write_file};
 use proofline_proto::{logs, v1};
 use proofline_verifier::verify_command_signature;
 use prost::Message as _;
-
-use crate::files::atomic_write::{IfExists, write_file};
 
 /// The logs of a ledger, in order.
 #[derive(Clone, Debug, PartialEq)]

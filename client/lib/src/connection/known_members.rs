@@ -11,13 +11,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_proto::durable::{IfExists, write_file};
 use proofline_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    connection::profile::{Endpoint, Profile},
-    files::atomic_write::{IfExists, write_file},
-};
+use crate::connection::profile::{Endpoint, Profile};
 
 /// Far more than a cluster has.
 const VOTERS_MAX: usize = 32;

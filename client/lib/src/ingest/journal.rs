@@ -20,6 +20,7 @@ use std::{
     sync::Arc,
 };
 
+use proofline_proto::durable;
 use proofline_proto::{logs, v1};
 use thiserror::Error;
 
@@ -507,9 +508,7 @@ fn remove_if_there(path: &Path) -> Result<(), JournalError> {
 
 /// Syncs a directory, so that its entries are durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), JournalError> {
-    File::open(path)
-        .and_then(|directory| directory.sync_all())
-        .map_err(at(path))
+    durable::sync_directory(path).map_err(at(path))
 }
 
 fn at(path: &Path) -> impl Fn(io::Error) -> JournalError + use<> {

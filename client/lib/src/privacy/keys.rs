@@ -7,12 +7,10 @@ use std::{
 };
 
 use proofline_privacy::PseudonymKey;
+use proofline_proto::durable::{IfExists, write_secret_file};
 
 use super::PrivacyError;
-use crate::{
-    connection::profile::tenant_keys_directory,
-    files::atomic_write::{IfExists, write_secret_file},
-};
+use crate::connection::profile::tenant_keys_directory;
 
 const PSEUDONYM_FILE: &str = "pseudonym.key";
 const DIGEST_FILE: &str = "digest.key";

@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result};
 use proofline_client::{
     JournalBacklog, LaneEventReader, LaneName, is_outcome_redundant, outcome_event,
 };
+use proofline_proto::durable;
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 
@@ -122,9 +123,7 @@ async fn recover_tenant(
     if retired.exists() {
         fs::remove_dir_all(&retired).with_context(context)?;
     }
-    fs::rename(&lanes, &retired)
-        .and_then(|()| fs::File::open(&directory.path)?.sync_all())
-        .with_context(context)?;
+    durable::rename(&lanes, &retired).with_context(context)?;
     fs::remove_dir_all(&retired).with_context(context)?;
 
     directory.open_lane(0)?.claim_lane().await?;

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use proofline_client::Content;
+use proofline_proto::durable;
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 use serde_json::Value;
@@ -80,8 +81,7 @@ pub(crate) async fn upgrade_store(
             // The link keeps the old file reachable, so that it can be overwritten after a crash
             // too.
             fs::hard_link(path, &retired)?;
-            fs::rename(&upgraded, path)?;
-            File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+            durable::rename(&upgraded, path)
         };
         replace().with_context(context)?;
     }
@@ -158,9 +158,7 @@ fn convert(
 }
 
 fn overwrite_and_remove(path: &Path) -> io::Result<()> {
-    let mut file = File::options().write(true).open(path)?;
-    io::copy(&mut io::repeat(0).take(file.metadata()?.len()), &mut file)?;
-    file.sync_all()?;
+    durable::overwrite_with_zeros(path)?;
     fs::remove_file(path)
 }
 

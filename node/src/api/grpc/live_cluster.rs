@@ -9,6 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use proofline_proto::durable;
 use proofline_proto::{
     Reason,
     v1::{self, cluster_client::ClusterClient, logs_client::LogsClient},
@@ -20,7 +21,6 @@ use super::status::retryable_status;
 use crate::{
     member::Member,
     net::tls::{AddressError, Transport},
-    storage::durable,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

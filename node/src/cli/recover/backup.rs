@@ -4,6 +4,7 @@ use std::{fs, os::unix::fs::DirBuilderExt as _, path::Path, time::Instant};
 
 use proofline_backup::continuation_warning;
 use proofline_ledger::listing;
+use proofline_proto::durable;
 use proofline_proto::{logs, shell, v1};
 
 use super::{
@@ -20,7 +21,6 @@ use crate::{
     storage::{
         backup::BackupReader,
         data_dir::{DataDir, NodeIdentity},
-        durable,
         state::{RestoreTarget, StateStore},
     },
 };

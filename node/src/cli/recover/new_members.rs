@@ -9,6 +9,7 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use proofline_ledger::{cosigners, listing};
+use proofline_proto::durable;
 use proofline_proto::v1;
 use prost::Message as _;
 
@@ -18,7 +19,7 @@ use crate::{
     error::NodeError,
     member::Member,
     net::tls::{Credentials, TlsFiles},
-    storage::{archive, durable, state::StateDb},
+    storage::{archive, state::StateDb},
 };
 
 pub(super) fn write(plan: &Path, name: &str, content: &[u8]) -> io::Result<()> {

@@ -4,11 +4,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_proto::durable;
+
 use super::{
     PutCertificateError,
     chain::{CertificateChain, KEY_HASH_BYTES},
 };
-use crate::storage::durable;
 
 /// The maximum number of certificates that a node stores for others.
 const FILES_MAX: usize = 100_000;

@@ -20,15 +20,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_proto::durable;
+
 use super::{
     RaftLogError,
     layout::{ByteCursor, put_log_id, put_optional, put_vote},
     record::ChainHash,
 };
-use crate::{
-    raft_types::{LogId, Vote, leader_id},
-    storage::durable,
-};
+use crate::raft_types::{LogId, Vote, leader_id};
 
 const MAGIC: &[u8; 8] = b"PLHWMRK1";
 const CONTEXT: &str = "proofline/v1 high-water mark";

@@ -13,11 +13,10 @@ use std::{
 };
 
 use proofline_ledger::limits::RECENT_EVENTS_MAX;
+use proofline_proto::durable;
 use proofline_proto::v1::{IndexedEntry, RecentFactsPage};
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
-
-use crate::storage::durable;
 
 const FILE: &str = "recent-facts";
 const BYTES_MAX: usize = 16 << 20;

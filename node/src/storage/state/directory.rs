@@ -4,8 +4,9 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use proofline_proto::durable;
+
 use super::StoreError;
-use crate::storage::durable;
 
 /// A reference-counted directory. Once retired, it is removed when the last holder drops it, so
 /// that readers and transfers in progress keep their files.

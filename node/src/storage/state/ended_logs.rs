@@ -17,6 +17,7 @@ use std::{
 use proofline_ledger::{
     ChunkHasher, Inheritance, StartingState, StoreFault, TreeSize, close_log, listing,
 };
+use proofline_proto::durable;
 use proofline_proto::v1;
 
 use super::{
@@ -24,7 +25,6 @@ use super::{
     database::{Caches, StateDb},
     directory::Directory,
 };
-use crate::storage::durable;
 
 const CLOSING: &str = "closing";
 const FETCHING: &str = "fetching";

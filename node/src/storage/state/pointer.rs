@@ -10,10 +10,10 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
+use proofline_proto::durable;
 use serde::{Deserialize, Serialize};
 
 use super::StoreError;
-use crate::storage::durable;
 
 /// The content of `CURRENT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,12 +5,13 @@ use std::{fs, path::PathBuf, sync::Arc};
 use proofline_ledger::{
     Changes, Direction, KeyRange, Row, Store, StoreFault, Table, WritableStore, listing,
 };
+use proofline_proto::durable;
 
 use super::{
     EndedLogs, ReplayTarget, SharedState, StateDb, StoreError, database::Caches,
     directory::Directory, pointer::StatePointer,
 };
-use crate::storage::{data_dir::DataDir, durable};
+use crate::storage::data_dir::DataDir;
 
 impl ReplayTarget for RestoreTarget {
     fn shared(&self) -> SharedState {

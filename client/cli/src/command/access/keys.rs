@@ -1,15 +1,13 @@
 //! `proofline access keys`
 
-use std::{
-    io::Write as _,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
 use ed25519_dalek::SigningKey;
 use proofline_client::{generate_key, lock_key, write_key, write_pem};
 use proofline_joining::new_passphrase;
+use proofline_proto::durable::{self, IfExists};
 use proofline_views::{Connection, report::admin::KeyReport};
 use zeroize::Zeroizing;
 
@@ -66,10 +64,7 @@ pub(super) fn run(
             let file = file.canonicalize()?;
             let pem = locked(&file, &key)?;
 
-            let mut new = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(Path::new("/")))?;
-            new.write_all(pem.as_bytes())?;
-            new.as_file().sync_all()?;
-            new.persist(&file)?;
+            durable::write_secret_file(&file, pem.as_bytes(), IfExists::Replaced)?;
             Ok(show(&file, &key))
         }
         KeysCommand::Tenant(arguments) => tenant_keys::run(&arguments, &connect()?),

@@ -6,6 +6,7 @@ use std::{
 };
 
 pub(super) use proofline_backup::GENESIS;
+use proofline_proto::durable;
 use prost::Message;
 
 use super::BackupError;
@@ -95,16 +96,8 @@ impl Directory {
     /// Renames a file durably, within one folder.
     pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), BackupError> {
         let path = self.root.join(to);
-        let sync = || {
-            path.parent()
-                .map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all())
-        };
-        fs::rename(self.root.join(from), &path)
-            .and_then(|()| sync())
-            .map_err(|source| BackupError::File {
-                path: path.clone(),
-                source,
-            })
+        durable::rename(&self.root.join(from), &path)
+            .map_err(|source| BackupError::File { path, source })
     }
 
     fn found<T>(&self, path: &str, result: io::Result<T>) -> Result<Option<T>, BackupError> {

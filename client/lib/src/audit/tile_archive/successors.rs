@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_proto::durable;
 use proofline_verifier::{Checkpoint, EndedLog};
 
 use super::{CHECKPOINT, TileArchive, TileArchiveError};
@@ -74,7 +75,7 @@ fn move_log(from: &Path, to: &Path) -> io::Result<()> {
         to.ancestors()
             .take(3)
             .chain([from])
-            .try_for_each(|directory| fs::File::open(directory)?.sync_all())?;
+            .try_for_each(durable::sync_directory)?;
     }
     Ok(())
 }

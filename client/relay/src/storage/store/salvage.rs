@@ -10,6 +10,7 @@ use std::{
 };
 
 use proofline_daemon::panic;
+use proofline_proto::durable;
 use proofline_proto::{clock, v1};
 use prost::Message as _;
 use redb::{
@@ -119,8 +120,7 @@ pub(super) fn rebuild(
     // Closing writes to the file, which may meet the damage again.
     panic::contain(|| drop(damaged));
     drop(rebuilt);
-    fs::rename(&staged, path)?;
-    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()?;
+    durable::rename(&staged, path)?;
     Ok(lost)
 }
 

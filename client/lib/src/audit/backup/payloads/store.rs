@@ -16,11 +16,12 @@ use bytes::Bytes;
 use proofline_backup::payloads::{
     BackupFiles, KeyFile, Segment, SegmentName, encode_inventory, legacy::Group,
 };
+use proofline_proto::durable::{self, write_secret_file};
 use proofline_proto::v1;
 use prost::Message as _;
 
 use super::{PayloadBackupError, Result};
-use crate::{IfExists, files::atomic_write::write_secret_file};
+use crate::IfExists;
 
 /// An empty object, which each run with payloads writes to a bucket.
 const PROBE: &str = "versioning-probe";
@@ -214,7 +215,7 @@ impl PayloadStore {
         let destroy = || {
             let mut file = File::options().write(true).open(&group.key_file)?;
             fs::remove_file(&group.key_file)?;
-            File::open(&self.keys)?.sync_all()?;
+            durable::sync_directory(&self.keys)?;
             file.write_all(&[0; 32])?;
             file.sync_all()
         };
@@ -268,10 +269,7 @@ fn create_private(directory: &Path) -> Result<()> {
         .mode(0o700)
         .create(directory)
         .map_err(at(directory))?;
-    let parent = directory.parent().filter(|parent| parent.is_dir());
-    parent
-        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
-        .map_err(at(directory))
+    durable::sync_parent(directory).map_err(at(directory))
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<()> {
@@ -287,12 +285,7 @@ fn destroy_partial_files(keys: &Path) -> io::Result<()> {
             .extension()
             .is_some_and(|extension| extension == "part")
         {
-            let mut file = File::options().write(true).open(&path)?;
-            io::copy(
-                &mut io::Read::take(io::repeat(0), file.metadata()?.len()),
-                &mut file,
-            )?;
-            file.sync_all()?;
+            durable::overwrite_with_zeros(&path)?;
             fs::remove_file(path)?;
         }
     }

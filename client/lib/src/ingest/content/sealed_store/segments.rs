@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proofline_proto::durable;
 use zeroize::Zeroizing;
 
 use super::{
@@ -315,7 +316,7 @@ impl Segments {
             segment.is_dirty = false;
         }
         if self.has_new_files {
-            File::open(&self.directory)?.sync_all()?;
+            durable::sync_directory(&self.directory)?;
         }
         self.has_new_files = false;
         self.synced = Instant::now();
