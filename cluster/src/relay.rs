@@ -15,6 +15,7 @@ use proofline_client::{
     Client, IfExists, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command,
     write_file, write_key,
 };
+use proofline_proto::text_file::read_text;
 use proofline_proto::{
     clock,
     feature::Feature,
@@ -104,8 +105,7 @@ impl PlannedRelay {
         }
 
         // People edit the configuration, so it alone says where the relay listens.
-        let text =
-            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let text = read_text(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let config = toml::from_str::<Config>(&text)
             .with_context(|| format!("cannot read {}", path.display()))?;
         let configured = config.listen.http.unwrap_or(DEFAULT_ADDRESS);

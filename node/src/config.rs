@@ -14,6 +14,7 @@ use std::{
 use clap::Args;
 use ed25519_dalek::{SigningKey, pkcs8::DecodePrivateKey as _};
 use proofline_ledger::{Endpoint, Refusal, check_genesis};
+use proofline_proto::text_file::read_text;
 use proofline_proto::v1::Genesis;
 use prost::Message as _;
 use serde::Deserialize;
@@ -368,7 +369,10 @@ impl Config {
     }
 
     fn read(source: &ConfigSource, is_recovery: bool) -> Result<Self, ConfigError> {
-        let text = String::from_utf8_lossy(&read(&source.config)?).into_owned();
+        let text = read_text(&source.config).map_err(|error| ConfigError::File {
+            path: source.config.clone(),
+            source: error,
+        })?;
         let syntax = |error: toml::de::Error| ConfigError::Syntax {
             path: source.config.clone(),
             reason: error.to_string(),

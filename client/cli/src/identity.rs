@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use proofline_proto::text_file::read_text;
 use serde::{Deserialize, Serialize};
 
 use crate::arguments::VantageName;
@@ -52,7 +53,7 @@ impl NamedKey {
 impl ProfileIdentity {
     /// Reads the identity of a profile.
     pub(crate) fn of(profile: &Path) -> Result<Self> {
-        let text = fs::read_to_string(profile).with_context(|| profile.display().to_string())?;
+        let text = read_text(profile).with_context(|| profile.display().to_string())?;
         let read: Self = toml::from_str(&text).with_context(|| profile.display().to_string())?;
         let beside = |named: NamedKey| NamedKey {
             key: profile.parent().unwrap_or(Path::new("")).join(&named.key),

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, write_file, write_pem};
+use proofline_proto::text_file::read_text;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
@@ -130,7 +131,7 @@ impl Authority {
     /// When its files cannot be read.
     pub fn load(directory: &Path, name: &str) -> Result<Self> {
         let read = |path: std::path::PathBuf| {
-            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
+            read_text(&path).with_context(|| format!("cannot read {}", path.display()))
         };
         Self::from_pem(
             read(directory.join(format!("{name}.pem")))?,

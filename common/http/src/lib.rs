@@ -13,7 +13,7 @@ use std::{
 };
 
 use hyper_util::client::proxy::matcher::Matcher;
-use proofline_proto::host;
+use proofline_proto::{host, text_file::read_lines};
 use reqwest::{Client, ClientBuilder, Proxy, Url, redirect};
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
@@ -98,10 +98,9 @@ impl<'a> Roots<'a> {
                     path: path.to_owned(),
                     reason: reason.to_string(),
                 };
-                let bytes = std::fs::read(path).map_err(|error| unusable(&error))?;
-                let pem = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+                let pem = read_lines(path).map_err(|error| unusable(&error))?;
 
-                for certificate in CertificateDer::pem_slice_iter(pem) {
+                for certificate in CertificateDer::pem_slice_iter(&pem) {
                     let certificate = certificate.map_err(|error| unusable(&error))?;
                     store.add(certificate).map_err(|error| unusable(&error))?;
                 }

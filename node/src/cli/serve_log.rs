@@ -10,6 +10,7 @@ use std::{
 use futures::future::{self, Either};
 use proofline_backup::Address;
 use proofline_ledger::{Divergence, Replay};
+use proofline_proto::text_file::read_text;
 use proofline_proto::{logs, v1};
 use serde::Deserialize;
 use tokio::net::TcpListener;
@@ -26,7 +27,7 @@ use crate::{
     member::Member,
     net::tls::{Credentials, Security, Transport},
     storage::{
-        archive::{TileArchiveReader, read},
+        archive::TileArchiveReader,
         backup::BackupReader,
         state::{EndedLog, SharedState},
     },
@@ -76,8 +77,8 @@ pub async fn run(
     let config_error = |problem: &dyn std::fmt::Display| {
         NodeError::Refused(format!("{}: {problem}", config.display()))
     };
-    let file: ServeLogConfig = toml::from_str(&String::from_utf8_lossy(&read(config)?))
-        .map_err(|error| config_error(&error))?;
+    let text = read_text(config).map_err(|error| config_error(&error))?;
+    let file: ServeLogConfig = toml::from_str(&text).map_err(|error| config_error(&error))?;
     let base = config.parent().unwrap_or(Path::new("."));
 
     let (transport, client_security, tile_security) = match (insecure_loopback, file.client_tls) {

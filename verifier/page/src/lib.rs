@@ -7,6 +7,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
+use proofline_proto::text_file::{read_lines_from, restore_text};
 use proofline_verifier::{
     ConsistencyProof, FileReport, HeldCheckpoint, HtmlReport, Integrity, Policy, TimestampRoots,
     escape, verify_cose_receipt,
@@ -56,20 +57,25 @@ pub extern "C" fn answer() -> *const u8 {
 
 fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
     let mut take = |number| slots.remove(&number);
-    let policy = Policy::parse(&take(POLICY).unwrap_or_default())
+    let policy =
+        read_lines_from(&take(POLICY).unwrap_or_default()[..]).map_err(|error| error.to_string());
+    let policy = policy
+        .and_then(|text| Policy::parse(&text).map_err(|error| error.to_string()))
         .map_err(|error| format!("The policy cannot be read: {error}"))?;
 
     let roots = take(TIMESTAMP_ROOTS)
+        .map(restore_text)
         .map(|file| TimestampRoots::parse(&file))
         .transpose();
     let roots = roots.map_err(|error| format!("The timestamp roots cannot be read: {error}"))?;
     let policy = policy.with_timestamp_roots(roots.unwrap_or_default());
 
     let proof = take(CONSISTENCY_PROOF)
+        .map(restore_text)
         .map(|text| ConsistencyProof::parse(&text))
         .transpose();
     let proof = proof.map_err(|error| format!("The consistency proof cannot be read: {error}"))?;
-    let held = match (take(CHECKPOINT), proof) {
+    let held = match (take(CHECKPOINT).map(restore_text), proof) {
         (None, Some(_)) => {
             return Err("A consistency proof needs the checkpoint that you kept.".to_owned());
         }
@@ -80,7 +86,7 @@ fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
     };
 
     let file = String::from_utf8_lossy(&take(NAME).unwrap_or_default()).into_owned();
-    let evidence = take(EVIDENCE).unwrap_or_default();
+    let evidence = take(EVIDENCE).map(restore_text).unwrap_or_default();
 
     let mut page = HtmlReport::default();
     let report = match take(ENTRY) {

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use ed25519_dalek::{SigningKey, pkcs8::DecodePrivateKey as _};
-use proofline_proto::text_file::read_text;
+use proofline_proto::text_file::{read_lines, read_text};
 use proofline_witness::{Witness, serve};
 use tokio::net::TcpListener;
 use zeroize::Zeroizing;
@@ -66,7 +66,7 @@ async fn run(arguments: Arguments) -> Result<()> {
         arguments.listen
     );
     let policy =
-        fs::read(&arguments.policy).with_context(|| arguments.policy.display().to_string())?;
+        read_lines(&arguments.policy).with_context(|| arguments.policy.display().to_string())?;
     let key = read_key(&arguments.key).with_context(|| arguments.key.display().to_string())?;
     let witness = Witness::open(&policy, &arguments.name, key, &arguments.data)?;
     let listener = TcpListener::bind(arguments.listen)

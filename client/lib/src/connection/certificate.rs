@@ -13,6 +13,7 @@ use std::{
 
 use proofline_proto::clock;
 use proofline_proto::durable::{IfExists, write_file};
+use proofline_proto::text_file::read_lines;
 use rustls::{crypto::ring, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
@@ -94,7 +95,7 @@ impl OwnCertificate {
     /// # Errors
     /// [`RenewalError::File`] and [`RenewalError::Unusable`].
     pub fn read(path: &Path) -> Result<Self, RenewalError> {
-        let pem = fs::read(path).map_err(|source| RenewalError::File {
+        let pem = read_lines(path).map_err(|source| RenewalError::File {
             path: path.to_owned(),
             source,
         })?;

@@ -7,6 +7,8 @@ use std::{
 };
 
 use http::Uri;
+use proofline_proto::text_file::read_lines;
+use proofline_proto::text_file::read_text;
 use proofline_verifier::{Policy, PolicyError};
 use serde::{Deserialize, de::IgnoredAny};
 use thiserror::Error;
@@ -231,7 +233,7 @@ struct TlsTable {
 
 impl ProfileFile {
     fn read(path: &Path) -> Result<Self, ProfileError> {
-        let text = fs::read_to_string(path).map_err(|source| ProfileError::Unreadable {
+        let text = read_text(path).map_err(|source| ProfileError::Unreadable {
             path: path.to_owned(),
             source,
         })?;
@@ -369,7 +371,7 @@ impl Profile {
     /// # Errors
     /// [`ProfileError::Unreadable`] and [`ProfileError::Policy`].
     pub fn load_policy(&self) -> Result<Policy, ProfileError> {
-        let bytes = fs::read(&self.policy).map_err(|source| ProfileError::Unreadable {
+        let bytes = read_lines(&self.policy).map_err(|source| ProfileError::Unreadable {
             path: self.policy.clone(),
             source,
         })?;

@@ -13,6 +13,7 @@ use std::{
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use proofline_proto::backoff::Backoff;
+use proofline_proto::text_file::read_lines;
 use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::ring, version::TLS13};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
 use thiserror::Error;
@@ -216,10 +217,13 @@ fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
         let path = path.to_owned();
         move |source| TlsError::Refused { path, source }
     };
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| TlsError::Pem {
-        path: files.key.clone(),
-        source,
-    })?;
+    let pem = read_lines(&files.key).map_err(rustls_pki_types::pem::Error::Io);
+    let key = pem
+        .and_then(|pem| PrivateKeyDer::from_pem_slice(&pem))
+        .map_err(|source| TlsError::Pem {
+            path: files.key.clone(),
+            source,
+        })?;
 
     let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
@@ -235,8 +239,9 @@ fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
+    read_lines(path)
+        .map_err(rustls_pki_types::pem::Error::Io)
+        .and_then(|pem| CertificateDer::pem_slice_iter(&pem).collect())
         .map_err(|source| TlsError::Pem {
             path: path.to_owned(),
             source,

@@ -8,6 +8,7 @@ use std::{
 
 use proofline_privacy::PseudonymKey;
 use proofline_proto::durable::{IfExists, write_secret_file};
+use proofline_proto::text_file::read_text;
 
 use super::PrivacyError;
 use crate::connection::profile::tenant_keys_directory;
@@ -85,7 +86,7 @@ impl TenantKeys {
     /// # Errors
     /// [`PrivacyError::KeyFile`] and [`PrivacyError::KeyForm`].
     pub fn read_file(path: &Path) -> Result<Vec<PseudonymKey>, PrivacyError> {
-        let text = match fs::read_to_string(path) {
+        let text = match read_text(path) {
             Ok(text) => text,
             Err(error)
                 if matches!(

@@ -12,6 +12,7 @@ use proofline_client::{
     Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy,
     read_key,
 };
+use proofline_proto::text_file::read_text;
 use proofline_proto::v1;
 use serde::Deserialize;
 
@@ -162,7 +163,7 @@ pub(crate) fn tenant_path(data_dir: &Path, tenant: &str) -> PathBuf {
 
 fn collector(config: &TenantConfig) -> Result<CollectorTable> {
     let path = || config.profile.display().to_string();
-    let text = fs::read_to_string(&config.profile).with_context(path)?;
+    let text = read_text(&config.profile).with_context(path)?;
     let profile: CollectorProfile = toml::from_str(&text).with_context(path)?;
     let Some(own) = profile.collector else {
         bail!(

@@ -26,7 +26,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["proofline-proofs", "proofline-proto"],
         &[],
     ),
-    ("proofline-verify-page", &["proofline-verifier"], &[]),
+    (
+        "proofline-verify-page",
+        &["proofline-proto", "proofline-verifier"],
+        &[],
+    ),
     ("proofline-daemon", &[], &[]),
     ("proofline-http", &["proofline-proto"], &[]),
     ("proofline-backup", &["proofline-proto"], &[]),

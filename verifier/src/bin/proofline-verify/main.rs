@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use proofline_proto::text_file::{read_evidence, read_lines};
 use proofline_verifier::{
     ConsistencyProof, FileReports, HeldCheckpoint, HtmlReport, Integrity, KeyError, Policy,
     PolicyError, PolicyLineError, Report, TimestampRoots, escape, escape_json, verify,
@@ -21,8 +22,6 @@ use crate::arguments::{Arguments, OutputFormat};
 const USAGE: u8 = 1;
 /// The prefix of an HTML report.
 const PAGE_BEGIN: &[u8] = b"<!DOCTYPE html>";
-/// Maximum file size.
-const FILE_BYTES_MAX: u64 = 1 << 30;
 
 fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
@@ -59,7 +58,7 @@ fn exit_code_of(error: &anyhow::Error) -> u8 {
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<u8> {
-    let policy = read(&arguments.policy)
+    let policy = read_lines(&arguments.policy)
         .with_context(|| format!("policy {}", arguments.policy.display()))?;
     let policy =
         Policy::parse(&policy).with_context(|| format!("policy {}", arguments.policy.display()))?;
@@ -87,7 +86,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<u8> {
     let entry = arguments
         .entry
         .as_deref()
-        .map(|path| read(path).with_context(|| path.display().to_string()))
+        .map(|path| read_evidence(path).with_context(|| path.display().to_string()))
         .transpose()?;
 
     let mut output = io::BufWriter::new(io::stdout().lock());
@@ -121,7 +120,7 @@ fn print(
 
     for file in &arguments.files {
         let name = file.to_string_lossy().into_owned();
-        let report = match (&extra.entry, read(file)) {
+        let report = match (&extra.entry, read_evidence(file)) {
             (Some(entry), Ok(file)) => verify_cose_receipt(&file, Some(entry), policy, held),
             (None, Ok(file)) if arguments.report.is_some() => {
                 page.verify(&name, &file, policy, held)
@@ -182,7 +181,7 @@ fn write_all(directory: &Path, files: Vec<(String, Vec<u8>)>) -> io::Result<()> 
 }
 
 fn timestamp_roots(path: &Path) -> anyhow::Result<TimestampRoots> {
-    Ok(TimestampRoots::parse(&read(path)?)?)
+    Ok(TimestampRoots::parse(&read_lines(path)?)?)
 }
 
 /// Refuses to overwrite a file that is not a report, because it may be the evidence.
@@ -206,34 +205,14 @@ fn held_checkpoint(arguments: &Arguments) -> anyhow::Result<Option<HeldCheckpoin
     let Some(path) = &arguments.consistent_with else {
         return Ok(None);
     };
-    let file = read(path).with_context(|| path.display().to_string())?;
+    let file = read_evidence(path).with_context(|| path.display().to_string())?;
     let checkpoint = proofline_verifier::checkpoint_in(&file).unwrap_or(file);
     let proof = match &arguments.consistency_proof {
         Some(path) => {
-            let text = read(path).with_context(|| path.display().to_string())?;
+            let text = read_evidence(path).with_context(|| path.display().to_string())?;
             Some(ConsistencyProof::parse(&text).with_context(|| path.display().to_string())?)
         }
         None => None,
     };
     Ok(Some(HeldCheckpoint { checkpoint, proof }))
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    if path.is_dir() {
-        return Err(io::Error::new(
-            io::ErrorKind::IsADirectory,
-            "it is a directory. If evidence was unpacked, give the original zip file",
-        ));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::new(
-            io::ErrorKind::FileTooLarge,
-            format!("longer than {FILE_BYTES_MAX} bytes"),
-        ));
-    }
-    Ok(bytes)
 }

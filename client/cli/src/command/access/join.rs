@@ -15,6 +15,7 @@ use proofline_joining::{
     Fingerprint, JoinRequest, JoinResponse, KeyFiles, RequestedIdentity, Role, write_private,
 };
 use proofline_proto::shell::quote;
+use proofline_proto::text_file::read_text;
 use proofline_views::report::admin::{JoinReport, JoinRequestReport};
 
 use self::{
@@ -320,7 +321,8 @@ fn install_answer(
 
 fn write_profile(answer: &JoinResponse, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
     let path = keys.directory.join(identity::PROFILE);
-    if let Ok(text) = fs::read_to_string(&path) {
+    if path.try_exists()? {
+        let text = read_text(&path).with_context(|| path.display().to_string())?;
         let origin = toml::from_str::<toml::Table>(&text)
             .ok()
             .and_then(|profile| Some(profile.get("origin")?.as_str()?.to_owned()));

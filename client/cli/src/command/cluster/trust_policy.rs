@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::PolicyOverTime;
+use proofline_proto::text_file::read_evidence;
 use proofline_verifier::{Policy, checkpoint_in};
 use proofline_views::{
     Connection, checkpoint::EndedLogs, describe::entries_in_words, report::admin::PolicyReport,
@@ -131,7 +132,7 @@ pub(super) async fn run(
 }
 
 fn read_note(path: &Path) -> Result<Vec<u8>> {
-    checkpoint_in(&fs::read(path)?)
+    checkpoint_in(&read_evidence(path)?)
         .context("neither a checkpoint nor an evidence file that contains one")
 }
 

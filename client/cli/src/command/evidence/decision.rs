@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
 use proofline_client::{IfExists, Link, write_file};
 use proofline_ledger::RuleSet;
+use proofline_proto::text_file::read_lines;
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, Integrity, Policy, TlogProof, verify_tlog_proof};
 use proofline_views::{self as views, Connection, describe, report::evidence::DecisionCheck};
@@ -126,7 +127,7 @@ async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
 }
 
 fn check(file: &Path, policy: &Path) -> Result<CommandOutput> {
-    let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
+    let read = |path: &Path| read_lines(path).with_context(|| path.display().to_string());
     let decision_file: DecisionFile = serde_json::from_slice(&read(file)?)
         .with_context(|| format!("{} is not a decision file", file.display()))?;
     if decision_file.schema != SCHEMA {

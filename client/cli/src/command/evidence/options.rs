@@ -4,6 +4,7 @@ use std::{fs, path::PathBuf};
 
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, IncludePayloads};
+use proofline_proto::text_file::read_evidence;
 use proofline_verifier::{Checkpoint, TreeSize, checkpoint_in};
 
 /// The fields mean what the arguments of the same names do.
@@ -41,7 +42,7 @@ impl ExportOptions {
         let Some(path) = &self.consistent_with else {
             return Ok(None);
         };
-        let file = fs::read(path).with_context(|| path.display().to_string())?;
+        let file = read_evidence(path).with_context(|| path.display().to_string())?;
         let note = checkpoint_in(&file).unwrap_or(file);
         let size = Checkpoint::parse_note(&note)
             .with_context(|| path.display().to_string())?

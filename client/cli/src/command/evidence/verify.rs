@@ -1,14 +1,11 @@
 //! `proofline evidence verify`: the engine of `proofline-verify`, its checks and its exit codes.
 
-use std::{
-    fs::File,
-    io::{self, Read as _},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{FollowedPolicy, Profile};
+use proofline_proto::text_file::{read_evidence, read_lines};
 use proofline_verifier::{
     ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, TimestampRoots,
     verify, verify_cose_receipt,
@@ -21,9 +18,6 @@ use crate::{
     identity,
     output::CommandOutput,
 };
-
-/// Longest file that is read.
-const FILE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
@@ -57,11 +51,11 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
     let entry = arguments
         .entry
         .as_ref()
-        .map(|path| read(path).with_context(|| path.display().to_string()))
+        .map(|path| read_evidence(path).with_context(|| path.display().to_string()))
         .transpose()?;
     let mut reports = FileReports::default();
     for file in &arguments.files {
-        let report = match read(file) {
+        let report = match read_evidence(file) {
             Ok(bytes) if entry.is_some() => {
                 verify_cose_receipt(&bytes, entry.as_deref(), &policy, held.as_ref())
             }
@@ -81,8 +75,10 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
 /// followed under it.
 pub(crate) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Policy> {
     let policy = match (given, &global.profile.clone().or_else(identity::profile)) {
-        (Some(path), _) => Policy::parse(&read(path).with_context(|| path.display().to_string())?)
-            .with_context(|| path.display().to_string())?,
+        (Some(path), _) => {
+            Policy::parse(&read_lines(path).with_context(|| path.display().to_string())?)
+                .with_context(|| path.display().to_string())?
+        }
         (None, Some(profile)) => {
             let followed = FollowedPolicy::new(&Profile::load(profile)?, |_| ()).load()?;
             views::connection::held_beside(profile, global.held.clone()).remembered(&followed)?
@@ -103,7 +99,7 @@ pub(crate) fn timestamp_roots(path: Option<&Path>) -> Result<TimestampRoots> {
     let Some(path) = path else {
         return Ok(TimestampRoots::default());
     };
-    let file = read(path).with_context(|| path.display().to_string())?;
+    let file = read_lines(path).with_context(|| path.display().to_string())?;
     TimestampRoots::parse(&file).with_context(|| path.display().to_string())
 }
 
@@ -111,34 +107,16 @@ fn held(arguments: &VerifyArguments) -> Result<Option<HeldCheckpoint>> {
     let Some(path) = &arguments.consistent_with else {
         return Ok(None);
     };
-    let file = read(path).with_context(|| path.display().to_string())?;
+    let file = read_evidence(path).with_context(|| path.display().to_string())?;
     let checkpoint = proofline_verifier::checkpoint_in(&file).unwrap_or(file);
     let proof = match &arguments.consistency_proof {
         Some(path) => {
-            let text = read(path).with_context(|| path.display().to_string())?;
+            let text = read_evidence(path).with_context(|| path.display().to_string())?;
             Some(ConsistencyProof::parse(&text).with_context(|| path.display().to_string())?)
         }
         None => None,
     };
     Ok(Some(HeldCheckpoint { checkpoint, proof }))
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    if path.is_dir() {
-        return Err(io::Error::new(
-            io::ErrorKind::IsADirectory,
-            "it is a directory. If evidence was unpacked, give the original zip file",
-        ));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        Err(io::ErrorKind::FileTooLarge.into())
-    } else {
-        Ok(bytes)
-    }
 }
 
 pub(crate) fn exit_of(integrity: Integrity) -> Exit {

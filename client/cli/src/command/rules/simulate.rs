@@ -6,6 +6,7 @@ use std::{fs, path::Path};
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{IfExists, write_file};
 use proofline_ledger::RuleSet;
+use proofline_proto::text_file::read_text_from;
 use proofline_views::{
     self as views, Connection, Document as _,
     rules::simulation::{SimulationReport, SimulationResult},
@@ -24,7 +25,8 @@ pub(super) fn report_digest(
     connection: &Connection,
 ) -> Result<blake3::Hash> {
     let bytes = fs::read(file).with_context(|| file.display().to_string())?;
-    let form: SimulationReport = serde_json::from_slice(&bytes)
+    let text = read_text_from(&bytes[..]).with_context(|| file.display().to_string())?;
+    let form: SimulationReport = serde_json::from_str(&text)
         .with_context(|| format!("{} is not a simulation report", file.display()))?;
     if form.schema != SimulationResult::SCHEMA {
         bail!(
