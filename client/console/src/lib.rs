@@ -129,7 +129,7 @@ pub async fn serve(
 
 /// Like [`serve`], over TLS and for everybody who signs in. It never uses a signing key.
 pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Result<()> {
-    let acceptor = tls::acceptor(&config.tls)?;
+    let certificate = tls::certificate(&config.tls)?;
     let origin = config.origin();
 
     let entrance = Entrance::Shared(Box::new(
@@ -157,7 +157,7 @@ pub async fn serve_shared(config: SharedConfig, options: ConsoleOptions) -> Resu
 
     run(&gate, async {
         anstream::eprintln!("the console listens on {} for {origin}", config.listen);
-        match tls::serve(listener, acceptor, &config.tls, routes).await? {}
+        match tls::serve(listener, certificate, routes).await? {}
     })
     .await
 }

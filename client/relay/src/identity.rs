@@ -3,5 +3,6 @@
 pub(crate) mod caller;
 pub(crate) mod claims;
 pub(crate) mod identity_team;
+pub(crate) mod listener;
 pub(crate) mod registry;
 pub(crate) mod tokens;

@@ -14,6 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use axum::http::{HeaderMap, header};
 
+use crate::identity::listener::ListenerCertificate;
 use crate::{
     identity::{
         caller::{Caller, RequestOrigin},
@@ -29,6 +30,7 @@ const SUFFIX_BYTES: usize = 8;
 
 /// The state that all request handlers share.
 pub(crate) struct Relay {
+    pub(crate) certificate: Option<ListenerCertificate>,
     pub(crate) callers: CallerRegistry,
     pub(crate) tenants: BTreeMap<String, Arc<Tenant>>,
     pub(crate) identities: TokenVerifier,

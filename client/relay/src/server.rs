@@ -20,6 +20,7 @@ use proofline_daemon::Supervisor;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::identity::listener::ListenerCertificate;
 use crate::{
     config::Config,
     identity::{registry::CallerRegistry, tokens::TokenVerifier},
@@ -64,7 +65,13 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
     let mut result = Ok(());
     if !is_stale {
         let routes = router::routes(Arc::clone(&relay));
-        result = listeners::run(&config.listen, routes, stop.clone()).await;
+        result = listeners::run(
+            &config.listen,
+            relay.certificate.as_ref(),
+            routes,
+            stop.clone(),
+        )
+        .await;
     }
 
     stop.cancel();
@@ -80,6 +87,8 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
 }
 
 async fn open(config: &Config, tasks: &Supervisor, stop: &CancellationToken) -> Result<Relay> {
+    let certificate = ListenerCertificate::open(&config.listen)?;
+
     let mut tenants = BTreeMap::new();
     for tenant_config in &config.tenants {
         let tenant = Tenant::open(tenant_config, config, tasks, stop)
@@ -89,6 +98,7 @@ async fn open(config: &Config, tasks: &Supervisor, stop: &CancellationToken) -> 
     }
 
     Ok(Relay {
+        certificate,
         identities: TokenVerifier::new(&config.identities)?,
         mcp: UpstreamServers::new(&config.mcp_servers)?,
         callers: CallerRegistry::new(config),

@@ -1,10 +1,12 @@
 //! The policy of all outgoing HTTP: which proxy a request takes, and which root certificates it
-//! trusts.
+//! trusts. [`tls`] has the certificates of listeners.
 //!
 //! Invariants: a request to this machine or to a part of Proofline never uses a proxy. No client
 //! follows a redirect unless its owner says which.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod tls;
 
 use std::{
     env,
@@ -13,10 +15,9 @@ use std::{
 };
 
 use hyper_util::client::proxy::matcher::Matcher;
-use proofline_proto::{host, text_file::read_lines};
+use proofline_proto::host;
 use reqwest::{Client, ClientBuilder, Proxy, Url, redirect};
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
-use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use thiserror::Error;
 
 /// Whom a client calls.
@@ -98,10 +99,7 @@ impl<'a> Roots<'a> {
                     path: path.to_owned(),
                     reason: reason.to_string(),
                 };
-                let pem = read_lines(path).map_err(|error| unusable(&error))?;
-
-                for certificate in CertificateDer::pem_slice_iter(&pem) {
-                    let certificate = certificate.map_err(|error| unusable(&error))?;
+                for certificate in tls::read_certificates(path).map_err(|error| unusable(&error))? {
                     store.add(certificate).map_err(|error| unusable(&error))?;
                 }
                 if store.is_empty() {

@@ -106,7 +106,9 @@ impl OwnCertificate {
             .ok_or_else(unusable)
     }
 
-    fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         let names = parsed.subject_alternative_name().ok()?;
         let names = names

@@ -23,19 +23,12 @@ use tokio::{
     net::{TcpListener, UnixListener},
     sync::Semaphore,
 };
-use tokio_rustls::{
-    TlsAcceptor,
-    rustls::{
-        ServerConfig,
-        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-    },
-};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::activity::Activity;
 use crate::{
-    config::{ListenConfig, TlsConfig},
-    identity::caller::RequestOrigin,
+    config::ListenConfig,
+    identity::{caller::RequestOrigin, listener::ListenerCertificate},
 };
 
 /// Connections at once, over all listeners.
@@ -78,6 +71,7 @@ impl AllowedHosts {
 /// Serves until it is stopped, and then ends what is under way.
 pub(crate) async fn run(
     listen: &ListenConfig,
+    certificate: Option<&ListenerCertificate>,
     routes: Router,
     stop: CancellationToken,
 ) -> Result<()> {
@@ -85,10 +79,6 @@ pub(crate) async fn run(
     let open = TaskTracker::new();
     let connection_limit = Arc::new(Semaphore::new(CONNECTIONS_MAX));
 
-    let tls = match &listen.tls {
-        Some(files) if !listen.http.ip().is_loopback() => Some(acceptor(files)?),
-        _ => None,
-    };
     let tcp = TcpListener::bind(listen.http)
         .await
         .with_context(|| format!("cannot listen at {}", listen.http))?;
@@ -135,7 +125,7 @@ pub(crate) async fn run(
         };
 
         let stop = stop.clone();
-        let tls = tls.clone();
+        let tls = certificate.map(ListenerCertificate::acceptor);
         open.spawn(async move {
             match (stream, tls) {
                 (AcceptedStream::Tcp(stream), Some(tls)) => {
@@ -187,20 +177,6 @@ fn socket(path: &Path) -> Result<UnixListener> {
     let listener = UnixListener::bind(path).with_context(context)?;
     fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE)).with_context(context)?;
     Ok(listener)
-}
-
-fn acceptor(files: &TlsConfig) -> Result<TlsAcceptor> {
-    let chain = CertificateDer::pem_file_iter(&files.certificate)?.collect::<Result<Vec<_>, _>>();
-    let chain = chain.with_context(|| files.certificate.display().to_string())?;
-    let key = PrivateKeyDer::from_pem_file(&files.key)
-        .with_context(|| files.key.display().to_string())?;
-
-    let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
-    let config =
-        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(TlsAcceptor::from(Arc::new(
-        config.with_no_client_auth().with_single_cert(chain, key)?,
-    )))
 }
 
 async fn serve(

@@ -8,7 +8,7 @@ use prometheus_client::{
     metrics::{
         counter::{ConstCounter, Counter},
         family::Family,
-        gauge::Gauge,
+        gauge::{ConstGauge, Gauge},
     },
     registry::Registry,
 };
@@ -194,6 +194,13 @@ impl Relay {
                 .inc_by(counts.metrics.load(Ordering::Relaxed));
         }
 
+        if let Some(certificate) = &self.certificate {
+            registry.register(
+                "listener_certificate_ends_seconds",
+                "Time until the listener's certificate expires; 0 if it has",
+                ConstGauge::new(certificate.left().as_secs()),
+            );
+        }
         registry.register(
             "log_lines_dropped",
             "Log lines that could not be written",

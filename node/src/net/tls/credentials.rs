@@ -1,11 +1,9 @@
 use std::{
-    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::SystemTime,
 };
 
-use arc_swap::ArcSwap;
+use proofline_http::tls::{Reloading, read_certificates, read_private_key};
 use rustls::{
     CertificateError, ClientConfig, RootCertStore, ServerConfig,
     client::{Resumption, verify_server_cert_signed_by_trust_anchor},
@@ -13,7 +11,7 @@ use rustls::{
     server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier},
     version::TLS13,
 };
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 
 use super::{SpiffeError, SpiffeId, verifier::NodeVerifier};
@@ -52,14 +50,6 @@ pub enum CredentialsError {
         /// What is wrong with it.
         source: rustls_pki_types::pem::Error,
     },
-    /// A file's metadata cannot be read.
-    #[error("cannot read {path}: {source}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
     /// Certificate and key do not fit, or the TLS library refuses one of them.
     #[error("cannot use {path}: {source}")]
     Refused {
@@ -92,21 +82,17 @@ pub enum CredentialsError {
 pub struct Credentials {
     files: TlsFiles,
     provider: Arc<CryptoProvider>,
-    loaded: ArcSwap<LoadedCredentials>,
+    loaded: Reloading<LoadedCredentials>,
 }
 
 #[derive(Debug)]
 struct LoadedCredentials {
-    seen: Option<FileState>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
     server: Arc<ServerConfig>,
     open_server: Arc<ServerConfig>,
 }
-
-/// Modification time and size of each file: enough to notice a replaced one.
-type FileState = [(SystemTime, u64); 3];
 
 impl Credentials {
     /// Reads the files.
@@ -115,8 +101,8 @@ impl Credentials {
     /// [`CredentialsError`] when a file is missing or does not fit the others.
     pub fn open(files: TlsFiles) -> Result<Self, CredentialsError> {
         let provider = Arc::new(ring::default_provider());
-        let seen = files.state()?;
-        let loaded = ArcSwap::from_pointee(LoadedCredentials::read(&files, &provider, Some(seen))?);
+        let paths = [&*files.certificate, &files.key, &files.roots];
+        let loaded = Reloading::open(&paths, || LoadedCredentials::read(&files, &provider))?;
         Ok(Self {
             files,
             provider,
@@ -129,7 +115,7 @@ impl Credentials {
     /// # Errors
     /// [`CredentialsError::Nameless`] when it carries none.
     pub fn identity(&self) -> Result<SpiffeId, CredentialsError> {
-        let loaded = self.loaded.load();
+        let loaded = self.current();
         let id = loaded
             .chain
             .first()
@@ -147,8 +133,7 @@ impl Credentials {
 
     /// Returns the own certificate and its intermediates, as the next connection shows them.
     pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
-        self.refresh();
-        self.loaded.load().chain.clone()
+        self.current().chain.clone()
     }
 
     /// Checks that a chain leads to the roots, is currently valid, and is allowed for this usage.
@@ -157,9 +142,8 @@ impl Credentials {
         chain: &[CertificateDer<'_>],
         shown_by: CertificateUsage,
     ) -> Result<(), rustls::Error> {
-        self.refresh();
         let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
-        let roots = Arc::clone(&self.loaded.load().roots);
+        let roots = Arc::clone(&self.current().roots);
         let now = TlsClock::now();
 
         match shown_by {
@@ -189,21 +173,18 @@ impl Credentials {
     /// Returns the server configuration for the next connection. A client certificate under the
     /// roots is required.
     pub(super) fn server(&self) -> Arc<ServerConfig> {
-        self.refresh();
-        Arc::clone(&self.loaded.load().server)
+        Arc::clone(&self.current().server)
     }
 
     /// Returns the server configuration with optional client authentication. A certificate, if
     /// presented, must be under the roots.
     pub(super) fn open_server(&self) -> Arc<ServerConfig> {
-        self.refresh();
-        Arc::clone(&self.loaded.load().open_server)
+        Arc::clone(&self.current().open_server)
     }
 
     /// Returns what the next connection to the node `expected` needs.
     pub(super) fn client(&self, expected: SpiffeId) -> Result<ClientConfig, rustls::Error> {
-        self.refresh();
-        let loaded = self.loaded.load();
+        let loaded = self.current();
         let algorithms = self.provider.signature_verification_algorithms;
         let verifier = NodeVerifier::new(Arc::clone(&loaded.roots), expected, algorithms);
         let mut config =
@@ -217,39 +198,25 @@ impl Credentials {
         Ok(config)
     }
 
-    /// Reloads the files if one changed. Mismatched files are ignored until they change again,
-    /// since they are replaced one by one.
-    fn refresh(&self) {
-        let loaded = self.loaded.load();
-        let seen = self.files.state().ok();
-        if seen.is_none() || seen == loaded.seen {
-            return;
-        }
-        match LoadedCredentials::read(&self.files, &self.provider, seen) {
-            Ok(fresh) => {
-                tracing::info!(certificate = %self.files.certificate.display(), "using the new certificate files");
-                self.loaded.store(Arc::new(fresh));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot use the new certificate files: keeping the old certificates");
-                self.loaded.store(Arc::new(loaded.seen_as(seen)));
-            }
-        }
+    fn current(&self) -> Arc<LoadedCredentials> {
+        let load = || {
+            let certificate = self.files.certificate.display();
+            LoadedCredentials::read(&self.files, &self.provider)
+                .inspect(|_| tracing::info!(%certificate, "using the new certificate files"))
+        };
+        self.loaded.current(load, |error| {
+            tracing::warn!(%error, "cannot use the new certificate files: keeping the old certificates");
+        })
     }
 }
 
 impl LoadedCredentials {
-    fn read(
-        files: &TlsFiles,
-        provider: &Arc<CryptoProvider>,
-        seen: Option<FileState>,
-    ) -> Result<Self, CredentialsError> {
+    fn read(files: &TlsFiles, provider: &Arc<CryptoProvider>) -> Result<Self, CredentialsError> {
         let chain = certificates(&files.certificate)?;
-        let key =
-            PrivateKeyDer::from_pem_file(&files.key).map_err(|source| CredentialsError::Pem {
-                path: files.key.clone(),
-                source,
-            })?;
+        let key = read_private_key(&files.key).map_err(|source| CredentialsError::Pem {
+            path: files.key.clone(),
+            source,
+        })?;
         let roots = Arc::new(roots(&files.roots)?);
 
         let verifier = || {
@@ -287,32 +254,12 @@ impl LoadedCredentials {
         let named = server(named, &[ALPN])?;
         let anybody = server(anybody, &[ALPN, b"http/1.1"])?;
         Ok(Self {
-            seen,
             chain,
             key,
             roots,
             server: named,
             open_server: anybody,
         })
-    }
-
-    fn seen_as(&self, seen: Option<FileState>) -> Self {
-        let Self {
-            chain,
-            key,
-            roots,
-            server,
-            open_server,
-            ..
-        } = self;
-        Self {
-            seen,
-            chain: chain.clone(),
-            key: key.clone_key(),
-            roots: Arc::clone(roots),
-            server: Arc::clone(server),
-            open_server: Arc::clone(open_server),
-        }
     }
 }
 
@@ -323,34 +270,14 @@ impl TlsFiles {
             .map(|root| blake3::hash(root).as_bytes().to_vec())
             .collect())
     }
-
-    fn state(&self) -> Result<FileState, CredentialsError> {
-        let stamp = |path: &Path| {
-            let metadata = fs::metadata(path)?;
-            Ok((metadata.modified()?, metadata.len()))
-        };
-        let state = |path: &PathBuf| {
-            stamp(path).map_err(|source| CredentialsError::File {
-                path: path.clone(),
-                source,
-            })
-        };
-        Ok([
-            state(&self.certificate)?,
-            state(&self.key)?,
-            state(&self.roots)?,
-        ])
-    }
 }
 
 /// Reads the certificates of a PEM file.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
-        .map_err(|source| CredentialsError::Pem {
-            path: path.to_owned(),
-            source,
-        })
+    read_certificates(path).map_err(|source| CredentialsError::Pem {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 fn roots(path: &Path) -> Result<RootCertStore, CredentialsError> {
