@@ -8,6 +8,7 @@ use std::{fs, path::Path};
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, write_file};
 use proofline_cluster::TENANT;
+use proofline_proto::units::{DAY_NS, HOUR_NS, SECOND_NS};
 use proofline_proto::{clock, v1};
 use serde_json::Value;
 
@@ -110,9 +111,6 @@ const REPORTER: Agent = Agent {
 pub(crate) const AGENTS: [Agent; 5] = [CODER, REVIEWER, SUPPORTER, BOOKKEEPER, REPORTER];
 
 const DAYS: u64 = 30;
-const SECOND_NS: u64 = 1_000_000_000;
-const HOUR_NS: u64 = 3_600 * SECOND_NS;
-const DAY_NS: u64 = 24 * HOUR_NS;
 /// No run takes longer.
 const RUN_NS_MAX: u64 = 600 * SECOND_NS;
 

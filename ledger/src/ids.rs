@@ -1,5 +1,7 @@
 //! Newtypes for coordinates, so that entry indexes, session positions and sizes cannot be mixed up.
 
+use proofline_proto::units::DAY_NS;
+
 macro_rules! coordinate {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -78,7 +80,6 @@ impl TreeSize {
 impl UnixNanos {
     /// Returns the number of whole days since 1970.
     pub(crate) fn day(self) -> u32 {
-        const DAY_NS: u64 = 86_400 * 1_000_000_000;
         u32::try_from(self.0 / DAY_NS).unwrap_or(u32::MAX)
     }
 }

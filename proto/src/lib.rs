@@ -24,6 +24,8 @@ pub mod fields;
 #[doc(hidden)]
 pub mod host;
 pub mod logs;
+#[doc(hidden)]
+pub mod nested;
 mod operator_decision;
 mod outline;
 mod passkey;
@@ -34,6 +36,8 @@ pub mod shell;
 pub mod terminal;
 pub mod text_file;
 mod token;
+#[doc(hidden)]
+pub mod units;
 
 /// Generated code, exempt from lints.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]

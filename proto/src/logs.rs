@@ -206,12 +206,9 @@ impl crate::v1::BackupHead {
 
         use crate::v1::{Command, Entry, EntryCore, command::Action, entry_core::Body};
 
-        let nodes_in = |entry: &[u8]| match EntryCore::decode(Entry::decode(entry).ok()?.core)
-            .ok()?
-            .body?
-        {
+        let nodes_in = |entry: &[u8]| match EntryCore::of_entry(entry).ok()?.body? {
             Body::Genesis(genesis) => Some(genesis.nodes),
-            Body::Command(signed) => match Command::decode(&signed.command[..]).ok()?.action? {
+            Body::Command(signed) => match signed.decode_action().ok()? {
                 Action::RegisterNode(it) => Some(vec![it.node?]),
                 _ => None,
             },

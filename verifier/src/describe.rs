@@ -367,9 +367,7 @@ fn containment(containment: &v1::Containment) -> String {
 }
 
 fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
-    let action = v1::Command::decode(&signed.command[..])
-        .ok()
-        .and_then(|command| command.action);
+    let action = signed.decode_action().ok();
     let keys = EntryKeys::of(entry).carried;
     let about: Vec<_> = keys.iter().map(|key| key.value.as_str()).collect();
     let signers: Vec<_> = signed

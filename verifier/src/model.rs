@@ -10,6 +10,8 @@
 //! - A step that is late or missing counts as missed.
 //! - What the entries leave open is unknown, and never counts as good.
 
+pub(crate) use proofline_proto::units::{HOUR_NS, SECOND_NS};
+
 mod access;
 mod agents;
 mod approvals;
@@ -46,6 +48,3 @@ pub use self::watch::{
     CoverageGap, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession,
 };
 pub use proofline_proofs::{ActivityClass, EventRun, Moment};
-
-pub(crate) const SECOND_NS: u64 = 1_000_000_000;
-pub(crate) const HOUR_NS: u64 = 3_600 * SECOND_NS;

@@ -1,7 +1,7 @@
 //! Formats timestamps in UTC, as RFC 3339 or in words. Pure arithmetic; reads no clock.
 
-const SECOND_NS: u64 = 1_000_000_000;
-const DAY_S: u64 = 86_400;
+use proofline_proto::units::{DAY_S, SECOND_NS};
+
 const MONTHS: [&str; 12] = [
     "January",
     "February",

@@ -2,9 +2,7 @@
 
 use jiff::{Span, Timestamp, civil::DateTime, tz::TimeZone};
 pub use proofline_proto::clock::now_unix_ns as now_ns;
-
-pub const SECOND_NS: u64 = 1_000_000_000;
-pub const HOUR_NS: u64 = 3_600 * SECOND_NS;
+pub use proofline_proto::units::{HOUR_NS, SECOND_NS};
 
 /// Parses a time after the Unix epoch into nanoseconds: RFC 3339, a date or a time without a zone,
 /// `now`, `today`, `yesterday`, or how long ago it was, such as `24h` or `7d`. A day begins at

@@ -3,6 +3,7 @@
 
 use jiff::Timestamp;
 use proofline_forms as form;
+use proofline_proto::units::DAY_S;
 use proofline_proto::{
     logs,
     v1::{self, command::Action, entry_core::Body},
@@ -10,8 +11,6 @@ use proofline_proto::{
 pub use proofline_verifier::describe::verdict_label as verdict;
 use proofline_verifier::{TreeSize, VerifiedCheckpoint};
 use prost::Message as _;
-
-const DAY_S: u64 = 86_400;
 
 /// Names the ledger's decision on an event. Only history has no verdict.
 pub fn decision(value: v1::Verdict) -> &'static str {
@@ -113,10 +112,9 @@ pub(crate) fn body_detail(body: &Body) -> String {
 }
 
 pub fn command_detail(signed: &v1::SignedCommand) -> String {
-    let command = v1::Command::decode(signed.command.as_slice()).ok();
-    command
-        .and_then(|command| command.action)
-        .map_or_else(String::new, |action| action_detail(&action))
+    signed
+        .decode_action()
+        .map_or_else(|error| error.to_string(), |action| action_detail(&action))
 }
 
 /// Describes a delivery in one line.

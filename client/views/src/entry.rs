@@ -44,7 +44,7 @@ impl DecodedEntry {
         let entry = v1::Entry::decode(bytes)?;
         let core = v1::EntryCore::decode(entry.core)?;
         let event = match &core.body {
-            Some(Body::Event(recorded)) => Some(v1::Event::decode(recorded.event.clone())?),
+            Some(Body::Event(recorded)) => Some(recorded.decode_event()?),
             _ => None,
         };
 

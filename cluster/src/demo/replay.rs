@@ -5,6 +5,7 @@ use std::{collections::VecDeque, mem};
 
 use anyhow::{Context as _, Result};
 use proofline_cluster::TENANT;
+use proofline_proto::units::SECOND_NS;
 use proofline_proto::{
     clock,
     v1::{self, Verdict, command::Action, event::Body},
@@ -18,7 +19,6 @@ use crate::{
     sample::{self, Answer, Risk, Run, ToolCall},
 };
 
-const SECOND_NS: u64 = 1_000_000_000;
 const GROUP_NS: u64 = 4 * 3_600 * SECOND_NS;
 const APPROVAL_LIFE_NS: u64 = 1_800 * SECOND_NS;
 

@@ -1,5 +1,6 @@
 //! Audit records of evidence access. The serving node signs an entry before it sends any response.
 
+use proofline_proto::units::HOUR_NS;
 use proofline_proto::v1;
 use v1::entry_core::Body;
 
@@ -48,8 +49,6 @@ pub(crate) fn record<S: Store>(
         .log
         .append(writes, EntryDraft::of(Body::AccessRecorded(access.clone()))))
 }
-
-const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
 /// When the deduplication row of a log read expires. These rows share the table and the expiry
 /// sweep of command nonces, whose keys are shorter.

@@ -91,13 +91,11 @@ fn assemble<S: Store>(
         };
 
         let command = if let Some(v1::entry_core::Body::Command(signed)) = body {
-            v1::Command::decode(&signed.command[..]).ok()
+            signed.decode_action().ok()
         } else {
             None
         };
-        let Some(v1::command::Action::StageRules(part)) =
-            command.and_then(|command| command.action)
-        else {
+        let Some(v1::command::Action::StageRules(part)) = command else {
             return Err(Refusal::UnknownSubject {
                 what: "staged part of a bundle in entry",
                 name: index.to_string(),

@@ -221,7 +221,7 @@ fn named_event<S: Store>(
         None
     };
     let event = match core.and_then(|core| core.body) {
-        Some(Body::Event(recorded)) => v1::Event::decode(recorded.event).ok(),
+        Some(Body::Event(recorded)) => recorded.decode_event().ok(),
         _ => None,
     };
     let Some(event) = event.filter(|event| event.tenant_id == request.tenant_id) else {

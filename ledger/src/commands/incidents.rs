@@ -1,5 +1,6 @@
 //! Incidents, which track the response to containments, and holds, which preserve evidence.
 
+use proofline_proto::units::HOUR_NS;
 use proofline_proto::v1;
 use v1::{IncidentCause, IncidentStage};
 
@@ -33,7 +34,6 @@ commands! { |ledger, writes, context|
         release(writes, request, context.index);
 }
 
-const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 /// Maximum containments per incident.
 const CONTAINMENTS_MAX: usize = 256;
 

@@ -2,6 +2,7 @@
 //!
 //! A passkey belongs to one operator id for ever, because its signatures do not cover the id.
 
+use proofline_proto::units::SECOND_NS;
 use proofline_proto::v1;
 use v1::command::Action;
 
@@ -34,7 +35,6 @@ commands! { |ledger, writes, context|
 
 /// The shortest credential id that WebAuthn allows.
 const CREDENTIAL_ID_BYTES_MIN: usize = 16;
-const SECOND_NS: u64 = 1_000_000_000;
 
 /// Returns the tenant for which a passkey must be enrolled to sign a command; `None` if no passkey
 /// may sign it.

@@ -41,6 +41,7 @@ mod intents;
 mod session;
 mod settle;
 
+use proofline_proto::units::{HOUR_NS, SECOND_NS};
 use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 
@@ -63,9 +64,6 @@ use crate::storage::key::{self, RowKey};
 use crate::storage::sets::Set;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
-
-const HOUR_NS: u64 = 3_600 * SECOND_NS;
-const SECOND_NS: u64 = 1_000_000_000;
 
 /// An event, its facts, and the rows that it changes once its verdict is known.
 #[derive(Debug)]

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use proofline_proto::units::HOUR_NS;
 use proofline_proto::v1;
 
 use crate::limits::{
@@ -22,8 +23,6 @@ use crate::storage::key;
 use crate::storage::row::QuotaRow;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
-
-const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
 /// Charges a batch of `events` to its collector's hourly quota. A batch that does not fit is
 /// refused whole, before it is decoded. Writes nothing: the row belongs to the caller's entry.

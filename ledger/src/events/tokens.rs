@@ -3,6 +3,7 @@
 //! Invariants: only an ALLOW under enforced rules grants one, and a call gets at most one, however
 //! many reports or retries it has.
 
+use proofline_proto::units::SECOND_NS;
 use proofline_proto::v1::{self, TargetKind, TokenRefusal, Verdict, event::Body};
 
 use crate::commands::{containment, token_keys};
@@ -14,8 +15,6 @@ use crate::model::target::target;
 use crate::state::Ledger;
 use crate::storage::store::{Store, StoreFault};
 use crate::storage::writes::WriteSet;
-
-const SECOND_NS: u64 = 1_000_000_000;
 
 /// Answers the token request of an allowed intent.
 pub(super) fn grant<S: Store>(

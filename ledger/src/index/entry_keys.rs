@@ -86,9 +86,9 @@ pub(crate) struct ParsedEntry {
 impl ParsedEntry {
     /// Parses the exact bytes of an entry; `None` if they are invalid.
     pub(crate) fn parse(entry: Bytes) -> Option<Self> {
-        let core = v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()?;
+        let core = v1::EntryCore::of_entry(entry).ok()?;
         let event = match &core.body {
-            Some(Body::Event(recorded)) => Some(v1::Event::decode(recorded.event.clone()).ok()?),
+            Some(Body::Event(recorded)) => Some(recorded.decode_event().ok()?),
             _ => None,
         };
         Some(Self { core, event })
@@ -196,10 +196,7 @@ fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
             .iter()
             .for_each(|target| named(target, &mut found)),
         Body::Command(signed) => {
-            if let Some(action) = v1::Command::decode(&signed.command[..])
-                .ok()
-                .and_then(|command| command.action)
-            {
+            if let Ok(action) = signed.decode_action() {
                 command_keys(&action, found);
             }
         }

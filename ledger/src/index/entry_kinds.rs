@@ -196,9 +196,7 @@ pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)>
 }
 
 fn of_command(signed: &v1::SignedCommand) -> Option<(String, EntryKind)> {
-    let action = v1::Command::decode(signed.command.as_slice())
-        .ok()?
-        .action?;
+    let action = signed.decode_action().ok()?;
     let kind = match &action {
         Action::ResolveApproval(_) | Action::WithdrawApproval(_) => EntryKind::Approval,
         Action::Contain(_) | Action::Release(_) => EntryKind::Containment,

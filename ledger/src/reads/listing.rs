@@ -10,6 +10,7 @@ mod signatures;
 mod succession;
 mod tokens;
 
+use proofline_proto::units::HOUR_NS;
 use proofline_proto::v1;
 
 use crate::crypto::frontier::Frontier;
@@ -44,7 +45,6 @@ pub use tokens::{check_token, token_keys};
 
 /// Entries read between checks of the byte limit.
 const ENTRIES_AT_ONCE: usize = 16;
-const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
 /// Returns the name of the log, empty before genesis.
 ///

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use proofline_proto::units::DAY_NS;
 use proofline_proto::{content, v1};
 use prost::Message as _;
 use thiserror::Error;
@@ -24,8 +25,6 @@ use crate::storage::session_scope;
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
-
-const DAY_NS: u64 = 24 * 3_600 * 1_000_000_000;
 
 /// A commitment in an entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -101,7 +100,7 @@ impl CommittedPayload {
         let Some(Body::Event(recorded)) = core.body else {
             return Vec::new();
         };
-        let Ok(event) = v1::Event::decode(recorded.event) else {
+        let Ok(event) = recorded.decode_event() else {
             return Vec::new();
         };
 

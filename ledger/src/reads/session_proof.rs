@@ -403,10 +403,7 @@ impl SignedBatch {
 /// Returns the batch leaf of an entry that came in a batch.
 fn event_leaf(entry: Bytes) -> Option<Hash> {
     // Avoid copying the event: a page may need many thousands of leaves.
-    match v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core)
-        .ok()?
-        .body?
-    {
+    match v1::EntryCore::of_entry(entry).ok()?.body? {
         Body::Event(event) => Some(ContentHash::leaf(&event.event)),
         Body::Rejection(rejection) => Hash::from_slice(&rejection.event_leaf),
         Body::Genesis(_)

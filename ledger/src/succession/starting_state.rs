@@ -264,7 +264,7 @@ fn event_at(state: &impl Store, index: u64) -> Result<Option<RecordedEvent>, Sto
     let Some(v1::entry_core::Body::Event(recorded)) = core.body else {
         return Ok(None);
     };
-    let Ok(event) = v1::Event::decode(&*recorded.event) else {
+    let Ok(event) = recorded.decode_event() else {
         return Ok(None);
     };
 

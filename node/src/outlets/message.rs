@@ -166,7 +166,7 @@ fn command(store: &impl Store, index: EntryIndex) -> Result<(SignedCommand, Acti
     };
     let action = signed
         .as_ref()
-        .and_then(|signed| Command::decode(signed.command.as_slice()).ok()?.action);
+        .and_then(|signed| signed.decode_action().ok());
     signed
         .zip(action)
         .ok_or_else(|| ComposeError::Unable(format!("entry {index} is not a command")))
@@ -175,7 +175,7 @@ fn command(store: &impl Store, index: EntryIndex) -> Result<(SignedCommand, Acti
 fn event(store: &impl Store, index: EntryIndex) -> Result<(Event, Decision), ComposeError> {
     let core = outlets::core(store, index)?.unwrap_or_default();
     let event = match core.body {
-        Some(Body::Event(recorded)) => Event::decode(recorded.event).ok(),
+        Some(Body::Event(recorded)) => recorded.decode_event().ok(),
         Some(_) | None => None,
     };
     event

@@ -10,9 +10,9 @@ use proofline_ledger::{
     Refusal,
     limits::{PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT},
 };
+use proofline_proto::units::HOUR_S;
 use proofline_proto::v1::RegisterCollector;
 
-const HOUR_S: u64 = 3_600;
 /// The limit is a collector's hourly quota divided by this, and at least one payload of the largest
 /// size.
 const QUOTA_DIVISOR: u64 = 10;

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use proofline_ledger::{EntryIndex, ErasureScope, payloads::ScopeErasure};
+use proofline_proto::units::DAY_NS;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
@@ -25,7 +26,6 @@ const GENERATION_BYTES: usize = 40;
 /// Expired rows are purged together once the oldest was deleted this many days ago. A purge may
 /// rewrite most files, so it is not daily.
 const PURGE_AFTER_DAYS: u64 = 5;
-const DAY_NS: u64 = 86_400 * 1_000_000_000;
 
 impl Vault {
     /// Adds to a batch the record that refuses later uploads, and the deletion that is now due.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use proofline_proofs::{DisclosedPayloads, LogEntry};
 use proofline_proto::built_in;
+use proofline_proto::units::DAY_NS;
 use proofline_proto::v1::{self, Verdict};
 use v1::entry_core::Body;
 
@@ -12,7 +13,6 @@ use crate::describe;
 use crate::markup::{safe, short};
 use crate::rfc3339::{day_and_time, day_in_words, time_of_day};
 
-const DAY_NS: u64 = 86_400_000_000_000;
 /// Longer ids are truncated here, and appear in full in the table of rules.
 const RULE_CHARACTERS: usize = 40;
 

@@ -126,53 +126,14 @@ async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>> 
 fn nearest(typed: &str, known: Vec<String>) -> Option<String> {
     let (edits, name) = known
         .into_iter()
-        .map(|name| (edit_distance(typed, &name), name))
+        .map(|name| (strsim::levenshtein(typed, &name), name))
         .min()?;
     (edits > 0 && edits * 3 <= typed.chars().count()).then_some(name)
-}
-
-/// Returns the Levenshtein distance.
-fn edit_distance(one: &str, other: &str) -> usize {
-    // The distances from the prefix of `one` read so far to each prefix of `other`.
-    let mut row: Vec<usize> = (0..=other.chars().count()).collect();
-    for (read, character) in one.chars().enumerate() {
-        let mut next = vec![read + 1];
-        let mut before = read + 1;
-        for ((replaced, removed), same) in row.iter().zip(row.iter().skip(1)).zip(
-            other
-                .chars()
-                .map(|other_character| other_character == character),
-        ) {
-            before = (replaced + usize::from(!same))
-                .min(removed + 1)
-                .min(before + 1);
-            next.push(before);
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn edit_distance_counts_typos() {
-        for (one, other, expected) in [
-            ("", "", 0),
-            ("", "ab", 2),
-            ("ab", "", 2),
-            ("tickt-88", "ticket-88", 1),
-            ("kitten", "sitting", 3),
-        ] {
-            assert_eq!(
-                (edit_distance(one, other), edit_distance(other, one)),
-                (expected, expected),
-                "{one} {other}"
-            );
-        }
-    }
 
     #[test]
     fn only_similar_other_names_are_suggested() {

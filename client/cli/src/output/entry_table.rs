@@ -1,6 +1,7 @@
 //! Entries in a table, a line each: who did what, for whom, and what the ledger decided.
 
 use jiff::Timestamp;
+use proofline_proto::units::HOUR_NS;
 use proofline_views::{describe, entry::DecodedEntry};
 
 use super::lines;
@@ -9,7 +10,6 @@ const COLUMNS: usize = 6;
 const HEADINGS: [&str; COLUMNS] = ["ENTRY", "HAPPENED", "AGENT", "FOR", "ACTION", "VERDICT"];
 /// Column shares of a narrow line. Indexes and times are short, and useless when truncated.
 const SHARES: [usize; COLUMNS] = [4, 4, 1, 1, 2, 1];
-const NS_PER_HOUR: u64 = 3_600_000_000_000;
 
 /// What the table shows of one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ fn verdict_cell(entry: &DecodedEntry) -> String {
 pub(crate) fn entry_table(rows: Vec<EntryRow>, width: usize) -> String {
     let happened = || rows.iter().map(|row| row.happened_unix_ns);
     let span = happened().max().unwrap_or_default() - happened().min().unwrap_or_default();
-    let form = if span < NS_PER_HOUR {
+    let form = if span < HOUR_NS {
         "%d %b %H:%M:%S"
     } else {
         "%d %b %H:%M"

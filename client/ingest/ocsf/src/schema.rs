@@ -1,10 +1,10 @@
 //! Constants and helpers that export and import share.
 
+pub(super) use proofline_proto::units::MILLISECOND_NS;
 use serde_json::Value;
 
 pub(super) const PRODUCT: &str = "Proofline";
 pub(super) const API_ACTIVITY: u64 = 6003;
-pub(super) const MILLISECOND_NS: u64 = 1_000_000;
 
 /// Removes nulls and empty texts, lists and objects, which OCSF leaves out. Tells whether anything
 /// remains.

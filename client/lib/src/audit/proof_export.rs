@@ -533,8 +533,7 @@ impl Registrations {
 }
 
 fn core(entry: &[u8]) -> Option<v1::entry_core::Body> {
-    let entry = v1::Entry::decode(entry).ok()?;
-    v1::EntryCore::decode(entry.core).ok()?.body
+    v1::EntryCore::of_entry(entry).ok()?.body
 }
 
 fn is_event(entry: &[u8]) -> bool {

@@ -63,12 +63,11 @@ impl Client {
             .map_err(|cause| error(cause.to_string()))?;
 
         let command = if let Body::Command(signed) = proven.entry.body {
-            v1::Command::decode(&signed.command[..]).ok()
+            signed.decode_action().ok()
         } else {
             None
         };
-        let Some(Action::ActivateRules(activation)) = command.and_then(|command| command.action)
-        else {
+        let Some(Action::ActivateRules(activation)) = command else {
             return Err(error("it is another kind of entry".to_owned()));
         };
 

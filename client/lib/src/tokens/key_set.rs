@@ -102,10 +102,10 @@ impl Client {
         let proven = proving.await.map_err(|cause| error(cause.to_string()))?;
 
         let command = match proven.entry.body {
-            v1::entry_core::Body::Command(signed) => v1::Command::decode(&signed.command[..]).ok(),
+            v1::entry_core::Body::Command(signed) => signed.decode_action().ok(),
             _ => None,
         };
-        match command.and_then(|command| command.action) {
+        match command {
             Some(Action::RegisterTokenKey(key)) if key.tenant_id == tenant => Ok(key),
             _ => Err(error(
                 "that entry registers no key of the tenant".to_owned(),

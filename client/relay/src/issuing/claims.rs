@@ -1,12 +1,12 @@
 //! The claims of an access token, from its call's intent and the ledger's grant.
 
 use proofline_client::ProposalDecision;
+use proofline_proto::units::SECOND_NS;
 use proofline_proto::v1::{self, event::Body};
 use serde::{Deserialize, Serialize};
 
 use crate::{clock::now_s, protocol::request::TokenRecipient};
 
-const SECOND_NS: u64 = 1_000_000_000;
 /// A ledger whose clock is further ahead would grant tokens that outlive their lifetime.
 const CLOCK_SKEW_S: u64 = 5;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use proofline_proto::units::DAY_NS;
 use proofline_proto::{
     device::{DeviceReport, Guard, PARENT_SESSION},
     v1::{self, Dimension, LineageDirection, event::Body},
@@ -23,7 +24,6 @@ use crate::{
 pub const SILENT_AFTER_DAYS: u64 = 7;
 /// A device that has been silent for longer counts as retired.
 const LISTED_FOR_DAYS: u64 = 90;
-const DAY_NS: u64 = 86_400 * SECOND_NS;
 
 /// The last report of one person's machine. It is the machine's own claim.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

@@ -234,7 +234,7 @@ fn requested_intent<S: Store>(
         return Err(damaged(index));
     };
 
-    let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
+    let event = recorded.decode_event().map_err(|_| damaged(index))?;
     match event.body {
         Some(Body::ActionIntent(intent)) => Ok(intent),
         _ => Err(damaged(index)),

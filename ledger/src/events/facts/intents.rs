@@ -123,7 +123,7 @@ pub(super) fn read<S: Store>(
         return Err(damaged(index));
     };
 
-    let event = v1::Event::decode(&*recorded.event).map_err(|_| damaged(index))?;
+    let event = recorded.decode_event().map_err(|_| damaged(index))?;
     let is_unasked = is_unasked(&event);
     match event.body {
         Some(Body::ActionIntent(action)) => Ok(Some(StoredIntent {

@@ -72,7 +72,7 @@ pub fn over_by(
         };
         match core.body {
             Some(entry_core::Body::Event(recorded)) => {
-                let Ok(event) = v1::Event::decode(recorded.event) else {
+                let Ok(event) = recorded.decode_event() else {
                     continue;
                 };
                 callers.observe(

@@ -305,7 +305,7 @@ pub(super) fn recorded_at(
     let Some(v1::entry_core::Body::Event(recorded)) = &core.body else {
         return Err(damaged());
     };
-    let event = v1::Event::decode(recorded.event.clone()).map_err(|_| damaged())?;
+    let event = recorded.decode_event().map_err(|_| damaged())?;
     Ok((core, event))
 }
 
@@ -347,7 +347,7 @@ pub fn carried_out(
     let Some(v1::entry_core::Body::Event(recorded)) = &outcome.body else {
         return Ok(None);
     };
-    let Ok(event) = v1::Event::decode(recorded.event.clone()) else {
+    let Ok(event) = recorded.decode_event() else {
         return Ok(None);
     };
     let Some(v1::event::Body::ActionOutcome(outcome)) = &event.body else {

@@ -82,7 +82,7 @@ fn lane_event(store: &impl Store, index: EntryIndex) -> Result<Option<v1::LaneEv
         return Ok(None);
     };
 
-    let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
+    let event = recorded.decode_event().map_err(|_| damaged(index))?;
     let (intent_event_id, status) = match event.body {
         Some(v1::event::Body::ActionOutcome(outcome)) => (outcome.intent_event_id, outcome.status),
         _ => (Vec::new(), 0),

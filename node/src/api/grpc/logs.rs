@@ -367,9 +367,7 @@ impl NodeContext {
 
     /// Refuses an order to end the log until the next one can begin: ending is irreversible.
     pub(super) async fn check_successor(&self, command: &v1::SignedCommand) -> Result<(), Status> {
-        let action = v1::Command::decode(&command.command[..])
-            .ok()
-            .and_then(|command| command.action);
+        let action = command.decode_action().ok();
         // The ledger itself refuses a loss, and an order without a key.
         let Some(Action::EndLog(v1::EndLog {
             log_public_key,

@@ -55,7 +55,7 @@ pub(super) fn named_tenant(command: &SignedCommand) -> Option<String> {
 }
 
 fn action(command: &SignedCommand) -> Option<Action> {
-    Command::decode(&command.command[..]).ok()?.action
+    command.decode_action().ok()
 }
 
 fn tenant_of_containment(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {

@@ -13,9 +13,7 @@ impl NodeContext {
     /// Refuses a command that raises the apply version beyond what a member knows: that member
     /// would keep applying the old rules, and diverge.
     pub(super) async fn check_raise(&self, command: &v1::SignedCommand) -> Result<(), Status> {
-        let action = v1::Command::decode(&command.command[..])
-            .ok()
-            .and_then(|command| command.action);
+        let action = command.decode_action().ok();
         let Some(Action::RaiseApplyVersion(raise)) = action else {
             return Ok(());
         };

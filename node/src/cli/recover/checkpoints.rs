@@ -297,7 +297,7 @@ fn operator_command(exact: &[u8]) -> Option<v1::SignedCommand> {
     let v1::entry_core::Body::Command(signed) = entry::parse(exact)?.1.body? else {
         return None;
     };
-    let action = v1::Command::decode(&signed.command[..]).ok()?.action?;
+    let action = signed.decode_action().ok()?;
     matches!(
         action,
         Action::RegisterOperator(_)

@@ -62,10 +62,7 @@ impl EntryKeys {
                 .iter()
                 .for_each(|target| keys.target(target)),
             (Body::Command(signed), _) => {
-                if let Some(action) = v1::Command::decode(&signed.command[..])
-                    .ok()
-                    .and_then(|command| command.action)
-                {
+                if let Ok(action) = signed.decode_action() {
                     keys.command(&action);
                 }
             }

@@ -32,13 +32,7 @@ impl EntryKinds {
     /// Reads them from an entry and its exact bytes.
     #[must_use]
     pub fn of(entry: &LogEntry, exact: &[u8]) -> Self {
-        let in_core = || {
-            Some(
-                v1::EntryCore::decode(v1::Entry::decode(exact).ok()?.core)
-                    .ok()?
-                    .tenant_id,
-            )
-        };
+        let in_core = || Some(v1::EntryCore::of_entry(exact).ok()?.tenant_id);
         let tenant = named_tenant(entry)
             .filter(|tenant| !tenant.is_empty())
             .or_else(in_core)
@@ -53,9 +47,7 @@ impl EntryKinds {
 /// Returns the action of a command, or of a deferred erasure.
 #[must_use]
 pub fn action_of(entry: &LogEntry) -> Option<Action> {
-    v1::Command::decode(signed_command(entry)?.command.as_slice())
-        .ok()?
-        .action
+    signed_command(entry)?.decode_action().ok()
 }
 
 /// Returns the command of an entry, or of a deferred erasure, with its signatures.

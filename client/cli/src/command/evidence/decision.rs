@@ -210,8 +210,7 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
         .entry
         .as_deref()
         .context("the proof carries no entry")?;
-    let entry = v1::Entry::decode(entry)?;
-    let core = v1::EntryCore::decode(entry.core)?;
+    let core = v1::EntryCore::of_entry(entry)?;
     let decision = core
         .decision
         .context("the entry is not an event, so it has no decision")?;

@@ -54,7 +54,7 @@ impl<'a> PageCursor<'a> {
 /// Does not decode the event: the archive's root authenticates the bytes, and a log has many
 /// millions of events.
 fn core_of(entry: Bytes) -> Option<v1::EntryCore> {
-    v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()
+    v1::EntryCore::of_entry(entry).ok()
 }
 
 /// Returns the genesis, which is the first of the registrations of a log.
@@ -178,9 +178,7 @@ fn is_about_keys(signed: &v1::SignedCommand) -> bool {
         RegisterCollector, RegisterNode, RegisterOperator, RetireNode, RevokeCollector,
         RevokeOperator,
     };
-    let action = v1::Command::decode(&signed.command[..])
-        .ok()
-        .and_then(|command| command.action);
+    let action = signed.decode_action().ok();
     matches!(
         action,
         Some(

@@ -228,5 +228,5 @@ impl<S: Store> Plan<'_, '_, S> {
 }
 
 fn action_of(signed: &v1::SignedCommand) -> Option<Action> {
-    v1::Command::decode(signed.command.as_slice()).ok()?.action
+    signed.decode_action().ok()
 }

@@ -182,9 +182,7 @@ impl Scan<'_> {
         named: String,
     ) -> Result<Option<String>, StoreFault> {
         let action = match &core.body {
-            Some(Body::Command(signed)) => v1::Command::decode(signed.command.as_slice())
-                .ok()
-                .and_then(|command| command.action),
+            Some(Body::Command(signed)) => signed.decode_action().ok(),
             _ => None,
         };
 

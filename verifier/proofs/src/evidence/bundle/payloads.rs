@@ -295,8 +295,7 @@ fn erasure(entry: &LogEntry) -> Option<Erasure> {
     let Body::Command(signed) = &entry.body else {
         return None;
     };
-    let command: v1::Command = prost::Message::decode(&signed.command[..]).ok()?;
-    match command.action? {
+    match signed.decode_action().ok()? {
         Action::EraseSubject(order) => Some(Erasure::Subject(DataSubject::erased_by(&order))),
         Action::ErasePayloads(order) => Some(Erasure::Payloads(order)),
         _ => None,

@@ -1,0 +1,49 @@
+//! Decodes the messages that others carry as bytes. None of this checks that an encoding is
+//! canonical.
+
+use std::{error::Error, fmt};
+
+use prost::{DecodeError, Message as _, bytes::Buf};
+
+use crate::v1::{self, command::Action};
+
+/// Why a signed command gives no action.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ActionError {
+    Malformed(DecodeError),
+    Unknown,
+}
+
+impl fmt::Display for ActionError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Malformed(error) => write!(out, "the command is malformed: {error}"),
+            Self::Unknown => out.write_str("the command has no action that this release knows"),
+        }
+    }
+}
+
+impl Error for ActionError {}
+
+#[doc(hidden)]
+impl v1::SignedCommand {
+    pub fn decode_action(&self) -> Result<Action, ActionError> {
+        let command = v1::Command::decode(&self.command[..]).map_err(ActionError::Malformed)?;
+        command.action.ok_or(ActionError::Unknown)
+    }
+}
+
+#[doc(hidden)]
+impl v1::RecordedEvent {
+    pub fn decode_event(&self) -> Result<v1::Event, DecodeError> {
+        v1::Event::decode(&self.event[..])
+    }
+}
+
+#[doc(hidden)]
+impl v1::EntryCore {
+    /// Decodes the core of a whole entry.
+    pub fn of_entry(entry: impl Buf) -> Result<Self, DecodeError> {
+        Self::decode(v1::Entry::decode(entry)?.core)
+    }
+}
