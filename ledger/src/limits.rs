@@ -191,3 +191,28 @@ pub const SUCCESSOR_KEYS_BYTES_MAX: usize = 32 * 1024;
 pub const RECENT_ENTRIES_INHERITED: u64 = 20_000;
 /// The newest events whose facts a node keeps, for a simulation of rules without a replay.
 pub const RECENT_EVENTS_MAX: usize = 20_000;
+
+/// Defines the functions through which the ledger reads the limits that the test kit can make small.
+macro_rules! adjustable {
+    ($($function:ident: $type:ty = $limit:ident or $shipped:ident;)*) => {$(
+        pub(crate) fn $function() -> $type {
+            proofline_proto::test_limits::Limit::$limit.or($shipped)
+        }
+    )*};
+}
+
+adjustable! {
+    agent_set_max: u64 = AgentSet or AGENT_SET_MAX;
+    containment_targets_max: usize = ContainmentTargets or CONTAINMENT_TARGETS_MAX;
+    holds_looked_at_max: usize = HoldsLookedAt or HOLDS_LOOKED_AT_MAX;
+    lineage_states_max: usize = LineageStates or LINEAGE_STATES_MAX;
+    outbox_max: u64 = Outbox or OUTBOX_MAX;
+    recent_entries_inherited: u64 = RecentEntriesInherited or RECENT_ENTRIES_INHERITED;
+    reported_credentials_max: usize = ReportedCredentials or REPORTED_CREDENTIALS_MAX;
+    session_list_max: usize = SessionList or SESSION_LIST_MAX;
+    session_set_max: u64 = SessionSet or SESSION_SET_MAX;
+    session_uses_max: usize = SessionUses or SESSION_USES_MAX;
+    sessions_above_max: usize = SessionsAbove or SESSIONS_ABOVE_MAX;
+    spawners_max: usize = Spawners or SPAWNERS_MAX;
+    subject_ties_max: usize = SubjectTies or SUBJECT_TIES_MAX;
+}

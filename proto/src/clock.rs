@@ -8,6 +8,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use crate::test_limits;
+
 thread_local! {
     static TEST_CLOCK: RefCell<Option<TestClock>> = const { RefCell::new(None) };
 }
@@ -44,11 +46,15 @@ pub fn skipped() -> Duration {
     TEST_CLOCK.with_borrow(|clock| clock.as_ref().map_or(Duration::ZERO, of))
 }
 
-/// Returns a function that gives the thread that calls it the clock of this one.
+/// Returns a function that gives the thread that calls it the clock and the limits of this one.
 #[doc(hidden)]
 pub fn inheritance() -> impl Fn() + Send + Sync + 'static {
     let clock = TEST_CLOCK.with_borrow(Clone::clone);
-    move || TEST_CLOCK.set(clock.clone())
+    let limits = test_limits::current();
+    move || {
+        TEST_CLOCK.set(clock.clone());
+        test_limits::enter_small_limits(limits);
+    }
 }
 
 /// Returns the time since the Unix epoch by the system's clock, whatever a test does. Linux refuses

@@ -34,6 +34,8 @@ mod reason;
 pub mod shell;
 #[doc(hidden)]
 pub mod terminal;
+#[doc(hidden)]
+pub mod test_limits;
 pub mod text_file;
 mod token;
 #[doc(hidden)]

@@ -9,7 +9,11 @@ use proofline_node::{
     schedule::{Schedule, Trigger},
     server::{self, InitMode},
 };
-use proofline_proto::{clock::TestClock, v1};
+use proofline_proto::{
+    clock::TestClock,
+    test_limits::{SmallLimits, enter_small_limits},
+    v1,
+};
 use tempfile::TempDir;
 
 use crate::{
@@ -51,6 +55,13 @@ impl Kit {
         Self::prepared(Tls::Mutual, |plan| plan.begin_under(version).unwrap())
     }
 
+    /// Like [`Self::start`], with small limits for everything that runs within this test. The built
+    /// programs keep the shipped ones, so they cannot replay this ledger.
+    #[must_use]
+    pub fn with_limits(limits: SmallLimits) -> Self {
+        Self::prepared(Tls::Mutual, |_| enter_small_limits(limits))
+    }
+
     /// Like [`Self::start`], for a test that speaks to the node without TLS.
     #[must_use]
     pub fn without_tls() -> Self {
@@ -85,6 +96,7 @@ impl Kit {
     fn with_files(tls: Tls, write: impl FnOnce(&Plan)) -> Self {
         let clock = TestClock::default();
         clock.enter();
+        enter_small_limits(&[]);
 
         let directory = tempfile::tempdir().unwrap();
         let plan = Plan::create(directory.path(), 1, tls).unwrap();

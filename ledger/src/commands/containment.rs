@@ -22,7 +22,7 @@ use crate::commands::owner::Owner::{self, OfContainment};
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
 use crate::limits::{
-    CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX,
+    CONTAINMENT_CASES_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX, containment_targets_max,
 };
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
@@ -407,8 +407,8 @@ fn add_targets<S: Store>(
         let mut row = writes
             .read::<TargetRow>(Table::Contained, &key)?
             .unwrap_or_default();
-        let has_room =
-            case.targets.len() < CONTAINMENT_TARGETS_MAX && row.cases.len() < CONTAINMENT_CASES_MAX;
+        let has_room = case.targets.len() < containment_targets_max()
+            && row.cases.len() < CONTAINMENT_CASES_MAX;
 
         if row.cases.contains(&id) {
             continue;

@@ -13,7 +13,7 @@ use proofline_proto::{feature::Feature, v1};
 use v1::TargetKind;
 
 use crate::limits::{
-    HOLDS_LOOKED_AT_MAX, OWNERS_PER_EVENT_MAX, SESSIONS_ABOVE_MAX, SUBJECT_TIES_MAX,
+    OWNERS_PER_EVENT_MAX, holds_looked_at_max, sessions_above_max, subject_ties_max,
 };
 use crate::model::erasure_scope::session_key;
 use crate::model::subject::Subject;
@@ -128,7 +128,7 @@ pub(crate) fn on_event<S: Store>(
     let targets = direct(event, &agent)
         .map(|(kind, id)| (kind, id.into_owned()))
         .collect();
-    match on_any(writes, tenant, targets, SESSIONS_ABOVE_MAX)? {
+    match on_any(writes, tenant, targets, sessions_above_max())? {
         HoldLookup::Free => Ok(None),
         HoldLookup::Held(hold) => Ok(Some(hold)),
         HoldLookup::TooWide => Ok(held_under(writes, &key::text(tenant), 1)?
@@ -149,17 +149,17 @@ pub(crate) fn on_subject<S: Store>(
         return Ok(Some(hold));
     }
 
-    let held = held_under(writes, &key::text(tenant), HOLDS_LOOKED_AT_MAX + 1)?;
+    let held = held_under(writes, &key::text(tenant), holds_looked_at_max() + 1)?;
     let Some(first) = held.keys().next().and_then(|key| hold_of(key)) else {
         return Ok(None);
     };
 
-    let ties = writes.scan_prefix(Table::SubjectTies, &subject.key(), SUBJECT_TIES_MAX + 1)?;
-    if held.len() > HOLDS_LOOKED_AT_MAX || ties.len() > SUBJECT_TIES_MAX {
+    let ties = writes.scan_prefix(Table::SubjectTies, &subject.key(), subject_ties_max() + 1)?;
+    if held.len() > holds_looked_at_max() || ties.len() > subject_ties_max() {
         return Ok(Some(first));
     }
     let ties: Vec<TargetRef> = ties.keys().filter_map(|key| tied(key, subject)).collect();
-    match on_any(writes, tenant, ties, SUBJECT_TIES_MAX)? {
+    match on_any(writes, tenant, ties, subject_ties_max())? {
         HoldLookup::Free => {}
         HoldLookup::Held(hold) => return Ok(Some(hold)),
         HoldLookup::TooWide => return Ok(Some(first)),
@@ -216,8 +216,8 @@ pub(crate) fn on_session<S: Store>(
     }
 
     let prefix = session_key(tenant, session);
-    let links = writes.scan_prefix(Table::SubjectTies, &prefix, SUBJECT_TIES_MAX + 1)?;
-    if links.len() > SUBJECT_TIES_MAX {
+    let links = writes.scan_prefix(Table::SubjectTies, &prefix, subject_ties_max() + 1)?;
+    if links.len() > subject_ties_max() {
         return Ok(Some(first));
     }
 
@@ -226,11 +226,13 @@ pub(crate) fn on_session<S: Store>(
         .filter_map(|key| named(key.strip_prefix(&prefix[..])?))
         .chain([(TargetKind::Session, session.to_owned())])
         .collect();
-    Ok(match on_any(writes, tenant, targets, SESSIONS_ABOVE_MAX)? {
-        HoldLookup::Free => None,
-        HoldLookup::Held(hold) => Some(hold),
-        HoldLookup::TooWide => Some(first),
-    })
+    Ok(
+        match on_any(writes, tenant, targets, sessions_above_max())? {
+            HoldLookup::Free => None,
+            HoldLookup::Held(hold) => Some(hold),
+            HoldLookup::TooWide => Some(first),
+        },
+    )
 }
 
 /// Returns a hold on all tenants, or on anything in one.

@@ -15,7 +15,7 @@ use v1::{
 use crate::commands::outlet_rows;
 use crate::commands::registry;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::limits::OUTBOX_MAX;
+use crate::limits::outbox_max;
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::PreparedDelivery;
@@ -138,7 +138,7 @@ pub(crate) fn put<S: Store>(
             return;
         }
         outlet_row.update_waits = true;
-    } else if outlet_row.pending >= OUTBOX_MAX {
+    } else if outlet_row.pending >= outbox_max() {
         outlet_row.dropped += 1;
         return;
     }
@@ -210,7 +210,7 @@ pub(crate) fn forget<S: Store>(
     outlet: &str,
 ) -> Result<(), StoreFault> {
     // A `stream-updated` may be queued beyond the limit.
-    let limit = usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX);
+    let limit = usize::try_from(outbox_max() + 1).unwrap_or(usize::MAX);
     for key in writes
         .scan_prefix(Table::Outbox, &key::text(outlet), limit)?
         .into_keys()

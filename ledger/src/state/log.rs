@@ -16,7 +16,7 @@ use crate::crypto::hash::{
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::index::postings::KeyPostings;
-use crate::limits::RECENT_ENTRIES_INHERITED;
+use crate::limits::recent_entries_inherited;
 use crate::state::session::{OpenSession, SessionCache, Slot};
 use crate::storage::key;
 use crate::storage::row::{self, HeadRow};
@@ -121,8 +121,8 @@ pub(crate) struct InSession<'a> {
 
 /// Returns the first entry that is kept after a log of this size.
 pub(crate) fn next_kept_from(size: u64, kept_from: u64) -> u64 {
-    if logs::within(size) > RECENT_ENTRIES_INHERITED {
-        size - RECENT_ENTRIES_INHERITED
+    if logs::within(size) > recent_entries_inherited() {
+        size - recent_entries_inherited()
     } else {
         kept_from
     }

@@ -12,7 +12,7 @@ use crate::crypto::frontier::Frontier;
 use crate::crypto::hash::{ContentHash, Hash};
 use crate::ids::{EntryIndex, Position, SessionOrdinal};
 use crate::limits::{
-    REPORTED_CREDENTIALS_MAX, SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX, SESSION_USES_MAX,
+    SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX, reported_credentials_max, session_uses_max,
 };
 use crate::storage::fact_rows::CachedTraits;
 use crate::storage::key::{self, RowKey};
@@ -161,7 +161,7 @@ impl OpenSession {
             return;
         }
 
-        if reported.len() >= REPORTED_CREDENTIALS_MAX {
+        if reported.len() >= reported_credentials_max() {
             reported.remove(0);
         }
         reported.push(credential_id.clone());
@@ -198,7 +198,7 @@ impl OpenSession {
             if known.contains(id) {
                 continue;
             }
-            if known.len() < SESSION_USES_MAX {
+            if known.len() < session_uses_max() {
                 known.push(id.clone());
                 added.push(identity);
                 is_new = true;

@@ -4,7 +4,7 @@
 //! [`proofline_proto::feature::Feature::RollingAgentSets`] are in no ring, and stay.
 
 use crate::crypto::hash::Member;
-use crate::limits::AGENT_SET_MAX;
+use crate::limits::agent_set_max;
 use crate::storage::key;
 use crate::storage::sets::{self, AccessScope, InsertOutcome, Set};
 use crate::storage::store::{Store, StoreFault, Table};
@@ -22,9 +22,9 @@ pub(crate) fn enter<S: Store>(
         return Ok(InsertOutcome::Known);
     }
 
-    let position = (*added % AGENT_SET_MAX).to_be_bytes();
+    let position = (*added % agent_set_max()).to_be_bytes();
     let slot = key::join(&[&[Set::AgentOrder as u8], agent, &[set as u8], &position]);
-    if *added >= AGENT_SET_MAX {
+    if *added >= agent_set_max() {
         let oldest = writes.bytes(Table::Members, &slot)?;
         let oldest = oldest.and_then(|bytes| bytes.try_into().ok());
         let oldest = oldest.ok_or_else(|| StoreFault::Damaged {

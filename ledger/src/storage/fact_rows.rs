@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::limits::{ID_BYTES_MAX, SESSION_LIST_MAX};
+use crate::limits::{ID_BYTES_MAX, session_list_max};
 use crate::storage::row;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
@@ -262,7 +262,7 @@ impl SessionTraits {
     pub(crate) fn count_read(&mut self, system: &str) -> bool {
         if let Some(known) = self.reads.iter_mut().find(|reads| reads.system == system) {
             known.resources = known.resources.saturating_add(1);
-        } else if self.reads.len() < SESSION_LIST_MAX && system.len() <= ID_BYTES_MAX {
+        } else if self.reads.len() < session_list_max() && system.len() <= ID_BYTES_MAX {
             self.reads.push(SystemReads {
                 system: system.to_owned(),
                 resources: 1,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::crypto::hash::Member;
 use crate::ids::EntryIndex;
-use crate::limits::{AGENT_SET_MAX, ID_BYTES_MAX, SESSION_SET_MAX};
+use crate::limits::{ID_BYTES_MAX, agent_set_max, session_set_max};
 use crate::storage::key::{self, RowKey};
 pub(crate) use crate::storage::prefixes::Set;
 use crate::storage::store::{Store, StoreFault, Table};
@@ -84,7 +84,7 @@ pub(crate) fn members<S: Store>(
         writes,
         set,
         scope,
-        usize::try_from(SESSION_SET_MAX).unwrap_or(usize::MAX),
+        usize::try_from(session_set_max()).unwrap_or(usize::MAX),
     )
 }
 
@@ -142,9 +142,9 @@ pub(crate) fn enter<S: Store>(
         Set::AgentResources | Set::AgentTools | Set::AgentServers | Set::AgentCredentials
     );
     let size_max = if is_of_agent {
-        AGENT_SET_MAX
+        agent_set_max()
     } else {
-        SESSION_SET_MAX
+        session_set_max()
     };
     if size >= size_max {
         return Ok(InsertOutcome::Full);

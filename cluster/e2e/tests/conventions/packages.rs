@@ -351,6 +351,29 @@ fn only_api_pinned_crates_are_published() {
 }
 
 #[test]
+fn only_the_kit_makes_limits_small() {
+    let allowed = [
+        "proto/src/test_limits.rs",
+        "proto/src/clock.rs",
+        "cluster/kit",
+        "cluster/e2e",
+    ];
+    for path in sources() {
+        let sets_limits = fs::read_to_string(&path)
+            .unwrap()
+            .contains("enter_small_limits");
+        let may = allowed
+            .iter()
+            .any(|place| path.starts_with(root().join(place)));
+        assert!(
+            may || !sets_limits,
+            "{} changes the ledger's limits",
+            path.display()
+        );
+    }
+}
+
+#[test]
 fn verifier_library_stays_small() {
     let packages = packages();
     let direct = |name: &str| -> Vec<&str> {

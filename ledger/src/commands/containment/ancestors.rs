@@ -2,7 +2,7 @@
 
 use proofline_proto::v1;
 
-use crate::limits::{SESSIONS_ABOVE_MAX, SPAWNERS_MAX};
+use crate::limits::{sessions_above_max, spawners_max};
 use crate::model::event::{facts_tenant, is_identifier};
 use crate::state::session::{SessionCache, SessionClaim};
 use crate::storage::key;
@@ -32,7 +32,7 @@ pub(crate) fn note_spawn<S: Store>(
         session_id: claim.id.to_owned(),
         child_agent: spawned.child_agent_id.clone(),
     };
-    if row.spawners.len() < SPAWNERS_MAX && !row.spawners.contains(&spawner) {
+    if row.spawners.len() < spawners_max() && !row.spawners.contains(&spawner) {
         row.spawners.push(spawner);
         writes.put(Table::Spawns, key, &row);
     }
@@ -55,7 +55,7 @@ pub(crate) fn with_ancestors<S: Store>(
             if !found.contains(&parent) {
                 found.push(parent);
             }
-            if found.len() > SESSIONS_ABOVE_MAX {
+            if found.len() > sessions_above_max() {
                 return Ok(found);
             }
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use proofline_proto::v1::{self, TargetKind};
 
 use super::ancestors::with_ancestors;
-use crate::limits::SESSIONS_ABOVE_MAX;
+use crate::limits::sessions_above_max;
 use crate::model::target::{event_targets, target, target_key};
 use crate::state::Ledger;
 use crate::state::session::{SessionCache, SessionClaim};
@@ -142,7 +142,7 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
             return Ok(cover);
         };
         let sessions = with_ancestors(self.sessions, self.writes, claim)?;
-        cover.is_too_wide = sessions.len() > SESSIONS_ABOVE_MAX;
+        cover.is_too_wide = sessions.len() > sessions_above_max();
         for id in &sessions {
             self.session(claim.tenant, id, &mut cover)?;
         }

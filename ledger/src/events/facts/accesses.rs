@@ -8,7 +8,7 @@ use super::session::SessionState;
 use super::{SECOND_NS, add};
 use crate::crypto::hash::Member;
 use crate::ids::UnixNanos;
-use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, SESSION_SET_MAX, STANDING_CREDENTIAL_S};
+use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, STANDING_CREDENTIAL_S, session_set_max};
 use crate::model::act::{self, EventSummary};
 use crate::storage::fact_rows::{
     AgentCounts, CredentialRow, MemoryRow, ReportedChange, ToolRow, TrackedRow,
@@ -134,7 +134,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
 
         let overcounts = session.counts.now.overcounts;
         let (own, reach) = session.counts.now.counters(set);
-        if *reach >= SESSION_SET_MAX || self.budget == 0 {
+        if *reach >= session_set_max() || self.budget == 0 {
             overflow(
                 self.writes,
                 set,

@@ -2,7 +2,7 @@
 
 use super::add;
 use crate::crypto::hash::Member;
-use crate::limits::SESSION_SET_MAX;
+use crate::limits::session_set_max;
 use crate::storage::fact_rows::{SessionCounts, TrackedRow};
 use crate::storage::key::RowKey;
 use crate::storage::sets::{self, AccessScope, Set};
@@ -49,7 +49,7 @@ pub(super) fn spread<S: Store>(
             TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &ancestor.key)?;
         counts.now.overcounts |= overcounts;
         let (_, reach) = counts.now.counters(set);
-        if *reach >= SESSION_SET_MAX {
+        if *reach >= session_set_max() {
             counts.now.overflow = true;
         } else {
             *reach = add(*reach, 1);
@@ -107,7 +107,7 @@ fn overcount<S: Store>(
         let mut counts =
             TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &ancestor.key)?;
         let (_, reach) = counts.now.counters(set);
-        *reach = add(*reach, members).min(SESSION_SET_MAX);
+        *reach = add(*reach, members).min(session_set_max());
         counts.now.overcounts = true;
         counts.now.overflow = true;
         counts.write(writes);
@@ -135,7 +135,7 @@ pub(super) fn overflow<S: Store>(
 
     let (own, reach) = counts.counters(set);
     for counter in [own, reach] {
-        *counter = add(*counter, 1).min(SESSION_SET_MAX);
+        *counter = add(*counter, 1).min(session_set_max());
     }
     overcount(writes, set, ancestors, 1)
 }

@@ -6,7 +6,7 @@ use v1::event::Body;
 use super::ancestors::{Ancestor, reach_from_below};
 use super::{SECOND_NS, add};
 use crate::ids::UnixNanos;
-use crate::limits::{RECENT_NS, SESSION_DEPTH_MAX, SESSION_LIST_MAX};
+use crate::limits::{RECENT_NS, SESSION_DEPTH_MAX, session_list_max};
 use crate::model::act::EventSummary;
 use crate::model::event::is_identifier;
 use crate::state::Ledger;
@@ -422,7 +422,7 @@ impl SessionState {
                 known.times = add(known.times, refused.times);
                 known.failures = add(known.failures, refused.failures);
                 known.denied |= refused.denied;
-            } else if refusals.len() < SESSION_LIST_MAX {
+            } else if refusals.len() < session_list_max() {
                 refusals.push(RefusedTool {
                     tool,
                     resource,
@@ -475,7 +475,7 @@ fn is_recent(unix_ns: u64, now: UnixNanos) -> bool {
 /// Appends to a bounded list of recent times.
 fn push_time(times: &mut Vec<u64>, now: UnixNanos) {
     times.retain(|time| is_recent(*time, now));
-    if times.len() >= SESSION_LIST_MAX {
+    if times.len() >= session_list_max() {
         times.remove(0);
     }
     times.push(now.0);
@@ -591,7 +591,7 @@ fn remember(list: &mut Vec<String>, name: &str) -> bool {
 
     match list.binary_search_by(|known| known.as_str().cmp(name)) {
         Ok(_) => false,
-        Err(_) if list.len() >= SESSION_LIST_MAX || name.len() > 256 => true,
+        Err(_) if list.len() >= session_list_max() || name.len() > 256 => true,
         Err(at) => {
             list.insert(at, name.to_owned());
             false

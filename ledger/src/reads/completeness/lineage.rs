@@ -19,7 +19,7 @@ use crate::crypto::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
 use crate::index::entry_keys::{EdgeKind, Key, ParsedEntry};
 use crate::index::query::{QuestionProblem, check_question};
-use crate::limits::LINEAGE_STATES_MAX;
+use crate::limits::lineage_states_max;
 use crate::reads::listing;
 use crate::storage::store::{Store, StoreFault, Table};
 
@@ -37,7 +37,8 @@ pub enum LineageFault {
     NothingCommitted,
     /// The query reaches more keys than one result can hold.
     #[error(
-        "the query reaches more than {LINEAGE_STATES_MAX} keys: narrow it by depth, kinds or time"
+        "the query reaches more than {} keys: narrow it by depth, kinds or time",
+        lineage_states_max()
     )]
     TooWide,
     /// The caller cancelled the query.
@@ -437,7 +438,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         if !is_wanted || !self.reached.insert((state.key.hash(), direction)) {
             return Ok(());
         }
-        if self.reached.len() > LINEAGE_STATES_MAX {
+        if self.reached.len() > lineage_states_max() {
             return Err(LineageFault::TooWide);
         }
 

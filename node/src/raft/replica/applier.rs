@@ -14,6 +14,7 @@ use std::{
 
 use proofline_ledger::{ChunkHasher, LogEnd, SuccessionError};
 use proofline_ledger::{Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSize};
+use proofline_proto::clock;
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
@@ -174,10 +175,14 @@ impl Applier {
     /// Starts the thread.
     pub(super) fn start(self) -> Result<(ApplierHandle, JoinHandle<()>), ApplyError> {
         let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
+        let inherit_limits = clock::inheritance();
         let thread = thread::Builder::new()
             .name("apply".to_owned())
             .stack_size(STACK_BYTES)
-            .spawn(move || self.serve(requests))
+            .spawn(move || {
+                inherit_limits();
+                self.serve(requests);
+            })
             .map_err(|source| ApplyError::Thread { source })?;
         Ok((ApplierHandle(sender), thread))
     }
