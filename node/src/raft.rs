@@ -3,6 +3,7 @@
 //! A submission waits in the `inbox`, the `proposer` batches it into a Raft entry, `log` syncs it,
 //! `transport` replicates it, and `replica` applies it.
 
+pub mod check_quorum;
 pub mod clock_guard;
 pub mod elections;
 pub(crate) mod handover;

@@ -9,7 +9,7 @@
 //! gRPC, TLS or the apply thread; `proofline-jepsen run` tests those in real processes.
 //!
 //! A safety phase with faults is followed by a liveness phase without: the cluster must accept
-//! writes and agree, even with one node permanently lost.
+//! writes and agree, even with one node permanently lost, and under faults that spare a majority.
 
 mod campaign;
 mod client;
@@ -18,6 +18,7 @@ mod faults;
 mod invariants;
 mod journal;
 mod knobs;
+mod lasting_faults;
 mod link;
 mod machine;
 mod network;

@@ -111,10 +111,12 @@ pub(crate) async fn wait_for_lease(raft: &Raft<impl Machine>) {
     }
 }
 
-fn quorum_silence(seen: &RaftMetrics<TypeConfig>) -> Duration {
+pub(super) fn is_sole_voter(seen: &RaftMetrics<TypeConfig>) -> bool {
     let sets = seen.membership_config.membership().get_joint_config();
-    let is_sole_voter = sets.iter().flatten().all(|voter| *voter == seen.id);
+    sets.iter().flatten().all(|voter| *voter == seen.id)
+}
 
-    let acknowledged = seen.last_quorum_acked.filter(|_| !is_sole_voter);
+fn quorum_silence(seen: &RaftMetrics<TypeConfig>) -> Duration {
+    let acknowledged = seen.last_quorum_acked.filter(|_| !is_sole_voter(seen));
     acknowledged.map_or(Duration::ZERO, |at| at.elapsed())
 }

@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     context::NodeContext,
     raft::{
+        check_quorum,
         clock_guard::{self, ClockStatus},
         elections,
         leadership::{self, Leadership},
@@ -81,6 +82,10 @@ impl LeadershipChannels {
         tasks.spawn_graceful(
             "elections",
             elections::campaign_after_yielding(context.raft.clone(), core.clone()),
+        );
+        tasks.spawn_graceful(
+            "quorum check",
+            check_quorum::step_down_without_quorum(context.raft.clone(), core.clone()),
         );
 
         handover

@@ -15,7 +15,7 @@ use openraft::{
 };
 use proofline_node::{
     raft::{
-        replica::{Member, Snapshot},
+        replica::{Member, RaftTimeouts, Snapshot},
         transport::{self, convert},
     },
     raft_types::{TypeConfig, Vote},
@@ -56,6 +56,8 @@ pub(super) struct SimulatedLink {
     world: Arc<SimulationWorld>,
     life: Incarnation,
     to: u64,
+    /// How long appends may go unanswered.
+    timeout: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for LinkFactory {
@@ -66,6 +68,14 @@ impl RaftNetworkFactory<TypeConfig> for LinkFactory {
             world: Arc::clone(&self.world),
             life: self.life.clone(),
             to: target,
+            timeout: RaftTimeouts::DEFAULT.quorum(),
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> SimulatedLink {
+        SimulatedLink {
+            timeout: RaftTimeouts::DEFAULT.lease(),
+            ..self.new_client(target, member).await
         }
     }
 }
@@ -202,7 +212,7 @@ impl RaftNetworkV2<TypeConfig> for SimulatedLink {
     fn stream_append<'s, S>(
         &'s mut self,
         appends: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
@@ -212,7 +222,7 @@ impl RaftNetworkV2<TypeConfig> for SimulatedLink {
         let responses = stream::poll_fn(move |context| sent.poll_recv(context))
             .then(move |request| link.append(request));
 
-        let results = transport::pipeline(appends, requests, responses.boxed(), option.hard_ttl());
+        let results = transport::pipeline(appends, requests, responses.boxed(), link.timeout);
         Box::pin(async move { Ok(results.boxed()) })
     }
 

@@ -102,7 +102,8 @@ async fn deliver(
 /// Waits as long as a message is on its way; returns whether it arrives.
 async fn travel(world: &SimulationWorld, from: u64, to: u64) -> bool {
     world.shared().counts.messages += 1;
-    let usual = world.network_between(50, world.knobs.delay_us_max);
+    let added = world.shared().delays_us.get(&(from, to)).copied();
+    let usual = world.network_between(50, world.knobs.delay_us_max) + added.unwrap_or(0);
     let is_late = world.network_lot(|knobs| knobs.late);
     let is_lost = world.network_lot(|knobs| knobs.lost);
     tokio::time::sleep(Duration::from_micros(if is_late {

@@ -4,6 +4,7 @@ use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use openraft::{Config, SnapshotPolicy, async_runtime::WatchReceiver as _};
 use proofline_node::raft::{
+    check_quorum::step_down_without_quorum,
     clock_guard::{ClockStatus, ClockVerdict},
     elections,
     inbox::{SubmissionError, SubmissionResult, inbox},
@@ -94,6 +95,7 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
         raft.clone(),
         shutdown.clone(),
     ));
+    tokio::spawn(step_down_without_quorum(raft.clone(), shutdown.clone()));
     let (inbox, outbox) = inbox();
     // The guard itself asks over gRPC, and is not simulated: clocks are off by what it lets pass.
     let (_, clock) = watch::channel(ClockStatus::judged(ClockVerdict::Agrees));

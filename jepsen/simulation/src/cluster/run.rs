@@ -8,9 +8,10 @@ use prost::bytes::Bytes;
 use super::{
     SimulatedBug, SimulatedRun,
     faults::{heal, inject_faults},
+    lasting_faults,
     node::{add_learners, start},
     work::ClientTasks,
-    world::{EPOCH_NS, ORIGIN, SimulationWorld, TENANT, open},
+    world::{EPOCH_NS, ORIGIN, SimulationWorld, TENANT, open, until},
 };
 use crate::{
     checks::{Bounds, FinalState, Judgement, NodeState, Predicate, RecordedRun, judge_one},
@@ -23,7 +24,6 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(15);
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a healed cluster works on.
 const WORKS_ON: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(50);
 
 /// What is judged by the predicates of the histories of real processes.
 const PREDICATES: [Predicate; 9] = [
@@ -59,6 +59,7 @@ pub(super) async fn run(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -
     }
     // Damage left by recovery shows in the work that follows.
     tokio::time::sleep(WORKS_ON).await;
+    lasting_faults::hold_each(&world).await;
     world.note("the work ends");
     work.end().await;
     match until(AGREEMENT_TIMEOUT, || agreed(&world).is_some()).await {
@@ -71,15 +72,6 @@ pub(super) async fn run(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -
     }
     judge(&world);
     finish(&world)
-}
-
-async fn until(within: Duration, holds: impl Fn() -> bool) -> bool {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(LOOK).await;
-        }
-    };
-    tokio::time::timeout(within, wait).await.is_ok()
 }
 
 /// Tells whether every collector had a batch acknowledged that it sent after everything was healed.

@@ -149,6 +149,8 @@ pub(super) struct SharedState {
     pub(super) gone: BTreeSet<u64>,
     /// Directed links that carry nothing, and how many faults cut them.
     pub(super) cut: BTreeMap<(u64, u64), u64>,
+    /// Directed links that are slow, and by how many microseconds.
+    pub(super) delays_us: BTreeMap<(u64, u64), u64>,
     /// Directed links on which a planted bug sends no append, and until when.
     pub(super) silent_until_ns: BTreeMap<(u64, u64), u64>,
     pub(super) operations: Vec<Operation>,
@@ -188,6 +190,7 @@ impl SimulationWorld {
             running: BTreeMap::new(),
             gone: BTreeSet::new(),
             cut: BTreeMap::new(),
+            delays_us: BTreeMap::new(),
             silent_until_ns: BTreeMap::new(),
             operations: Vec::new(),
             marks: Vec::new(),
@@ -343,4 +346,14 @@ pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
         // Nothing of a dead life reaches anybody; whether its tasks have ended only costs memory.
         drop(stopped);
     });
+}
+
+/// Returns whether a condition comes to hold in time.
+pub(super) async fn until(within: Duration, holds: impl Fn() -> bool) -> bool {
+    let wait = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(within, wait).await.is_ok()
 }

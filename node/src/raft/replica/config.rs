@@ -44,7 +44,7 @@ impl RaftTimeouts {
         }
     }
 
-    /// The heartbeat interval, which is also a heartbeat's timeout.
+    /// The heartbeat interval.
     pub(crate) fn heartbeat(self) -> Duration {
         self.heartbeat
     }
@@ -56,8 +56,10 @@ impl RaftTimeouts {
     }
 
     /// The leader lease: after hearing from its leader, a node votes for no other node for this
-    /// long. It is the longest election timeout.
-    pub(crate) fn lease(self) -> Duration {
+    /// long. It is the longest election timeout, and a heartbeat's timeout: a later answer renews
+    /// nothing.
+    #[must_use]
+    pub fn lease(self) -> Duration {
         self.heartbeat * 16 / 5
     }
 
@@ -68,8 +70,19 @@ impl RaftTimeouts {
 
     /// How long a quorum may be silent before the leader counts as having lost it. Usually longer
     /// than a slow disk takes.
-    pub(crate) fn quorum(self) -> Duration {
+    #[must_use]
+    pub fn quorum(self) -> Duration {
         self.heartbeat * 8
+    }
+
+    /// The longest round trip to a majority with which a leader works: its short calls still succeed.
+    pub(crate) fn round_trip(self) -> Duration {
+        self.heartbeat * 8 / 5
+    }
+
+    /// How long a leader without such a majority keeps the other voters from electing.
+    pub(crate) fn step_down(self) -> Duration {
+        self.heartbeat * 12
     }
 }
 

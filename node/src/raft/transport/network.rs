@@ -96,6 +96,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
             directories: self.directories.clone(),
             reach: Arc::clone(reach),
             stream_timeout: Some(self.timeouts.quorum()),
+            heartbeat_timeout: self.timeouts.lease(),
             lacks_streams: AtomicBool::new(false),
         }
     }
@@ -117,6 +118,8 @@ pub struct PeerConnection {
     reach: Arc<Reachability>,
     /// How long a stream of appends may stall. `None` for heartbeats, which are single calls.
     stream_timeout: Option<Duration>,
+    /// Raft suggests one interval, but also accepts a later answer.
+    heartbeat_timeout: Duration,
     /// The node runs the first release, which has only the unary RPC. Its upgrade breaks a call.
     lacks_streams: AtomicBool,
 }
@@ -201,9 +204,9 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<AppendResult<TypeConfig>> {
-        let timeout = self.stream_timeout.unwrap_or(option.hard_ttl());
+        let timeout = self.stream_timeout.unwrap_or(self.heartbeat_timeout);
         let result = self.append(rpc, timeout).await;
         *self.lacks_streams.get_mut() &= result.is_ok();
         self.note(&result);
