@@ -4,6 +4,7 @@
 mod forward_limiter;
 mod log_servers;
 mod query_limiter;
+pub(crate) mod read_barrier;
 mod readers;
 mod redundancy;
 mod retention;
@@ -64,6 +65,8 @@ pub struct NodeContext {
     pub published: watch::Receiver<Option<LatestCheckpoint>>,
     /// The current leader.
     pub leadership: watch::Receiver<Leadership>,
+    /// When a majority last confirmed that leader.
+    pub leader_confirmed: watch::Sender<Option<std::time::Instant>>,
     /// Whether this node's clock agrees with the others'.
     pub clock: watch::Receiver<ClockStatus>,
     /// The queue of submissions.

@@ -2,7 +2,7 @@
 //! show this one result.
 //!
 //! A node is healthy if it makes progress: it stores, applies and cosigns, and checkpoints advance.
-//! No problem stops it from serving reads.
+//! No problem stops it from serving verified reads of the past.
 
 mod disk_probe;
 mod history;
@@ -36,6 +36,7 @@ pub(crate) enum ProblemKind {
     NotAMember,
     NoLeader,
     NoQuorum,
+    CutOff,
     NoGenesis,
     DiskStalled,
     Lagging,
@@ -49,11 +50,12 @@ pub(crate) enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::ClockSkew,
         Self::NotAMember,
         Self::NoLeader,
         Self::NoQuorum,
+        Self::CutOff,
         Self::NoGenesis,
         Self::DiskStalled,
         Self::Lagging,
@@ -77,6 +79,7 @@ impl ProblemKind {
             Self::NotAMember => ("not_a_member", NotReady),
             Self::NoLeader => ("no_leader", NotReady),
             Self::NoQuorum => ("no_quorum", NotReady),
+            Self::CutOff => ("cut_off", NotReady),
             Self::NoGenesis => ("no_genesis", NotReady),
             Self::DiskStalled => ("disk_stalled", NotReady),
             Self::Lagging => ("lagging", NotReady),
@@ -98,6 +101,8 @@ pub(crate) struct Vitals {
     /// It knows a membership, and is not in it.
     pub(crate) is_removed: bool,
     pub(crate) leadership: Leadership,
+    /// A majority has lately confirmed the leader to this node.
+    pub(crate) is_leader_confirmed: bool,
     pub(crate) clock: ClockVerdict,
     pub(crate) disk: DiskState,
     /// Raft entries that the cluster had applied [`APPLY_TIMEOUT`] ago, and this node has not.
@@ -201,6 +206,11 @@ fn describe(kind: ProblemKind, vitals: &Vitals) -> Option<String> {
             vitals.leadership == Leadership::NoQuorum,
             "this node is the leader, but no majority answers it: writes are refused",
         ),
+        ProblemKind::CutOff => when(
+            matches!(vitals.leadership, Leadership::Other(_)) && !vitals.is_leader_confirmed,
+            "this node hears a leader, but cannot confirm that a majority follows it: its state \
+             may be stale",
+        ),
         ProblemKind::NoGenesis => when(
             !vitals.has_begun,
             "the ledger has no genesis entry here yet",
@@ -283,6 +293,7 @@ mod tests {
             has_begun: true,
             is_removed: false,
             leadership: Leadership::Other(2),
+            is_leader_confirmed: true,
             clock: ClockVerdict::Agrees,
             disk: DiskState::Syncing(Duration::from_secs(1)),
             overdue_entries: 0,
@@ -301,6 +312,14 @@ mod tests {
     fn each_fault_is_one_problem() {
         assert_eq!(assess(&healthy()), []);
         for (vitals, kind, is_ready) in [
+            (
+                Vitals {
+                    is_leader_confirmed: false,
+                    ..healthy()
+                },
+                "cut_off",
+                false,
+            ),
             (
                 Vitals {
                     is_removed: true,

@@ -285,6 +285,7 @@ impl Node {
             history: applies.history.clone(),
             published,
             leadership,
+            leader_confirmed: watch::Sender::default(),
             clock,
             inbox,
             directories,
@@ -416,6 +417,7 @@ impl Node {
             "health monitor",
             context.clone().monitor_health(publisher.schedule.cadence()),
         );
+        tasks.spawn("read index monitor", context.clone().monitor_read_index());
         tasks.spawn_graceful("cosigner", cosigning);
         tasks.spawn_graceful("indexer", indexer.run(core.clone()));
         tasks.spawn_graceful("publisher", publisher.run(core.clone()));

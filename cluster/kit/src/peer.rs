@@ -142,6 +142,13 @@ impl Peer for OnlyStatus {
         nothing()
     }
 
+    async fn get_read_index(
+        &self,
+        _: Request<proofline_proto::peer::GetReadIndexRequest>,
+    ) -> Result<Response<proofline_proto::peer::GetReadIndexResponse>, Status> {
+        nothing()
+    }
+
     async fn exchange_checkpoint(
         &self,
         request: Request<peer::PublishedCheckpoint>,

@@ -114,6 +114,7 @@ impl NodeContext {
             has_begun: self.has_begun(),
             is_removed: !members.is_empty() && !members.contains_key(&self.peers.node_id()),
             leadership,
+            is_leader_confirmed: self.is_leader_confirmed(),
             clock,
             disk: self.disk.state(),
             overdue_entries: earlier(APPLY_TIMEOUT)

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use openraft::{Instant as _, async_runtime::WatchReceiver as _};
+use proofline_ledger::TreeSize;
 use proofline_proto::peer::{
     CheckCommitmentRequest, CosignRequest, CosignResponse, GetStatusRequest, GetStatusResponse,
     HeldPayload, ListPayloadsRequest, ListPayloadsResponse, Opinion, OutletProblem, PayloadPlace,
@@ -195,6 +196,32 @@ impl Peers {
             .get_status(GetStatusRequest { outlets: false })
             .await?
             .into_inner())
+    }
+
+    /// Asks the leader for the size of the log, once a majority has confirmed that it leads. Nodes
+    /// before release 0.5.0 return `UNIMPLEMENTED`.
+    pub(crate) async fn read_index(&self, leader: u64) -> Result<TreeSize, Status> {
+        let response = self
+            .client(leader)?
+            .get_read_index(peer::GetReadIndexRequest {})
+            .await?;
+        Ok(TreeSize(response.into_inner().tree_size))
+    }
+
+    /// Returns the sizes that those of `nodes` have applied which answer in time, largest first.
+    pub(crate) async fn applied_sizes(&self, nodes: &[u64], own: TreeSize) -> Vec<TreeSize> {
+        let size_of = |node: u64| async move {
+            if node == self.node_id {
+                return Some(own);
+            }
+            let response = tokio::time::timeout(self.timeouts().lease(), self.status(node)).await;
+            Some(TreeSize(response.ok()?.ok()?.status?.tree_size))
+        };
+
+        let sizes = futures::future::join_all(nodes.iter().copied().map(size_of)).await;
+        let mut sizes: Vec<_> = sizes.into_iter().flatten().collect();
+        sizes.sort_unstable_by_key(|size| std::cmp::Reverse(*size));
+        sizes
     }
 
     /// Sends this node's published checkpoint to another node, and returns that node's.

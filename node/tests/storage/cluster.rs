@@ -235,6 +235,13 @@ impl Peer for TestPeerService {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn get_read_index(
+        &self,
+        _: Request<proofline_proto::peer::GetReadIndexRequest>,
+    ) -> Result<Response<proofline_proto::peer::GetReadIndexResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn exchange_checkpoint(
         &self,
         _: Request<message::PublishedCheckpoint>,

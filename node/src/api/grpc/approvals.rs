@@ -44,6 +44,7 @@ impl NodeContext {
         }
 
         let mut progress = self.progress.clone();
+        let mut is_current = false;
         loop {
             let seen = *progress.borrow_and_update();
             if let Some(ahead) = request
@@ -78,7 +79,12 @@ impl NodeContext {
             {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return Err(shutting_down("the node is shutting down".to_owned())),
-                Err(_) => return self.check_current().map(|()| response),
+                Err(_) if is_current => return Ok(response),
+                // A node that is cut off would say "waiting" for ever.
+                Err(_) => {
+                    self.read_barrier().await?;
+                    is_current = true;
+                }
             }
         }
     }

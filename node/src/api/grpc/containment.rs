@@ -23,11 +23,11 @@ use tonic::Status;
 use super::{
     NodeContext,
     open_log::page,
-    status::{beyond_log, malformed, no_leader, retryable_status},
+    status::{beyond_log, malformed, retryable_status},
 };
 use crate::{
     api::access::{Caller, Rpc, TenantScope},
-    raft::{leadership::Leadership, replica::Progress},
+    raft::replica::Progress,
     storage::state::StateDb,
 };
 
@@ -143,24 +143,6 @@ impl NodeContext {
     }
 }
 
-impl NodeContext {
-    /// Fails if this node has no leader. An empty response promises that nothing was missed, which
-    /// a partitioned node cannot know.
-    pub(super) fn check_current(&self) -> Result<(), Status> {
-        let leads_or_follows = matches!(
-            *self.leadership.borrow(),
-            Leadership::Here | Leadership::Other(_)
-        );
-        if leads_or_follows {
-            Ok(())
-        } else {
-            Err(no_leader(
-                "this node knows no leader: watch at another node",
-            ))
-        }
-    }
-}
-
 /// Waits until this node reaches `from`, since the watcher may come from a node that was ahead. On
 /// timeout the index is reported as out of range.
 pub(super) async fn wait_for_index(
@@ -209,6 +191,7 @@ impl ContainmentWatcher {
 
     /// Reads new changes. If there are none, waits for one or for the next heartbeat.
     async fn step(mut self) -> Result<(Vec<WatchContainmentResponse>, Self), Status> {
+        let mut is_current = false;
         loop {
             let seen = *self.api.progress.borrow();
             let next = self.next;
@@ -227,7 +210,8 @@ impl ContainmentWatcher {
                 })
                 .await?;
             // After a full page, more changes may follow below `size`.
-            self.next = if found.len() < CHANGES_MAX {
+            let found_all = found.len() < CHANGES_MAX;
+            self.next = if found_all {
                 size
             } else {
                 found.last().map_or(size, |last| last.index.0 + 1)
@@ -238,10 +222,7 @@ impl ContainmentWatcher {
                 .map(change_response)
                 .collect();
 
-            let until_heartbeat =
-                HEARTBEAT.saturating_sub(self.sent.map_or(HEARTBEAT, |sent| sent.elapsed()));
-            if responses.is_empty() && until_heartbeat.is_zero() {
-                self.api.check_current()?;
+            if responses.is_empty() && is_current && found_all {
                 responses.push(WatchContainmentResponse {
                     next_index: self.next,
                     ..Default::default()
@@ -250,6 +231,20 @@ impl ContainmentWatcher {
             if !responses.is_empty() {
                 self.sent = Some(Instant::now());
                 return Ok((responses, self));
+            }
+
+            if !found_all {
+                continue;
+            }
+
+            // A heartbeat promises that nothing was missed, so the changes are read again after the
+            // barrier.
+            let until_heartbeat =
+                HEARTBEAT.saturating_sub(self.sent.map_or(HEARTBEAT, |sent| sent.elapsed()));
+            if until_heartbeat.is_zero() {
+                self.api.read_barrier().await?;
+                is_current = true;
+                continue;
             }
 
             let mut progress = self.api.progress.clone();

@@ -20,7 +20,7 @@ use proofline_proto::{
 use proofline_proto::{
     peer::{
         FetchEndedLogRequest, FetchPayloadsRequest, GetArrivalsRequest, GetArrivalsResponse,
-        PrepareLogRequest, StorePayloadsRequest,
+        GetReadIndexRequest, GetReadIndexResponse, PrepareLogRequest, StorePayloadsRequest,
     },
     v1::{PutPayloadsResponse, ReadPayloadsResponse, Readiness},
 };
@@ -285,6 +285,17 @@ impl Peer for PeerService {
         self.check_caller(&request, PeerCallKind::Service)?;
         let batches = request.into_inner().map(|request| submission(request?));
         Ok(Response::new(Box::pin(self.0.stream_here(batches))))
+    }
+
+    async fn get_read_index(
+        &self,
+        request: Request<GetReadIndexRequest>,
+    ) -> Result<Response<GetReadIndexResponse>, Status> {
+        self.check_caller(&request, PeerCallKind::Service)?;
+
+        let size = self.0.read_index_as_leader().await;
+        let size = size.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(GetReadIndexResponse { tree_size: size.0 }))
     }
 
     async fn cosign(

@@ -9,6 +9,7 @@ use proofline_ledger::{EntryIndex, Refusal, StoreFault};
 use proofline_proto::{Reason, logs, v1::LineageQuestion};
 use tonic::{Code, Status};
 
+use crate::context::read_barrier::NotCurrent;
 pub(super) use crate::net::status::retryable_status;
 use crate::{
     context::QueryLimitError,
@@ -248,6 +249,18 @@ pub(super) fn no_leader(message: &str) -> Status {
     StatusBuilder::new(Code::Unavailable, Reason::NoLeader)
         .retry(FAILOVER_DELAY)
         .status(message.to_owned())
+}
+
+impl From<NotCurrent> for Status {
+    fn from(error: NotCurrent) -> Self {
+        let message = format!("{error}: ask another node");
+        match error {
+            NotCurrent::Behind(_) => retryable_status(Reason::EntryNotApplied, message),
+            NotCurrent::NoLeader | NotCurrent::NoQuorum(_) | NotCurrent::Unconfirmed { .. } => {
+                no_leader(&message)
+            }
+        }
+    }
 }
 
 /// The leader did not respond to a forwarded request. Writes are idempotent, so the client may

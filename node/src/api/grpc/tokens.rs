@@ -9,7 +9,6 @@ use tonic::Status;
 
 use super::{
     NodeContext,
-    containment::wait_for_index,
     status::{denied, malformed},
 };
 use crate::api::access::{Caller, Rpc, TenantScope, check_collector};
@@ -23,8 +22,7 @@ impl NodeContext {
         self.active_collector(caller, &request.collector_id)?;
 
         // A follower may not have applied a containment that its responder was told is in force.
-        let size = self.log_size().await?;
-        wait_for_index(self.progress.clone(), size.0).await?;
+        self.read_barrier().await?;
 
         let index = EntryIndex(request.index);
         let checking = self.read_applied(move |state| {
@@ -64,8 +62,8 @@ impl NodeContext {
             }
         }
 
-        // A node without a leader could list a revoked key for ever.
-        self.check_current()?;
+        // A node that is cut off could list a revoked key for ever.
+        self.read_barrier().await?;
         let listing = self.read_applied(move |state| listing::token_keys(state, &tenant_id));
         Ok(ListTokenKeysResponse {
             keys: listing.await?,

@@ -13,7 +13,6 @@ use super::{
     NodeContext,
     lineage::lineage_status,
     status::{beyond_log, no_leader, not_recorded, retryable_status, shutting_down},
-    submit::Route,
 };
 use crate::api::access::Caller;
 
@@ -105,17 +104,10 @@ impl NodeContext {
     }
 
     /// Returns the log's current size according to the leader: this node may have applied less.
-    pub(super) async fn log_size(&self) -> Result<TreeSize, Status> {
-        let here = self.progress.borrow().tree_size;
-        Ok(match self.route().await? {
-            Route::Here => here,
-            Route::Node(leader) => {
-                let status = self.peers.status(leader).await?.status;
-                let status =
-                    status.ok_or_else(|| no_leader("the leader did not report the log's size"))?;
-                here.max(TreeSize(status.tree_size))
-            }
-        })
+    async fn log_size(&self) -> Result<TreeSize, Status> {
+        // An election may be in progress.
+        self.route().await?;
+        Ok(self.read_index().await?)
     }
 
     async fn covered_at_last(
