@@ -11,5 +11,6 @@ pub mod publisher;
 pub mod quorum;
 pub mod recheck;
 pub mod snapshot_check;
+mod target;
 pub mod timestamps;
 pub mod witnesses;

@@ -31,6 +31,7 @@ use crate::storage::log_keys::LogKeys;
 use crate::{
     checkpoint::{
         cosigner::{Cosignature, CosignerHandle},
+        target::CheckpointTarget,
         witnesses::Witnesses,
     },
     metrics::Metrics,
@@ -109,7 +110,14 @@ impl Publisher {
             let Some(_round) = shutdown.run_until_cancelled(self.schedule.next()).await else {
                 return;
             };
-            if *self.leadership.borrow_and_update() != Leadership::Here {
+            let (leadership, has_changed) = {
+                let seen = self.leadership.borrow_and_update();
+                (*seen, seen.has_changed())
+            };
+            if has_changed {
+                history.target.release();
+            }
+            if leadership != Leadership::Here {
                 continue;
             }
 
@@ -120,13 +128,21 @@ impl Publisher {
     }
 
     async fn publish(&self, history: &mut CosignHistory) -> Result<(), PublishError> {
-        let size = self.progress.borrow().tree_size;
+        let applied = self.progress.borrow().tree_size;
         let state = self.state.view();
         let published = listing::checkpoint(&*state)?
             .as_deref()
             .and_then(note_size)
             .unwrap_or(0);
-        if size.0 <= published || size.log() != state.log() {
+        if applied.0 <= published || applied.log() != state.log() {
+            return Ok(());
+        }
+
+        let nodes = cosigners(&*state)?;
+        let of_majority = self.applied_by_majority(&nodes, applied);
+        let size = history.target.next(applied, &nodes, of_majority).await;
+        if size.0 <= published {
+            history.target.release();
             return Ok(());
         }
 
@@ -134,11 +150,12 @@ impl Publisher {
             size,
             root: LogTree::new(&*state, size).root()?,
         };
-        let nodes = cosigners(&*state)?;
         let key = self.log_keys.of(&state).ok_or(PublishError::NoKey)?;
         let note = self
             .cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history)
-            .await?;
+            .await
+            .inspect_err(|_| history.target.retry())?;
+        history.target.release();
 
         let witnessed = self.witnesses.cosign(&state, tree, &note).await;
         let signatures = note.signatures().iter().cloned().chain(witnessed).collect();
@@ -164,6 +181,13 @@ impl Publisher {
             tracing::warn!(%refusal, "the checkpoint was not accepted");
         }
         Ok(())
+    }
+
+    /// Returns the size that a majority of the registered nodes has applied, if one answers.
+    async fn applied_by_majority(&self, nodes: &[NodeKey], own: TreeSize) -> Option<TreeSize> {
+        let ids: Vec<_> = nodes.iter().map(|node| node.node_id).collect();
+        let sizes = self.peers.applied_sizes(&ids, own).await;
+        sizes.get(ids.len() / 2).copied()
     }
 
     async fn cosigned_note(
@@ -341,6 +365,7 @@ fn cosigners_of<T>(responses: &CosignResponses<T>) -> BTreeSet<u64> {
 /// State kept across publishing rounds.
 #[derive(Debug, Default)]
 struct CosignHistory {
+    target: CheckpointTarget,
     /// When each node's failure to cosign was last logged. Nodes are asked several times a second.
     logged: BTreeMap<u64, Instant>,
     /// When a node last missed the grace period.
