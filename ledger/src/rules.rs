@@ -213,15 +213,19 @@ impl RuleSet {
     /// Returns the source text of one rule.
     #[must_use]
     pub fn source(&self, id: &str) -> Option<&str> {
+        let (_, span) = self.spans().find(|(known, _)| *known == id)?;
+        self.text.get(span)
+    }
+
+    /// Returns each rule's id, and where it is in the text, in that order.
+    #[doc(hidden)]
+    pub fn spans(&self) -> impl Iterator<Item = (&str, std::ops::Range<usize>)> {
         // Candidates are in the order of the text, as statements are.
-        let position = self
-            .candidates
+        let statements = statement::statements(&self.text).into_iter();
+        self.candidates
             .iter()
-            .position(|candidate| candidate.id == id)?;
-        let statement = statement::statements(&self.text)
-            .into_iter()
-            .nth(position)?;
-        self.text.get(statement.start..statement.end)
+            .zip(statements)
+            .map(|(candidate, statement)| (candidate.id.as_str(), statement.start..statement.end))
     }
 
     /// Returns the digest of engine, schema and text.

@@ -5,6 +5,13 @@ use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use anyhow::{Result, ensure};
 pub(crate) use proofline_joining::read_key;
 
+/// Returns whether somebody would see a question, and could answer it.
+pub(crate) fn is_interactive() -> bool {
+    io::stdin().is_terminal()
+        && io::stderr().is_terminal()
+        && !crate::output::streams::is_captured()
+}
+
 /// Prompts for a confirmation.
 ///
 /// # Errors

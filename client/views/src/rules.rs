@@ -1,5 +1,6 @@
 //! Rules: the active set, what each rule means, and its recent findings.
 
+pub mod changes;
 pub mod observed;
 pub mod simulation;
 
@@ -141,6 +142,18 @@ pub async fn activated(
 }
 
 impl ActivatedRules {
+    /// Returns the tool maps as an activation carries them.
+    pub fn bundled_maps(&self) -> Vec<BundleFile> {
+        let files = self.tool_map_files.iter().cloned();
+        files
+            .map(|file| BundleFile {
+                name: file.name,
+                tool_maps: file.tool_maps,
+                text: file.text,
+            })
+            .collect()
+    }
+
     /// Parses the text, and checks it against the digest that every decision names.
     pub fn parse(&self) -> Result<Option<RuleSet>> {
         let parse = |activation: &Activation| {

@@ -85,6 +85,9 @@ pub(crate) enum RulesCommand {
                       proofline rules activate proofline coding-agents --observe --reason 'trial week' \
                       \\\n      \
                       --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
+                      proofline rules activate mine.cedar --add --reason 'one more rule' \
+                      \\\n      \
+                      --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
                       proofline rules activate rules.cedar --simulation simulation.json --reason \
                       'reviewed' \\\n      \
                       --signer alice=alice.key.pem --signer bob=bob.key.pem")]

@@ -22,6 +22,7 @@ use proofline_views::{
     error::in_one_line,
     names,
     report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
+    rules::changes::RuleChanges,
 };
 use prost::Message as _;
 
@@ -494,6 +495,17 @@ pub(crate) fn command_text(command: &CommandFile) -> Result<String> {
         "{facts}\n{}\n",
         escape_json(&serde_json::to_string_pretty(&document.command)?)
     ))
+}
+
+/// Describes what an activation of rules changes.
+pub(crate) fn rule_changes_text(changes: &RuleChanges) -> String {
+    let mut text = facts(changes.rows());
+    text.extend(
+        changes
+            .warning()
+            .map(|warning| format!("warning: {warning}\n")),
+    );
+    text
 }
 
 /// Waits for the successor that a committed order names, and adds it to the output.

@@ -44,6 +44,10 @@ pub(crate) fn capture(command: impl FnOnce() -> u8) -> CapturedOutput {
     }
 }
 
+pub(crate) fn is_captured() -> bool {
+    CAPTURED.with_borrow(Option::is_some)
+}
+
 /// Prints lines that hold nothing unescaped.
 pub(crate) fn print_text(text: &str) -> io::Result<()> {
     let line_end = if text.is_empty() || text.ends_with('\n') {

@@ -5,7 +5,9 @@ use maud::{Markup, html};
 use proofline_ledger::{Owner, owner_of};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{command_authority, escape_json};
-use proofline_views::{clock::now_ns, command_file::CommandFile, describe};
+use proofline_views::{
+    clock::now_ns, command_file::CommandFile, describe, rules::changes::RuleChanges,
+};
 
 use super::decide::{CommandPreview, PreviewScreen};
 use crate::{
@@ -23,6 +25,8 @@ use crate::{
 pub(super) struct CommandFileScreen {
     file: Option<Result<CommandFile, PageError>>,
     preview: CommandPreview,
+    /// Only for an activation of rules.
+    rule_changes: Option<Result<RuleChanges, PageError>>,
 }
 
 impl PreviewScreen for CommandFileScreen {
@@ -48,6 +52,14 @@ impl Screen for CommandFileScreen {
             .ok()
             .map(|file| file.action().clone())
             .filter(|action| is_of_tenant(view, action));
+
+        // The button to sign comes with the file, so what it would remove is loaded first.
+        if let Ok(Action::ActivateRules(activation)) = file.as_ref().map(CommandFile::action) {
+            let changes = RuleChanges::of_command(activation, view.connection()).await;
+            view.update(|screen| {
+                screen.rule_changes = Some(changes.map_err(|error| view.error(&error)))
+            });
+        }
         view.update(|screen| screen.file = Some(file.map_err(|error| view.error(&error))));
 
         if let Some(action) = action {
@@ -68,6 +80,9 @@ impl Screen for CommandFileScreen {
             @if let Some(Ok(file)) = &self.file {
                 div.columns.signing {
                     div {
+                        @if let Some(changes) = &self.rule_changes {
+                            (rule_changes(changes))
+                        }
                         (content(file))
                         @if is_of_tenant(at, file.action()) {
                             (self.preview.show(at, file.action()))
@@ -101,6 +116,30 @@ impl Screen for CommandFileScreen {
 /// A preview covers the page's tenant, so it is not shown for another tenant's command.
 fn is_of_tenant(at: &RequestContext, action: &v1::command::Action) -> bool {
     !matches!(owner_of(action), Owner::Tenant(tenant) if tenant != at.tenant)
+}
+
+fn rule_changes(changes: &Result<RuleChanges, PageError>) -> Markup {
+    let body = match changes {
+        Ok(changes) => html! {
+            @if let Some(warning) = changes.warning() {
+                (note(Tone::Bad, html! { "Warning: " (warning) "." }))
+            }
+            dl {
+                @for (label, names) in changes.rows() {
+                    dt { (label) }
+                    dd { (text(&names)) }
+                }
+            }
+        },
+        Err(problem) => note(
+            Tone::Bad,
+            html! {
+                "This command replaces all rules and tool maps. What it removes could not be checked: "
+                (text(&problem.text))
+            },
+        ),
+    };
+    panel("Changes to the rules in force", html! {}, body)
 }
 
 fn content(file: &CommandFile) -> Markup {

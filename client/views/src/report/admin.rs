@@ -5,6 +5,7 @@ use proofline_proto::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::rules::changes::RuleChanges;
 use crate::{
     checkpoint::EndedLogs,
     containment::Containment,
@@ -62,6 +63,10 @@ pub struct CommandDetails {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "SimulationResult")]
     pub simulation: Option<SimulationResult>,
+    /// What an activation changes in the rules and tool maps. Absent if that could not be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "RuleChanges")]
+    pub changes: Option<RuleChanges>,
     /// The origin of the log that follows an ended one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]

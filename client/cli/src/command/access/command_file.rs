@@ -9,13 +9,15 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
 use proofline_proto::v1::command::Action;
 use proofline_verifier::escape;
-use proofline_views::{Connection, command_file::CommandFile};
+use proofline_views::{
+    Connection, command_file::CommandFile, error::in_one_line, rules::changes::RuleChanges,
+};
 
 use crate::{
     arguments::{SignerFile, signer},
     command::{
         profile_policy::install_after_recovery,
-        signing::{await_successor, command_text, send, signatories, written},
+        signing::{await_successor, command_text, rule_changes_text, send, signatories, written},
     },
     output::CommandOutput,
     prompt::confirm,
@@ -61,10 +63,18 @@ pub(super) async fn run(
     match command {
         CommandFileCommand::Show { file } => {
             let command = CommandFile::read(&file)?;
-            Ok(CommandOutput::new(
-                command_text(&command)?,
-                command.document(),
-            ))
+            let mut document = command.document();
+            document.details.changes = rule_changes(&command, &connect).await;
+
+            let mut text = command_text(&command)?;
+            text.extend(
+                document
+                    .details
+                    .changes
+                    .iter()
+                    .map(|changes| format!("\n{}", rule_changes_text(changes))),
+            );
+            Ok(CommandOutput::new(text, document))
         }
         CommandFileCommand::Sign {
             file,
@@ -78,10 +88,13 @@ pub(super) async fn run(
                 None => signatories(&[], &connect()?)?.pop().context("no signer")?,
             };
 
+            if !yes && io::stdin().is_terminal() {
+                errln!("{}", command_text(&command)?);
+            }
+            if let Some(changes) = rule_changes(&command, &connect).await {
+                err!("{}", rule_changes_text(&changes));
+            }
             if !yes {
-                if io::stdin().is_terminal() {
-                    errln!("{}", command_text(&command)?);
-                }
                 let instead =
                     "check the command with `proofline access command show`, then give --yes";
                 let question = format!("Sign this as {}?", escape(&signatory.operator_id));
@@ -98,6 +111,30 @@ pub(super) async fn run(
         }
         CommandFileCommand::Submit { file } => submit(CommandFile::read(&file)?, &connect()?).await,
     }
+}
+
+/// Returns what an activation of rules changes. Signing works offline, so a failure only warns.
+async fn rule_changes(
+    command: &CommandFile,
+    connect: impl Fn() -> Result<Connection>,
+) -> Option<RuleChanges> {
+    let Action::ActivateRules(activation) = command.action() else {
+        return None;
+    };
+    let comparing = async {
+        let connection = connect()?.with_short_timeout();
+        command.check_ledger(&connection.profile.origin)?;
+        RuleChanges::of_command(activation, &connection).await
+    };
+
+    let warn = |error: &anyhow::Error| {
+        errln!(
+            "warning: this command replaces ALL rules and tool maps in force, and what it removes \
+             could not be checked: {}",
+            escape(&in_one_line(error))
+        );
+    };
+    comparing.await.inspect_err(warn).ok()
 }
 
 async fn submit(command: CommandFile, connection: &Connection) -> Result<CommandOutput> {

@@ -4,16 +4,19 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use proofline_ledger::{BundleFile, ENGINE, Mode, RuleSet};
+use proofline_ledger::ENGINE;
 use proofline_proto::{
     feature::Feature,
     v1::{self, command::Action},
 };
-use proofline_views::{self as views, Connection};
+use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
 use super::{bundle, pack, simulate, warnings};
 use crate::{
-    arguments::SigningArguments, command::signing::sign_and_submit, output::CommandOutput,
+    arguments::SigningArguments,
+    command::signing::{rule_changes_text, sign_and_submit},
+    output::CommandOutput,
+    prompt,
 };
 
 #[derive(Debug, Args)]
@@ -40,6 +43,9 @@ pub(crate) struct ActivateArguments {
     /// Let --observe stop the enforcement of rules that are enforced now
     #[arg(long, requires = "observe")]
     demote: bool,
+    /// Do not ask in a terminal before enforced rules or tool maps are removed or weakened
+    #[arg(long)]
+    yes: bool,
     /// Reason, recorded in the log
     #[arg(long)]
     reason: String,
@@ -54,7 +60,20 @@ pub(super) async fn run(
     arguments: ActivateArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let set = arguments.rules.load()?;
+    let mut set = arguments.rules.load()?;
+    let mut maps = bundle::read_maps(&arguments.tools)?;
+
+    let active = views::rules::activated(None, connection).await?.value;
+    let active_set = active.parse()?;
+    let active_maps = active.bundled_maps();
+    if arguments.rules.add {
+        set = pack::extend(active_set.as_ref(), set)?;
+    }
+    if !arguments.no_tools && (arguments.rules.add || maps.is_empty()) {
+        maps = bundle::extend(active_maps.clone(), maps);
+    }
+
+    let set = pack::fit(&set, active.apply_version)?;
     if set.denies_everything() && !arguments.denies_everything {
         bail!(
             "the set denies every event, even the most harmless one. If that is intended, give \
@@ -62,19 +81,14 @@ pub(super) async fn run(
         );
     }
 
-    let mut maps = bundle::read_maps(&arguments.tools)?;
-    let active = views::rules::activated(None, connection).await?.value;
-    let set = pack::fit(&set, active.apply_version)?;
+    let changes = RuleChanges::between((active_set.as_ref(), &active_maps), (&set, &maps));
     if arguments.rules.observes() && !arguments.demote {
-        refuse_demotion(&set, active.parse()?.as_ref())?;
-    }
-
-    if maps.is_empty() && !arguments.no_tools {
-        maps.extend(active.tool_map_files.into_iter().map(|file| BundleFile {
-            name: file.name,
-            tool_maps: file.tool_maps,
-            text: file.text,
-        }));
+        ensure!(
+            changes.weakened.is_empty(),
+            "these rules are enforced now, and would be removed or weakened: {}. Keep them with \
+             --add, observe only the new pack with --observe=PACK, or give --demote",
+            changes.weakened.join(", ")
+        );
     }
 
     // Relays of earlier releases could not read such a map.
@@ -109,6 +123,19 @@ pub(super) async fn run(
         }
     };
 
+    // Scripts replace sets on purpose, and have nobody to ask.
+    err!("{}", rule_changes_text(&changes));
+    if changes.loses_enforcement()
+        && !arguments.yes
+        && !arguments.demote
+        && prompt::is_interactive()
+    {
+        ensure!(
+            prompt::confirm("Give up that protection?", "give --yes")?,
+            "nothing was activated. To keep what is in force, give --add"
+        );
+    }
+
     if let Some(bundle) = &mut bundle {
         bundle::stage(bundle, &arguments.signing, connection).await?;
     }
@@ -127,23 +154,6 @@ pub(super) async fn run(
     )
     .await?;
     submission.details().simulation = found;
+    submission.details().changes = Some(changes);
     Ok(submission.into())
-}
-
-/// Refuses a set in which a rule only observes that is enforced now.
-fn refuse_demotion(set: &RuleSet, active: Option<&RuleSet>) -> Result<()> {
-    let is_enforced = |id: &&str| {
-        let now = active.and_then(|active| active.rule(id));
-        now.is_some_and(|rule| rule.stops() && rule.mode == Mode::Enforce)
-    };
-    let observing = set.observing_rules().map(|rule| rule.id.as_str());
-    let demoted: Vec<_> = observing.filter(is_enforced).collect();
-
-    ensure!(
-        demoted.is_empty(),
-        "these rules are enforced now, and would stop nothing: {}. Observe only the new pack with \
-         --observe=PACK, or give --demote",
-        demoted.join(", ")
-    );
-    Ok(())
 }

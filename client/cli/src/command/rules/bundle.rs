@@ -47,6 +47,18 @@ pub(super) fn read_maps(given: &[PathBuf]) -> Result<Vec<BundleFile>> {
     Ok(files)
 }
 
+/// Adds maps to those in force. One whose name exists replaces that map.
+pub(super) fn extend(mut active: Vec<BundleFile>, added: Vec<BundleFile>) -> Vec<BundleFile> {
+    let is_replaced = |name: &String| added.iter().any(|file| file.tool_maps.contains(name));
+    for file in &mut active {
+        file.tool_maps.retain(|name| !is_replaced(name));
+    }
+
+    active.retain(|file| !file.tool_maps.is_empty());
+    active.extend(added);
+    active
+}
+
 fn read_file(path: &Path) -> Result<String> {
     if !path.exists() && path.extension().is_none() {
         bail!(

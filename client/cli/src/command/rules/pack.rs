@@ -1,6 +1,9 @@
 //! Loads rules from files and shipped packs.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
@@ -49,6 +52,9 @@ pub(crate) struct Selection {
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true,
         default_missing_value = ALL, action = clap::ArgAction::Append)]
     observe: Vec<PathBuf>,
+    /// Keep the rules and tool maps in force, and add these. One with the same id or name is replaced
+    #[arg(long)]
+    pub(super) add: bool,
 }
 
 impl Selection {
@@ -81,6 +87,35 @@ impl Selection {
 /// Combines all given rules into one set. The error lists every problem with its position.
 pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
     combine(given, |_| false)
+}
+
+/// Adds rules to the set in force. One whose id exists takes that rule's place in the text.
+pub(super) fn extend(active: Option<&RuleSet>, added: RuleSet) -> Result<RuleSet> {
+    let Some(active) = active else {
+        return Ok(added);
+    };
+    let source = |(id, span)| Some((id, added.text().get(span)?));
+    let mut sources: BTreeMap<&str, &str> = added.spans().filter_map(source).collect();
+
+    // From the end, so that earlier positions stay valid.
+    let mut text = active.text().to_owned();
+    for (id, span) in Vec::from_iter(active.spans()).into_iter().rev() {
+        if let Some(source) = sources.remove(id) {
+            text.replace_range(span, source);
+        }
+    }
+
+    // A file keeps its comments only the first time, so that they do not pile up.
+    if sources.len() == added.rules().count() {
+        text.extend(["\n", added.text()]);
+    } else {
+        text.extend(
+            sources
+                .into_values()
+                .flat_map(|source| ["\n", source, "\n"]),
+        );
+    }
+    RuleSet::parse(&text).map_err(|problems| invalid("with the rules in force", &problems))
 }
 
 /// Returns a set as a log of this apply version can take it, and says what that changes.

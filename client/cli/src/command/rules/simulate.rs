@@ -57,7 +57,12 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let window = (!arguments.recent).then_some((arguments.from, arguments.to));
-    let set = arguments.rules.load()?;
+    let mut set = arguments.rules.load()?;
+    if arguments.rules.add {
+        let active = views::rules::activated(None, connection).await?.parse()?;
+        set = pack::extend(active.as_ref(), set)?;
+    }
+
     let set = pack::fit(&set, views::rules::apply_version(connection).await?)?;
     let found = simulate(&set, window, connection).await?;
     let mut text = text(&found, arguments.out.as_deref())?;

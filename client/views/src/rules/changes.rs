@@ -1,0 +1,174 @@
+//! What an activation changes in the rules and tool maps that are in force.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use proofline_ledger::{BundleFile, Consequence, Mode, RuleSet, unpack_bundle};
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::{EntryIndex, LogEntry};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{activated, format_problems};
+use crate::{connection::Connection, entry::command_of};
+
+/// The difference between an activation and what is in force, as one node reports that.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RuleChanges {
+    pub rules: ChangedNames,
+    pub tool_maps: ChangedNames,
+    /// The rules that stop calls now, and would be removed, only observe, or be milder.
+    pub weakened: Vec<String>,
+}
+
+/// Ids of rules, or names of tool maps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ChangedNames {
+    pub added: Vec<String>,
+    pub changed: Vec<String>,
+    pub removed: Vec<String>,
+}
+
+impl RuleChanges {
+    pub fn between(
+        (old, old_maps): (Option<&RuleSet>, &[BundleFile]),
+        (new, new_maps): (&RuleSet, &[BundleFile]),
+    ) -> Self {
+        let weakened = old.into_iter().flat_map(|old| {
+            let ids = old.rules().map(|rule| rule.id.clone());
+            ids.filter(|id| strictness(new, id) < strictness(old, id))
+        });
+
+        Self {
+            rules: ChangedNames::between(&old.map(sources).unwrap_or_default(), &sources(new)),
+            tool_maps: ChangedNames::between(&map_texts(old_maps), &map_texts(new_maps)),
+            weakened: weakened.collect(),
+        }
+    }
+
+    /// Compares a signed activation with what is in force now. The first signer's word is not needed.
+    pub async fn of_command(command: &v1::ActivateRules, connection: &Connection) -> Result<Self> {
+        let active = activated(None, connection).await?.value;
+        let files = match &command.bundle {
+            Some(bundle) => bundled_files(bundle, connection).await?,
+            None => Vec::new(),
+        };
+
+        let rule_file = files.iter().find(|file| file.tool_maps.is_empty());
+        let set = RuleSet::parse_activated(rule_file.map_or(&command.rules, |file| &file.text))
+            .map_err(|problems| anyhow!(format_problems("the rules", &problems)))?;
+        Ok(Self::between(
+            (active.parse()?.as_ref(), &active.bundled_maps()),
+            (&set, &files),
+        ))
+    }
+
+    /// Returns whether protection is lost. Without its map, rules do not see what a call does.
+    pub fn loses_enforcement(&self) -> bool {
+        !self.weakened.is_empty() || !self.tool_maps.removed.is_empty()
+    }
+
+    /// Returns a label and the names for each kind of change that occurs.
+    pub fn rows(&self) -> Vec<(&'static str, String)> {
+        let mut milder = self.weakened.clone();
+        milder.retain(|id| self.rules.changed.contains(id));
+
+        let lists = [
+            ("rules added", &self.rules.added),
+            ("rules changed", &self.rules.changed),
+            ("rules weakened", &milder),
+            ("rules removed", &self.rules.removed),
+            ("maps added", &self.tool_maps.added),
+            ("maps changed", &self.tool_maps.changed),
+            ("maps removed", &self.tool_maps.removed),
+        ];
+        let mut rows: Vec<_> = lists
+            .into_iter()
+            .filter(|(_, names)| !names.is_empty())
+            .map(|(label, names)| (label, format!("{}: {}", names.len(), names.join(", "))))
+            .collect();
+
+        if rows.is_empty() {
+            rows.push(("rules and maps", "unchanged".to_owned()));
+        }
+        rows
+    }
+
+    /// Says what protection is lost, if any is.
+    pub fn warning(&self) -> Option<String> {
+        let rules = match self.weakened.len() {
+            0 => None,
+            1 => Some("removes or weakens 1 rule that stops calls now".to_owned()),
+            count => Some(format!(
+                "removes or weakens {count} rules that stop calls now"
+            )),
+        };
+        let maps = (!self.tool_maps.removed.is_empty())
+            .then(|| "removes tool maps that relays may use".to_owned());
+
+        let losses: Vec<_> = rules.into_iter().chain(maps).collect();
+        (!losses.is_empty()).then(|| format!("this activation {}", losses.join(", and ")))
+    }
+}
+
+impl ChangedNames {
+    fn between<T: PartialEq>(old: &BTreeMap<&str, T>, new: &BTreeMap<&str, T>) -> Self {
+        let mut names = Self::default();
+        for (&name, content) in new {
+            match old.get(name) {
+                None => names.added.push(name.to_owned()),
+                Some(before) if before != content => names.changed.push(name.to_owned()),
+                Some(_) => (),
+            }
+        }
+
+        let removed = old.keys().filter(|name| !new.contains_key(*name));
+        names.removed = removed.map(|name| (*name).to_owned()).collect();
+        names
+    }
+}
+
+/// Returns what a rule's match does, and whether lifting that takes a second person; `None` if it
+/// stops nothing.
+fn strictness(set: &RuleSet, id: &str) -> Option<(Consequence, bool)> {
+    let rule = set
+        .rule(id)
+        .filter(|rule| rule.stops() && rule.mode == Mode::Enforce)?;
+    Some((rule.consequence, !set.allows_confirmation([id])))
+}
+
+fn sources(set: &RuleSet) -> BTreeMap<&str, Option<&str>> {
+    set.spans()
+        .map(|(id, span)| (id, set.text().get(span)))
+        .collect()
+}
+
+fn map_texts(files: &[BundleFile]) -> BTreeMap<&str, Vec<&str>> {
+    let mut maps = BTreeMap::<_, Vec<_>>::new();
+    for file in files {
+        for name in &file.tool_maps {
+            maps.entry(name.as_str())
+                .or_default()
+                .push(file.text.as_str());
+        }
+    }
+    maps
+}
+
+/// The staged parts need no proof: the command has the digest of each file.
+async fn bundled_files(
+    bundle: &v1::RuleBundle,
+    connection: &Connection,
+) -> Result<Vec<BundleFile>> {
+    let mut deflated = Vec::new();
+    for &index in &bundle.part_indexes {
+        let entry = LogEntry::parse(&connection.client.entry(EntryIndex(index)).await?)?;
+        let Some(Action::StageRules(part)) = command_of(&entry) else {
+            bail!("entry {index} is no staged part of a rule set");
+        };
+        deflated.extend(part.deflated);
+    }
+
+    deflated.extend(&bundle.deflated);
+    unpack_bundle(&bundle.files, &deflated).context("the command's files cannot be unpacked")
+}
