@@ -82,6 +82,7 @@ pub struct Backup {
     objects: Option<Arc<dyn Objects>>,
     payloads: BackupFiles,
     reread_bytes: u64,
+    destroys_lost_payloads: bool,
 }
 
 impl Backup {
@@ -98,6 +99,7 @@ impl Backup {
             objects: None,
             payloads: BackupFiles::in_directory(root),
             reread_bytes: Self::REREAD_BYTES,
+            destroys_lost_payloads: false,
         }
     }
 
@@ -204,6 +206,16 @@ impl Backup {
     pub fn rereading(self, bytes: u64) -> Self {
         Self {
             reread_bytes: bytes,
+            ..self
+        }
+    }
+
+    /// Makes [`Self::update_payloads`] destroy the payloads of entries that the ledger lost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn destroying_lost_payloads(self) -> Self {
+        Self {
+            destroys_lost_payloads: true,
             ..self
         }
     }

@@ -329,6 +329,27 @@ impl TileArchive {
         Ok(entries.into_iter().map(Bytes::copy_from_slice).collect())
     }
 
+    /// Like [`Self::read_bundle`], and compares the entries with their tile of hashes.
+    pub(crate) fn read_intact_bundle(
+        &self,
+        number: u64,
+        width: u64,
+    ) -> Result<Vec<Bytes>, TileArchiveError> {
+        let entries = self.read_bundle(number, width)?;
+        let hashes = entries
+            .iter()
+            .flat_map(|entry| *LogHash::leaf(entry).as_bytes());
+
+        let file = tile_path(0, number, width);
+        match self.read(&file)? {
+            Some(tile) if hashes.eq(tile.iter().copied()) => Ok(entries),
+            Some(_) => Err(TileArchiveError::Differs {
+                file: bundle_path(number, width),
+            }),
+            None => Err(TileArchiveError::Missing { file }),
+        }
+    }
+
     /// Size and root that the archive's checkpoint names, when there is one. It has to be of the
     /// same log as `to`.
     fn head(&self, to: &VerifiedCheckpoint) -> Result<Option<TreeHead<LogHash>>, TileArchiveError> {

@@ -267,6 +267,12 @@ pub struct PayloadBackupResult {
     pub added: Decimal,
     /// Made unreadable, because they are erased or have expired.
     pub destroyed: Decimal,
+    /// Kept, although the nodes do not know them.
+    pub missing: Decimal,
+    /// The nodes call them erased or expired, and the backup's entries do not confirm it.
+    pub unconfirmed: Decimal,
+    /// Kept, although the ledger lost their entries.
+    pub of_lost_entries: Decimal,
     /// Not uploaded yet.
     pub waiting: Decimal,
     /// The nodes could not read them.

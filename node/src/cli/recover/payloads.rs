@@ -93,6 +93,14 @@ pub(super) fn restore(
     keys: Option<&Path>,
     reserve: DiskReserve,
 ) -> Result<RestoredPayloads, NodeError> {
+    // Even without payloads: a backup run asks this node what has expired, and its clock may be wrong.
+    let (store, _writer) = StateStore::open(dir)?;
+    let vault = Vault::open(&dir.payloads(), reserve)?;
+    vault
+        .retention_clock()
+        .start_at(listing::last_committed(&*store.view())?.0);
+    vault.save_retention_clock()?;
+
     let files = &backup.payloads;
     let Some(keys) = keys else {
         let reason = if backup.payloads_elsewhere.is_some() || files.exist()? {
@@ -102,13 +110,6 @@ pub(super) fn restore(
         };
         return Ok(RestoredPayloads::Skipped(reason));
     };
-
-    let (store, _writer) = StateStore::open(dir)?;
-    let vault = Vault::open(&dir.payloads(), reserve)?;
-    vault
-        .retention_clock()
-        .start_at(listing::last_committed(&*store.view())?.0);
-    vault.save_retention_clock()?;
 
     let survey = Survey::read(files, keys, |payloads| put(&vault, &store, payloads))?;
     let mut counts = PayloadCounts::default();

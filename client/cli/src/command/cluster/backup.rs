@@ -62,6 +62,9 @@ pub(crate) struct BackupArguments {
     /// have expired
     #[arg(long, requires = "keys")]
     payloads: bool,
+    /// Also destroy, for good, the payloads of entries that the ledger lost in a recovery
+    #[arg(long, requires = "payloads", conflicts_with = "check")]
+    destroy_lost_payloads: bool,
     /// Directory for the keys of the payloads, outside the backup. Keep no old copy of it. With
     /// --check, each payload is decrypted
     #[arg(long, value_name = "DIR", requires = "uses_keys")]
@@ -161,7 +164,11 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     if let Address::Directory(directory) = Address::parse(&arguments.directory)? {
         make_private(&directory).with_context(|| directory.display().to_string())?;
     }
-    let backup = open_with_payloads(arguments)?.rereading(arguments.reread.saturating_mul(1 << 20));
+    let mut backup =
+        open_with_payloads(arguments)?.rereading(arguments.reread.saturating_mul(1 << 20));
+    if arguments.destroy_lost_payloads {
+        backup = backup.destroying_lost_payloads();
+    }
     ensure_payloads_are_kept_up(arguments, &backup)?;
 
     let request = &v1::BeginBackupRequest {
@@ -325,14 +332,41 @@ async fn update_payloads(
     let PayloadBackupReport {
         added,
         destroyed,
+        missing,
+        unconfirmed,
+        of_lost_entries,
         waiting,
         unavailable,
         repaired_files,
         ..
     } = report?;
+
+    if missing > 0 {
+        errln!(
+            "warning: {missing} payloads are kept that no node has. This backup may be their only \
+             copy: a restore of all logs brings them back"
+        );
+    }
+    if unconfirmed > 0 {
+        errln!(
+            "warning: the nodes call {unconfirmed} payloads erased or expired, which the backup's \
+             entries do not confirm, so no key of theirs was destroyed. If the next run says so \
+             too, check the clocks and the nodes"
+        );
+    }
+    if of_lost_entries > 0 {
+        errln!(
+            "warning: {of_lost_entries} payloads are kept whose entries the ledger lost. No erasure \
+             or retention reaches them: destroy them with --destroy-lost-payloads"
+        );
+    }
+
     Ok(PayloadBackupResult {
         added: added.into(),
         destroyed: destroyed.into(),
+        missing: missing.into(),
+        unconfirmed: unconfirmed.into(),
+        of_lost_entries: of_lost_entries.into(),
         waiting: waiting.into(),
         unavailable: unavailable.into(),
         repaired_files: repaired_files.into(),

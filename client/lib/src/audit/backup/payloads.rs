@@ -4,6 +4,10 @@
 
 mod check;
 mod committed;
+mod fate;
+mod history;
+mod holds;
+mod legacy;
 mod store;
 mod upkeep;
 
@@ -20,10 +24,13 @@ use proofline_backup::payloads::{KeyState, Segment};
 use proofline_proto::{clock, content::PAYLOAD_READ_MAX, v1};
 use proofline_verifier::EntryIndex;
 use thiserror::Error;
+use tokio::sync::OnceCell;
 
 pub use self::check::PayloadBackupCheck;
 use self::{
     committed::{ArchivedEntries, CommittedPayload},
+    fate::{Fate, NodeClaim},
+    history::PayloadHistory,
     store::{PayloadStore, at},
 };
 use super::Backup;
@@ -90,8 +97,15 @@ pub enum PayloadBackupError {
 pub struct PayloadBackupReport {
     /// Payloads that it added.
     pub added: u64,
-    /// Payloads that it made unreadable: erased, expired, or of entries that the ledger lost.
+    /// Payloads that it made unreadable: erased, expired, or on request those of lost entries.
     pub destroyed: u64,
+    /// Payloads that it keeps, and that the nodes do not know.
+    pub missing: u64,
+    /// Payloads that the nodes call erased or expired, which the backup's entries do not confirm.
+    /// They keep their keys.
+    pub unconfirmed: u64,
+    /// Payloads that it keeps, and whose entries the ledger lost. No erasure reaches them.
+    pub of_lost_entries: u64,
     /// Payloads that are not uploaded yet. The next run asks again.
     pub waiting: u64,
     /// Payloads that the backup lacks, and that the nodes could not give now. The next run asks
@@ -159,12 +173,15 @@ impl Backup {
             purpose,
             store,
             entries,
+            destroys_lost: self.destroys_lost_payloads,
+            history: OnceCell::new(),
+            retention_time: OnceCell::new(),
             report: PayloadBackupReport::default(),
         };
 
         // The inventory is first saved after the import, so an interrupted one is repeated.
         if !has_inventory {
-            run.import_legacy_groups()?;
+            run.import_groups(&run.legacy_groups()?)?;
         }
 
         // A damaged legacy index fails the run only at its end: it must not keep the keys of erased
@@ -206,6 +223,10 @@ struct PayloadRun<'a> {
     purpose: &'a str,
     store: PayloadStore,
     entries: ArchivedEntries,
+    destroys_lost: bool,
+    /// Read only if the nodes no longer keep some payload.
+    history: OnceCell<PayloadHistory>,
+    retention_time: OnceCell<u64>,
     report: PayloadBackupReport,
 }
 
@@ -226,15 +247,7 @@ impl PayloadRun<'_> {
         );
         let is_due = |index: u64| index >= next_index || awaited.contains(&index);
 
-        let mut known = BTreeSet::new();
-        for name in self.store.segments.keys() {
-            known.extend(
-                self.read_keys(name)?
-                    .records()
-                    .filter(|record| is_due(record.index))
-                    .map(|record| (record.index, record.digest.to_vec())),
-            );
-        }
+        let known = self.recorded(is_due)?;
 
         let (mut wanted, mut reached) = (Vec::new(), 0);
         for bundle in self.entries.bundles.clone() {
@@ -266,6 +279,17 @@ impl PayloadRun<'_> {
             }
         }
         self.fetch(wanted, &awaited, reached, progress).await
+    }
+
+    /// Returns entry and digest of the payloads that have a record, among the wanted entries.
+    fn recorded(&self, is_wanted: impl Fn(u64) -> bool) -> Result<BTreeSet<(u64, Vec<u8>)>> {
+        let mut known = BTreeSet::new();
+        for name in self.store.segments.keys() {
+            let keys = self.read_keys(name)?;
+            let wanted = keys.records().filter(|record| is_wanted(record.index));
+            known.extend(wanted.map(|record| (record.index, record.digest.to_vec())));
+        }
+        Ok(known)
     }
 
     /// Reads and seals payloads, and then records that the entries before `reached` are done.
@@ -316,13 +340,9 @@ impl PayloadRun<'_> {
             Segment::default(),
         );
 
-        for CommittedPayload {
-            index,
-            commitment: v1::Commitment { digest, .. },
-            committed_unix_ns,
-            ..
-        } in wanted
-        {
+        for payload in wanted {
+            let index = payload.index;
+            let digest = payload.commitment.digest.clone();
             let added = match reader.next().await?.map(|(_, _, state)| state) {
                 Some(PayloadState::Given { salt, content }) => {
                     self.report.added += 1;
@@ -334,13 +354,23 @@ impl PayloadRun<'_> {
                         content,
                     })
                 }
-                Some(PayloadState::Erased { .. } | PayloadState::Expired) => {
-                    segment.add_absent(index, &digest, KeyState::Destroyed)
+                Some(state @ (PayloadState::Erased { .. } | PayloadState::Expired)) => {
+                    let claim = match state {
+                        PayloadState::Expired => NodeClaim::Expired,
+                        _ => NodeClaim::Erased,
+                    };
+                    if self.judge(&payload, claim).await? == Fate::Destroyed {
+                        segment.add_absent(index, &digest, KeyState::Destroyed)
+                    } else {
+                        self.store.inventory.waiting.push(index);
+                        self.report.unconfirmed += 1;
+                        Ok(())
+                    }
                 }
                 // No run gives up on a payload that it is the first to ask for: its clock may have
                 // jumped.
                 Some(PayloadState::NeverUploaded)
-                    if committed_unix_ns > oldest_awaited || !awaited.contains(&index) =>
+                    if payload.committed_unix_ns > oldest_awaited || !awaited.contains(&index) =>
                 {
                     self.store.inventory.waiting.push(index);
                     self.report.waiting += 1;

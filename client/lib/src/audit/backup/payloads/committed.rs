@@ -24,6 +24,7 @@ pub(super) struct CommittedPayload {
     pub(super) tenant: String,
     pub(super) commitment: v1::Commitment,
     pub(super) committed_unix_ns: u64,
+    pub(super) event: Arc<v1::Event>,
 }
 
 /// The entries of all logs in a backup.
@@ -51,7 +52,7 @@ impl EntrySource {
                 let number = logs::within(bundle.start) / BUNDLE_ENTRIES;
                 return archive
                     .of_log(logs::log_of(bundle.start))
-                    .read_bundle(number, width);
+                    .read_intact_bundle(number, width);
             }
             Self::Segments {
                 objects,
@@ -131,17 +132,40 @@ impl ArchivedEntries {
             .filter(|bundle| bundle.contains(&index))
     }
 
+    /// Passes every entry to `take`, in order.
+    pub(super) fn for_each(
+        &self,
+        mut take: impl FnMut(&LogEntry) -> Result<(), TileArchiveError>,
+    ) -> Result<(), TileArchiveError> {
+        self.bundles
+            .iter()
+            .try_for_each(|bundle| self.parse(bundle)?.iter().try_for_each(&mut take))
+    }
+
+    fn parse(&self, bundle: &Range<u64>) -> Result<Vec<LogEntry>, TileArchiveError> {
+        let parse = |(index, exact): (u64, Bytes)| {
+            LogEntry::parse(&exact).map_err(|_| TileArchiveError::Differs {
+                file: format!("the bundle of entry {index}"),
+            })
+        };
+        bundle
+            .clone()
+            .zip(self.source.read(bundle)?)
+            .map(parse)
+            .collect()
+    }
+
     pub(super) fn payloads(
         &self,
         bundle: &Range<u64>,
     ) -> Result<Vec<CommittedPayload>, TileArchiveError> {
         let mut payloads = Vec::new();
 
-        for (index, exact) in bundle.clone().zip(self.source.read(bundle)?) {
-            let entry = LogEntry::parse(&exact).map_err(|_| TileArchiveError::Differs {
-                file: format!("the bundle of entry {index}"),
-            })?;
-            let Some(event) = &entry.event else { continue };
+        for entry in self.parse(bundle)? {
+            let index = entry.index.0;
+            let Some(event) = &entry.event.map(Arc::new) else {
+                continue;
+            };
 
             let is_stored = |commitment: &&v1::Commitment| {
                 DroppedPayload::of(commitment).is_none()
@@ -153,24 +177,36 @@ impl ArchivedEntries {
                     tenant: event.tenant_id.clone(),
                     commitment: commitment.clone(),
                     committed_unix_ns: entry.committed_unix_ns,
+                    event: Arc::clone(event),
                 }
             }));
         }
         Ok(payloads)
     }
 
-    /// Returns the payload of an entry with a digest.
-    pub(super) fn find(
+    /// Returns the payload of an entry with a digest. `cache` keeps the bundle for the next call.
+    pub(super) fn find<'c>(
         &self,
-        index: u64,
-        digest: &[u8],
-    ) -> Result<Option<CommittedPayload>, TileArchiveError> {
-        let Some(bundle) = self.bundle_of(index) else {
+        wanted: &v1::PayloadRef,
+        cache: &'c mut BundleCache,
+    ) -> Result<Option<&'c CommittedPayload>, TileArchiveError> {
+        let Some(bundle) = self.bundle_of(wanted.index) else {
             return Ok(None);
         };
-        Ok(self
-            .payloads(bundle)?
-            .into_iter()
-            .find(|payload| payload.index == index && payload.commitment.digest == digest))
+        if cache.bundle != *bundle {
+            cache.payloads = self.payloads(bundle)?;
+            cache.bundle = bundle.clone();
+        }
+
+        Ok(cache.payloads.iter().find(|payload| {
+            payload.index == wanted.index && payload.commitment.digest == wanted.digest
+        }))
     }
+}
+
+/// The payloads of the bundle that was read last.
+#[derive(Default)]
+pub(super) struct BundleCache {
+    bundle: Range<u64>,
+    payloads: Vec<CommittedPayload>,
 }

@@ -1,87 +1,16 @@
 //! Looks after the segments of earlier runs: destroys the keys of what the ledger has erased, and
 //! repairs what is damaged.
 
-use std::{collections::BTreeSet, io};
+use std::collections::BTreeSet;
 
-use proofline_backup::payloads::{KeyFile, KeyRecord, Segment, SegmentName, legacy::Group};
-use proofline_proto::{Reason, content::PAYLOAD_READ_MAX, v1};
+use proofline_backup::payloads::{KeyFile, KeyRecord, SegmentName};
+use proofline_proto::v1;
 use proofline_verifier::EntryIndex;
 
-use super::{PayloadBackupError, PayloadRun, Result, store::at};
-use crate::{CallError, Link, PayloadState, ingest::payload::refusal_of};
-
-/// What the ledger says of a payload that is in the backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RetentionStatus {
-    Kept,
-    /// Erased or expired, or its entry is lost, so that no erasure could name it.
-    Gone,
-}
+use super::{PayloadRun, Result, fate::Fate, store::at};
+use crate::PayloadState;
 
 impl PayloadRun<'_> {
-    /// Gives each payload of release 0.3.0 a key of its own. What cannot be read is fetched from
-    /// the nodes later.
-    pub(super) fn import_legacy_groups(&mut self) -> Result<()> {
-        for group in
-            Group::all(&self.store.files, &self.store.keys).map_err(at(&self.store.keys))?
-        {
-            for file in group.sealed_files().map_err(at(&group.folder))? {
-                let mut segment = Segment::default();
-                for payload in group.open(&file).map_err(at(&file))?.unwrap_or_default() {
-                    segment.add(&payload).map_err(at(&file))?;
-                }
-                self.store.add(segment)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Older copies of the backup need these keys. One stays until a payload under it is erased,
-    /// expired or unknown to the ledger.
-    ///
-    /// A group with a missing or damaged index keeps its key, because nothing shows that a payload
-    /// under it is gone. That is returned as an error, after the other groups are done.
-    pub(super) async fn destroy_legacy_keys(&self) -> Result<()> {
-        let mut unreadable = None;
-        for group in
-            Group::all(&self.store.files, &self.store.keys).map_err(at(&self.store.keys))?
-        {
-            let Some(indexes) = group.indexes().map_err(at(&group.folder))? else {
-                let source = io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    "an .index file is missing or damaged, so the key of this folder was kept: \
-                     restore the file from another copy of the backup",
-                );
-                unreadable.get_or_insert(PayloadBackupError::File {
-                    path: group.folder,
-                    source,
-                });
-                continue;
-            };
-
-            let mut statuses = Vec::new();
-            for index in indexes {
-                match self
-                    .retention_statuses(&index.tenant_id, &index.payloads)
-                    .await
-                {
-                    // An index has no checksum.
-                    Err(PayloadBackupError::Call(CallError::Refused(refusal)))
-                        if refusal.reason == Reason::UnknownCommitment =>
-                    {
-                        statuses.push(RetentionStatus::Gone);
-                    }
-                    found => statuses.extend(found?),
-                }
-            }
-
-            if statuses.contains(&RetentionStatus::Gone) || statuses.is_empty() {
-                self.store.destroy_group(&group)?;
-            }
-        }
-        unreadable.map_or(Ok(()), Err)
-    }
-
     /// Erasures come first, so that no damage keeps a key alive.
     pub(super) async fn maintain_segments(&mut self, reread_bytes: u64) -> Result<()> {
         let mut names = SegmentName::all_in(&self.store.keys).map_err(at(&self.store.keys))?;
@@ -153,30 +82,23 @@ impl PayloadRun<'_> {
                 digest: record.digest.to_vec(),
             })
             .collect();
-        let statuses = match self.tenant_of(&keys)? {
-            Some(tenant) => self.retention_statuses(&tenant, &live).await?,
-            None => live
-                .iter()
-                .map(|payload| {
-                    if self.is_lost(payload.index) {
-                        RetentionStatus::Gone
-                    } else {
-                        RetentionStatus::Kept
-                    }
-                })
-                .collect(),
-        };
+        let fates = self.fates(&live).await?;
 
-        let destroyed = keys
-            .live_mut()
-            .zip(statuses)
-            .filter(|(_, status)| *status != RetentionStatus::Kept)
-            .map(|(record, _)| record.destroy());
-        let destroyed = destroyed.count() as u64;
-        if destroyed > 0 || keys.is_damaged() {
+        for (record, fate) in keys.live_mut().zip(&fates) {
+            match fate {
+                Fate::Kept => (),
+                Fate::Missing => self.report.missing += 1,
+                Fate::Unconfirmed => self.report.unconfirmed += 1,
+                Fate::Lost => self.report.of_lost_entries += 1,
+                Fate::Destroyed => {
+                    record.destroy();
+                    self.report.destroyed += 1;
+                }
+            }
+        }
+        if fates.contains(&Fate::Destroyed) || keys.is_damaged() {
             self.store.overwrite_keys(name, &keys)?;
         }
-        self.report.destroyed += destroyed;
 
         let has_sealed_file = self
             .store
@@ -188,18 +110,6 @@ impl PayloadRun<'_> {
             self.store.write_sealed(name, &keys, &[])?;
         }
         Ok(())
-    }
-
-    /// A segment has the payloads of one tenant. `None` if no entry of its keys is in the backup.
-    fn tenant_of(&self, keys: &KeyFile) -> Result<Option<String>> {
-        let found = keys
-            .live()
-            .find_map(|record| self.entries.find(record.index, &record.digest).transpose());
-        Ok(found.transpose()?.map(|payload| payload.tenant))
-    }
-
-    pub(super) fn is_lost(&self, index: u64) -> bool {
-        self.client.known_logs().is_beyond_end(index)
     }
 
     /// Compares the size with the inventory, and the hash too while `left` bytes may be read.
@@ -308,84 +218,5 @@ impl PayloadRun<'_> {
             }
         }
         Ok(fetched)
-    }
-
-    async fn retention_statuses(
-        &self,
-        tenant: &str,
-        payloads: &[v1::PayloadRef],
-    ) -> Result<Vec<RetentionStatus>> {
-        let mut statuses = vec![RetentionStatus::Gone; payloads.len()];
-
-        // A node wants them in the order of their entries.
-        let mut queried: Vec<_> = payloads
-            .iter()
-            .zip(&mut statuses)
-            .filter(|(payload, _)| !self.is_lost(payload.index))
-            .collect();
-        queried.sort_by_key(|(payload, _)| payload.index);
-
-        for batch in queried.chunks_mut(PAYLOAD_READ_MAX) {
-            let results = self
-                .read_statuses(
-                    tenant,
-                    batch
-                        .iter()
-                        .map(|(payload, _)| (*payload).clone())
-                        .collect(),
-                )
-                .await?;
-            for ((_, status), result) in batch.iter_mut().zip(results) {
-                **status = match result.status.and_then(refusal_of) {
-                    None => RetentionStatus::Kept,
-                    Some(refusal) if refusal.reason == Reason::PayloadExpired => {
-                        RetentionStatus::Gone
-                    }
-                    // Without the entry's log, the nodes cannot tell an erased payload from one
-                    // that they never had.
-                    Some(refusal)
-                        if matches!(
-                            refusal.reason,
-                            Reason::PayloadErased | Reason::PayloadNotUploaded
-                        ) =>
-                    {
-                        RetentionStatus::Gone
-                    }
-                    Some(refusal) => return Err(CallError::Refused(refusal).into()),
-                };
-            }
-        }
-        Ok(statuses)
-    }
-
-    /// Returns one result for each payload.
-    async fn read_statuses(
-        &self,
-        tenant: &str,
-        payloads: Vec<v1::PayloadRef>,
-    ) -> Result<Vec<v1::PayloadResult>> {
-        let request = &v1::ReadPayloadsRequest {
-            tenant_id: tenant.to_owned(),
-            payloads,
-            status_only: true,
-            ..Default::default()
-        };
-        let call = |link: Link| async move {
-            let mut stream = link
-                .payloads_api()
-                .read_payloads(request.clone())
-                .await?
-                .into_inner();
-            let mut results = Vec::new();
-            while let Some(response) = stream.message().await? {
-                results.extend(response.results);
-            }
-
-            let is_whole = results.len() == request.payloads.len();
-            is_whole
-                .then(|| tonic::Response::new(results))
-                .ok_or_else(|| tonic::Status::unavailable("a payload has no result"))
-        };
-        Ok(self.client.call(call).await?)
     }
 }
