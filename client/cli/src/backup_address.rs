@@ -1,10 +1,13 @@
 //! The address of a backup, as an argument gives it.
 
-use std::path::Path;
+use std::{fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path};
 
-use anyhow::Result;
-use proofline_backup::Address;
-use proofline_client::Backup;
+use anyhow::{Context as _, Result};
+use proofline_backup::{Address, ArchiveAddress, Manifests, continuation_warning};
+use proofline_client::{Backup, BackupError, TileArchive};
+use tempfile::TempDir;
+
+use crate::progress;
 
 /// Refers to the backup at an address. A directory must exist.
 pub(crate) fn open(address: &Path) -> Result<Backup> {
@@ -13,4 +16,52 @@ pub(crate) fn open(address: &Path) -> Result<Backup> {
         Some(directory) => Backup::at(directory),
         None => Backup::in_segments(address.open()?, address.directory()),
     })
+}
+
+/// An archive to read. That of a backup in segments is a temporary copy.
+pub(crate) struct OpenArchive {
+    pub(crate) tiles: TileArchive,
+    _temporary: Option<TempDir>,
+}
+
+/// Opens an archive, or the entries of a backup as one.
+pub(crate) fn open_archive(path: &Path) -> Result<OpenArchive> {
+    let address = match ArchiveAddress::parse(path)? {
+        ArchiveAddress::Tiles(directory) => {
+            return Ok(OpenArchive {
+                tiles: TileArchive::at(&directory),
+                _temporary: None,
+            });
+        }
+        ArchiveAddress::Segments(address) => address,
+    };
+
+    let objects = address.open()?;
+    let manifest = Manifests::read(&*objects)?.newest(&*objects)?;
+    let manifest = manifest.with_context(|| {
+        format!("{address} is not a backup, or `proofline cluster backup` never finished there")
+    })?;
+    if let Some(segment) = manifest.continuation(&*objects)? {
+        errln!("{}", continuation_warning(&segment));
+    }
+
+    let temporary = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir();
+    let temporary =
+        temporary.context("cannot unpack the backup: set TMPDIR to a writable directory")?;
+    let spinner = progress::counter("entries");
+    spinner.set_message("unpacking the backup");
+    let exported =
+        Backup::in_segments(objects, address.directory()).export_archive(temporary.path());
+    spinner.finish_and_clear();
+
+    match exported {
+        Ok(_) => Ok(OpenArchive {
+            tiles: TileArchive::at(temporary.path()),
+            _temporary: Some(temporary),
+        }),
+        Err(BackupError::Archive(error)) => Err(error.into()),
+        Err(error) => Err(error.into()),
+    }
 }

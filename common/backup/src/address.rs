@@ -31,6 +31,52 @@ pub enum Address {
     Bucket(Url),
 }
 
+/// Where the entries are that a path to an archive means.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ArchiveAddress {
+    /// A directory of tiles, if it exists.
+    Tiles(PathBuf),
+    /// A backup in segments.
+    Segments(Address),
+}
+
+impl ArchiveAddress {
+    /// Reads the path of an archive, the address of a backup, or `BACKUP/archive`: releases up to
+    /// 0.3.0 kept an archive there.
+    ///
+    /// # Errors
+    /// For a URL that is not one of S3, or a directory that cannot be searched.
+    pub fn parse(text: &Path) -> io::Result<Self> {
+        let path = match Address::parse(text)? {
+            Address::Directory(path) => path,
+            bucket @ Address::Bucket(_) => return Ok(Self::Segments(bucket)),
+        };
+        let has = |directory: &Path, name| {
+            directory.join(name).try_exists().map_err(|error| {
+                io::Error::new(
+                    error.kind(),
+                    format!("cannot read {}: {error}", directory.display()),
+                )
+            })
+        };
+
+        if has(&path, "manifests")? {
+            return Ok(Self::Segments(Address::Directory(path)));
+        }
+        if has(&path, "signatures")? {
+            return Ok(Self::Tiles(path.join("archive")));
+        }
+
+        if path.ends_with("archive") && !has(&path, "checkpoint")? {
+            let backup = Path::new(".").join(&path).with_file_name("");
+            if has(&backup, "manifests")? {
+                return Ok(Self::Segments(Address::Directory(backup)));
+            }
+        }
+        Ok(Self::Tiles(path))
+    }
+}
+
 fn invalid(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, message)
 }

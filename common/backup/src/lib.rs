@@ -21,7 +21,7 @@ pub mod payloads;
 mod store;
 
 #[cfg(feature = "stores")]
-pub use self::address::Address;
+pub use self::address::{Address, ArchiveAddress};
 pub use self::{
     manifest::{BackedUpLog, LostEntries, Manifest, Manifests, continuation_warning},
     objects::Objects,

@@ -27,7 +27,7 @@ use crate::{
     member::Member,
     net::tls::{Credentials, Security, Transport},
     storage::{
-        archive::TileArchiveReader,
+        archive::ArchiveReader,
         backup::BackupReader,
         state::{EndedLog, SharedState},
     },
@@ -126,14 +126,10 @@ pub async fn run(
         EndedLog::rebuild(&directory, end, file.backup.is_some(), |empty| {
             match (&file.backup, &file.archive) {
                 (Some(backup), _) => {
-                    let address = match Address::parse(backup)? {
-                        Address::Directory(path) => base.join(path),
-                        Address::Bucket(_) => backup.clone(),
-                    };
-                    Ok(BackupReader::open(&address)?
+                    Ok(BackupReader::open(&below(base, backup)?)?
                         .replay(empty, &sizes, || shutdown.is_cancelled())?)
                 }
-                (None, Some(archive)) => replay(&base.join(archive), &ends, empty, &shutdown),
+                (None, Some(archive)) => replay(&below(base, archive)?, &ends, empty, &shutdown),
                 (None, None) => Err(config_error(&format!(
                     "{} does not exist, and no archive or backup is named",
                     directory.display()
@@ -199,6 +195,14 @@ pub async fn run(
     }
 }
 
+/// Resolves a path of the configuration, which may be the address of a bucket.
+fn below(base: &Path, address: &Path) -> Result<PathBuf, NodeError> {
+    Ok(match Address::parse(address)? {
+        Address::Directory(path) => base.join(path),
+        Address::Bucket(_) => address.to_owned(),
+    })
+}
+
 /// Finds the log's state in a copy.
 fn state_in(copy: &Path, log: u32) -> Result<PathBuf, NodeError> {
     let payloads = copy.join("payloads");
@@ -247,26 +251,22 @@ fn replay(
     for end in ends {
         let log = logs::log_of(end.size);
         let entries = logs::within(end.size);
-        TileArchiveReader::open(archive, log)?.each(
-            logs::first(log)..end.size,
-            |index, entry| {
-                if index.is_multiple_of(LOG_EVERY_ENTRIES) {
-                    tracing::info!(
-                        log,
-                        done = logs::within(index),
-                        of = entries,
-                        "rebuilding from tiles"
-                    );
-                }
-                if shutdown.is_cancelled() {
-                    return Err(NodeError::Refused(
-                        "stopped while rebuilding from tiles: the next start begins again"
-                            .to_owned(),
-                    ));
-                }
-                replay.push(entry).map_err(diverged)
-            },
-        )?;
+        ArchiveReader::open(archive, log)?.each(logs::first(log)..end.size, |index, entry| {
+            if index.is_multiple_of(LOG_EVERY_ENTRIES) {
+                tracing::info!(
+                    log,
+                    done = logs::within(index),
+                    of = entries,
+                    "rebuilding from tiles"
+                );
+            }
+            if shutdown.is_cancelled() {
+                return Err(NodeError::Refused(
+                    "stopped while rebuilding from tiles: the next start begins again".to_owned(),
+                ));
+            }
+            replay.push(entry).map_err(diverged)
+        })?;
     }
 
     Ok(replay.finish().map_err(diverged)?.1)

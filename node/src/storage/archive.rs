@@ -1,28 +1,63 @@
-//! Reads the entries of one log from an archive of tiles. It checks nothing: callers compare the
-//! root.
+//! Reads the entries of one log from an archive of tiles, or from a backup. It checks nothing:
+//! callers compare the root.
 
 use std::{
     fmt::Write as _,
     fs, io,
     ops::Range,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use bytes::{Buf as _, Bytes};
+use proofline_backup::{Address, ArchiveAddress, Manifests, Objects, PartRef};
 use proofline_proto::logs;
 
 const WIDTH: u64 = 256;
 
 /// One log of an archive.
-pub(crate) struct TileArchiveReader {
+pub(crate) struct ArchiveReader {
+    /// For a backup, its address.
     directory: PathBuf,
+    /// Only of a backup in segments.
+    segments: Option<(Arc<dyn Objects>, Vec<PartRef>)>,
     /// Its checkpoint.
     pub(crate) note: Vec<u8>,
     pub(crate) size: u64,
 }
 
-impl TileArchiveReader {
+impl ArchiveReader {
+    /// Fails with [`io::ErrorKind::NotFound`] if the log is not there.
     pub(crate) fn open(archive: &Path, log: u32) -> io::Result<Self> {
+        match ArchiveAddress::parse(archive)? {
+            ArchiveAddress::Tiles(directory) => Self::of_tiles(&directory, log),
+            ArchiveAddress::Segments(address) => Self::of_segments(&address, log),
+        }
+    }
+
+    fn of_segments(address: &Address, log: u32) -> io::Result<Self> {
+        let objects = address.open()?;
+        let manifest = Manifests::read(&*objects)?.newest(&*objects)?;
+        let stored = manifest.and_then(|manifest| manifest.logs.into_iter().nth(log as usize));
+        let stored = stored.ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("{address} has no log {log}"),
+            )
+        })?;
+
+        let note = stored.head.checkpoint;
+        let size = logs::note_size(&note)
+            .ok_or_else(|| io::Error::other(format!("{address} has no checkpoint of log {log}")))?;
+        Ok(Self {
+            directory: address.to_string().into(),
+            segments: Some((objects, stored.segments)),
+            note,
+            size,
+        })
+    }
+
+    fn of_tiles(archive: &Path, log: u32) -> io::Result<Self> {
         let directory = if log == 0 {
             archive.to_owned()
         } else {
@@ -39,6 +74,7 @@ impl TileArchiveReader {
         })?;
         Ok(Self {
             directory,
+            segments: None,
             note,
             size,
         })
@@ -60,6 +96,26 @@ impl TileArchiveReader {
             return Err(io::Error::other(short).into());
         }
 
+        let Some((objects, segments)) = &self.segments else {
+            return self.each_in_tiles(range, take);
+        };
+        for part in segments
+            .iter()
+            .filter(|part| part.first < range.end && range.start < part.next)
+        {
+            let entries = (part.first..).zip(part.read_segment(&**objects)?.entries);
+            for (index, entry) in entries.filter(|(index, _)| range.contains(index)) {
+                take(index, entry)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn each_in_tiles<E: From<io::Error>>(
+        &self,
+        range: Range<u64>,
+        mut take: impl FnMut(u64, Bytes) -> Result<(), E>,
+    ) -> Result<(), E> {
         for first in (range.start / WIDTH..range.end.div_ceil(WIDTH)).map(|bundle| bundle * WIDTH) {
             let name = number_path(logs::within(first) / WIDTH);
             let width = WIDTH.min(self.size - first);

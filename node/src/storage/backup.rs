@@ -17,7 +17,7 @@ use proofline_backup::{Address, BackedUpLog, Manifests, Objects, Segment};
 use proofline_proto::{logs, v1};
 use prost::Message;
 
-use super::archive::{TileArchiveReader, read};
+use super::archive::{ArchiveReader, read};
 
 pub(crate) struct BackupReader {
     /// Its address, for messages.
@@ -179,7 +179,7 @@ impl BackupReader {
                 let next = page.next_index.min(range.end);
                 let load = move || {
                     let mut entries = Vec::new();
-                    let archive = TileArchiveReader::open(&root.join("archive"), log)?;
+                    let archive = ArchiveReader::open(&root.join("archive"), log)?;
                     archive.each(first..next, |_, entry| {
                         entries.push(entry);
                         io::Result::Ok(())

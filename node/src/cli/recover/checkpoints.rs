@@ -25,7 +25,7 @@ use crate::{
     config::Config,
     error::NodeError,
     storage::{
-        archive::{TileArchiveReader, read},
+        archive::{ArchiveReader, read},
         state::StateDb,
     },
 };
@@ -225,14 +225,14 @@ impl KnownCheckpoints {
         committed: TreeSize,
     ) -> Result<(), NodeError> {
         let source = path.display().to_string();
-        if let Ok(later) = TileArchiveReader::open(path, state.log() + 1) {
+        if let Ok(later) = ArchiveReader::open(path, state.log() + 1) {
             return self.add(state, &source, later.note);
         }
 
-        let archived = match TileArchiveReader::open(path, state.log()) {
+        let archived = match ArchiveReader::open(path, state.log()) {
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound
-                    && TileArchiveReader::open(path, 0).is_ok() =>
+                    && ArchiveReader::open(path, 0).is_ok() =>
             {
                 self.silent
                     .push((source, "it ends before this log".to_owned()));

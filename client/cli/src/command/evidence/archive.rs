@@ -17,6 +17,7 @@ use proofline_views::{
 use super::{checkpoint::ended_rows, verify};
 use crate::{
     arguments::GlobalOptions,
+    backup_address::open_archive,
     exit::Exit,
     output::{CommandOutput, facts},
     progress,
@@ -59,7 +60,7 @@ Example:
 
 Exit code 3: a file contradicts the checkpoint. Exit code 4: a file is missing, or does not belong there.")]
 pub(crate) struct ArchiveCheckArguments {
-    /// Directory of the archive
+    /// Directory of the archive, or a backup
     pub(crate) directory: PathBuf,
     /// Check only this log [default: all]
     #[arg(long, value_name = "N")]
@@ -302,8 +303,8 @@ pub(crate) fn check(
     global: &GlobalOptions,
 ) -> Result<CommandOutput> {
     let policy = verify::policy(arguments.policy.as_deref(), global)?;
-    let archive = TileArchive::at(&arguments.directory);
-    let all = checkpoints(&archive, &policy, arguments.log)?;
+    let archive = open_archive(&arguments.directory)?;
+    let all = checkpoints(&archive.tiles, &policy, arguments.log)?;
 
     let ended: Vec<_> = all
         .iter()
@@ -315,7 +316,7 @@ pub(crate) fn check(
         .map(|checkpoint| checkpoint.size.within_log().0)
         .sum();
 
-    let (finding, checkpoint) = find(&archive, &all)?;
+    let (finding, checkpoint) = find(&archive.tiles, &all)?;
     let (verdict, file, exit) = match finding {
         ArchiveFinding::Whole { files } => (
             format!("VERIFIED: {files} files are what the checkpoint says"),

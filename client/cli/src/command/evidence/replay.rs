@@ -27,6 +27,7 @@ use proofline_views::{
 use super::{archive, checkpoint::ended_rows, verify};
 use crate::{
     arguments::GlobalOptions,
+    backup_address::open_archive,
     exit::Exit,
     output::{CommandOutput, facts},
     progress,
@@ -40,7 +41,7 @@ pub(crate) struct ReplayArguments {
     /// Stop before this entry index [default: the newest checkpoint]
     #[arg(long, value_name = "N", conflicts_with = "archive")]
     pub(crate) to: Option<u64>,
-    /// Read this archive instead of the ledger; works offline
+    /// Read this archive or backup instead of the ledger; works offline
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) archive: Option<PathBuf>,
     /// Trust policy file for the archive's checkpoint [default: the profile's]
@@ -54,10 +55,10 @@ pub(super) async fn run(
     connect: impl Fn() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match &arguments.archive {
-        Some(directory) => of_archive(
-            &TileArchive::at(directory),
-            &verify::policy(arguments.policy.as_deref(), global)?,
-        ),
+        Some(path) => {
+            let policy = verify::policy(arguments.policy.as_deref(), global)?;
+            of_archive(&open_archive(path)?.tiles, &policy)
+        }
         None => of_ledger(arguments, &connect()?).await,
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use proofline_backup::{Manifest, Objects, PartRef};
+use proofline_backup::{Manifest, Objects, PartRef, Segment};
 use proofline_proto::logs;
 use proofline_verifier::{Checkpoint, EntryIndex};
 
@@ -53,8 +53,7 @@ fn write_log(
     };
     let (mut tree, mut bundled) = (TileTree::default(), Vec::new());
     for part in segments {
-        let segment = part.read_segment(objects).map_err(BackupError::storage)?;
-        for entry in segment.entries {
+        for entry in read_segment(objects, part)?.entries {
             for tile in tree.push(&entry) {
                 archive.write(&tile.path, &tile.bytes)?;
             }
@@ -79,6 +78,21 @@ fn write_log(
     }
     archive.write("checkpoint", note)?;
     Ok(logs::within(tree.size().0))
+}
+
+/// Tells a damaged segment from a missing one, as for a file of an archive.
+fn read_segment(objects: &dyn Objects, part: &PartRef) -> Result<Segment, BackupError> {
+    if let Some(segment) = part.try_read(objects).map_err(BackupError::storage)? {
+        return Ok(segment);
+    }
+
+    let file = part.name.clone();
+    Err(BackupError::Archive(
+        match objects.get(&file).map_err(BackupError::storage)? {
+            Some(_) => TileArchiveError::Differs { file },
+            None => TileArchiveError::Missing { file },
+        },
+    ))
 }
 
 /// Writes the entries with which a tree ends.
