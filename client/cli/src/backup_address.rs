@@ -50,8 +50,7 @@ pub(crate) fn open_archive(path: &Path) -> Result<OpenArchive> {
         .tempdir();
     let temporary =
         temporary.context("cannot unpack the backup: set TMPDIR to a writable directory")?;
-    let spinner = progress::counter("entries");
-    spinner.set_message("unpacking the backup");
+    let spinner = progress::spinner("unpacking the backup");
     let exported =
         Backup::in_segments(objects, address.directory()).export_archive(temporary.path());
     spinner.finish_and_clear();

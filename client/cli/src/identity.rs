@@ -76,9 +76,11 @@ pub(crate) fn directory() -> PathBuf {
         .join("proofline")
 }
 
-/// Returns the default profile, if it exists.
+/// Returns the default profile, if it exists. One in a directory that cannot be searched counts, so
+/// that reading it says what is wrong.
 pub(crate) fn profile() -> Option<PathBuf> {
-    Some(directory().join(PROFILE)).filter(|path| path.is_file())
+    Some(directory().join(PROFILE))
+        .filter(|path| path.try_exists().unwrap_or_else(|_| directory().is_dir()))
 }
 
 #[cfg(test)]

@@ -19,9 +19,18 @@ pub(crate) fn bar(total: u64, unit: &str) -> ProgressBar {
 /// A spinner that counts `unit` while the total is not known.
 pub(crate) fn counter(unit: &str) -> ProgressBar {
     let template = format!("{{spinner}} {{human_pos}} {unit}  {{per_sec}}  {{elapsed}}  {{msg}}");
+    spinning(&template)
+}
+
+/// Shows that a step is running which reports no progress.
+pub(crate) fn spinner(step: &str) -> ProgressBar {
+    spinning(&format!("{{spinner}} {step}  {{elapsed}}"))
+}
+
+fn spinning(template: &str) -> ProgressBar {
     let counter = style(
         ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()),
-        &template,
+        template,
     );
     counter.enable_steady_tick(REDRAW);
     counter

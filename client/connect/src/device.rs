@@ -1,6 +1,6 @@
 //! Finds the known coding agents on this machine, and reports them by name to the relay.
 
-use std::{collections::BTreeMap, env, fs, path::Path, time::Duration};
+use std::{collections::BTreeMap, env, fs, io, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_proto::{clock, device::Guard};
@@ -132,11 +132,13 @@ fn installed_agents() -> Result<BTreeMap<String, String>> {
         let locations = Agent::named(name)
             .map(Locations::from_environment)
             .transpose()?;
+        let has_trace = exists(&home.join(trace));
         let is_installed = is_in_path(program)
-            || exists(&home.join(trace))
+            || matches!(has_trace, Ok(true))
             || locations.as_ref().is_some_and(Locations::is_in_use);
 
         let guard = match &locations {
+            _ if !is_installed && has_trace.is_err() => Guard::Unknown,
             _ if !is_installed => continue,
             Some(locations) if is_guarded(locations) => Guard::Guarded,
             None if has_claude_hook && EDITORS.contains(&name) => Guard::Unknown,
@@ -163,15 +165,31 @@ fn is_in_path(program: &str) -> bool {
     !program.is_empty() && env::split_paths(&path).any(|directory| has_program(&directory))
 }
 
-fn exists(pattern: &Path) -> bool {
+fn exists(pattern: &Path) -> io::Result<bool> {
+    match has_match(pattern) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ) =>
+        {
+            Ok(false)
+        }
+        found => found,
+    }
+}
+
+fn has_match(pattern: &Path) -> io::Result<bool> {
     let name = pattern.file_name().and_then(|name| name.to_str());
     let Some((directory, prefix)) = pattern
         .parent()
         .zip(name.and_then(|name| name.strip_suffix('*')))
     else {
-        return pattern.exists();
+        return pattern.try_exists();
     };
 
-    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.any(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
+    let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(entries
+        .iter()
+        .any(|entry| entry.file_name().to_string_lossy().starts_with(prefix)))
 }

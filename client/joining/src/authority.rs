@@ -7,8 +7,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use proofline_client::read_text;
 use proofline_client::{IfExists, write_file, write_pem};
-use proofline_proto::text_file::read_text;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,

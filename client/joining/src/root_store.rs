@@ -214,7 +214,7 @@ impl RootStore {
             ..issue
         };
         let renewed = self.issue_file(&issue.request).with_extension("pem");
-        if renewed.exists() {
+        if renewed.try_exists()? {
             fs::remove_file(&renewed).with_context(|| renewed.display().to_string())?;
         }
         self.write_record(&issue).map(|()| Some(issue))
@@ -470,7 +470,7 @@ impl RootStore {
         let mut renewed = Vec::new();
         for issue in self.issued()? {
             let path = self.issue_file(&issue.request).with_extension("pem");
-            if path.exists() {
+            if path.try_exists()? {
                 let names = ["tls", "peer-tls"].map(|kind| format!("{}.{kind}.pem", issue.name));
                 let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
                 renewed.extend(

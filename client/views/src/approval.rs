@@ -181,11 +181,13 @@ impl Approval {
     /// Fetches the prompt that led to the call, if the caller's role allows it. The log records the
     /// read.
     pub async fn read_prompt(&mut self, connection: &Connection) -> Result<()> {
-        if self.session_id.is_empty()
-            || !crate::registry::own_roles(connection)
-                .await
-                .is_ok_and(|roles| roles.reads_payloads(&self.tenant_id))
-        {
+        if self.session_id.is_empty() {
+            return Ok(());
+        }
+        let roles = crate::registry::own_roles(connection)
+            .await
+            .inspect_err(|error| connection.warn(&format!("the prompt is not shown: {error}")));
+        if !roles.is_ok_and(|roles| roles.reads_payloads(&self.tenant_id)) {
             return Ok(());
         }
 

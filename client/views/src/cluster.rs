@@ -24,6 +24,7 @@ use crate::{
     clock::{SECOND_NS, now_ns},
     connection::Connection,
     describe::ends_in,
+    error::could_not_check,
     json::Proto,
 };
 
@@ -44,6 +45,9 @@ pub struct ClusterStatus {
     /// Present if entries were lost, and every action is denied until the recovery is confirmed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unconfirmed: bool,
+    /// Present if `unconfirmed` could not be read: why. The exit code is then not 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_unchecked: Option<String>,
     /// Pairs of nodes with different states.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     diverged: Vec<DivergentPair>,
@@ -76,23 +80,31 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
     let mut warnings = list_problems(&status.nodes, is_warning);
     warnings.extend(status.redundancy.iter().flat_map(redundancy::warnings));
 
-    // A failure of this second request is ignored: that is when the status is needed most.
-    let is_successor = log_numbers::number(&status.origin) > 0;
-    let unconfirmed = is_successor
-        && logs::is_unconfirmed(&connection.with_short_timeout())
-            .await
-            .unwrap_or(false);
+    // The further requests fail when the status is needed most, so they do not end the command.
+    let quick = connection.with_short_timeout();
+    let unconfirmed = match log_numbers::number(&status.origin) {
+        0 => Ok(false),
+        _ => logs::is_unconfirmed(&quick).await,
+    };
+    let recovery_unchecked = unconfirmed
+        .as_ref()
+        .err()
+        .map(|error| could_not_check("whether an unconfirmed recovery denies every action", error));
 
-    // Whoever may read the status may not always read the rules.
-    let rules = crate::rules::activated(None, &connection.with_short_timeout()).await;
-    let set = rules.and_then(|rules| rules.parse()).ok().flatten();
-    warnings.extend(set.and_then(|set| set.observing_notice()));
+    match crate::rules::activated(None, &quick)
+        .await
+        .and_then(|rules| rules.parse())
+    {
+        Ok(set) => warnings.extend(set.and_then(|set| set.observing_notice())),
+        Err(error) => warnings.push(could_not_check("whether the rules only observe", &error)),
+    }
 
     Ok(connection.reported(ClusterStatus {
         state: health.as_str(),
         ending: ending.into_iter().collect(),
         warnings,
-        unconfirmed,
+        unconfirmed: unconfirmed.unwrap_or(false),
+        recovery_unchecked,
         diverged,
         status: Proto(status),
         health,
@@ -105,6 +117,7 @@ impl ClusterStatus {
         let health = (self.health != ClusterHealth::Healthy).then(|| self.health.in_words());
         health
             .into_iter()
+            .chain(self.recovery_unchecked.clone())
             .chain(node_problems(&self.status.nodes))
             .chain(unreached(&self.status.nodes))
             .chain(self.ending.iter().map(CertificateExpiry::in_words))

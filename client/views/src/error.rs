@@ -50,6 +50,14 @@ pub fn is_unknown_session(error: &anyhow::Error) -> bool {
     })
 }
 
+/// Says that a failed read left a question open, so that silence does not answer it.
+pub fn could_not_check(question: &str, error: &anyhow::Error) -> String {
+    format!(
+        "could not check {question}: {}",
+        proofline_verifier::escape(&in_one_line(error))
+    )
+}
+
 /// Formats an error with its causes, each once: many errors already include their source.
 pub fn in_one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();

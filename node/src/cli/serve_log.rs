@@ -206,7 +206,7 @@ fn below(base: &Path, address: &Path) -> Result<PathBuf, NodeError> {
 /// Finds the log's state in a copy.
 fn state_in(copy: &Path, log: u32) -> Result<PathBuf, NodeError> {
     let payloads = copy.join("payloads");
-    if payloads.exists() {
+    if payloads.try_exists()? {
         let path = payloads.display();
         return Err(NodeError::Refused(format!(
             "{path} exists, and no erasure would reach it here: serve a copy of `logs/{log}` alone"

@@ -63,7 +63,8 @@ impl BackupReader {
             Some(root) => {
                 let paths = (0..)
                     .map(|log| root.join(logs::backup_head(log)))
-                    .take_while(|path| path.exists());
+                    // A head that cannot be looked up must fail below, and not end the backup early.
+                    .take_while(|path| !matches!(path.try_exists(), Ok(false)));
                 let heads = paths.map(|path| decoded(&path));
                 let heads = heads.collect::<Result<_, _>>()?;
                 (heads, Layout::Tiles(root.to_owned()))

@@ -2,6 +2,7 @@
 
 mod continuing;
 pub(crate) mod effect;
+mod warnings;
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use clap::{Args, Subcommand};
 use proofline_client::{CommandError, Link, Reason, SessionName};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
+use proofline_views::error::could_not_check;
 use proofline_views::{
     self as views, Connection, Listing, Proto,
     containment::{Containment, ContainmentChange},
@@ -288,6 +290,12 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
     // Show the number, which a release needs, and the targets.
     let listed = views::containment::list(&tenant, Listing::Active, &quick_connection)
         .await
+        .inspect_err(|error| {
+            errln!(
+                "warning: {}",
+                could_not_check("what the containment covers", error)
+            )
+        })
         .ok();
     let Some(began) = listed.and_then(|list| {
         list.value
@@ -312,11 +320,18 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
             text.push_str(&in_use(&began.in_use));
         }
         let (target, incident) = tokio::join!(
-            unknown_target_warning(first, &quick_connection),
-            unknown_incident_warning(&began.incident_id, &tenant, &quick_connection)
+            warnings::unknown_target_warning(first, &quick_connection),
+            warnings::unknown_incident_warning(&began.incident_id, &tenant, &quick_connection)
         );
-        text.extend(target);
-        text.extend(incident);
+        let unchecked =
+            |question, error| Some(format!("warning: {}\n", could_not_check(question, &error)));
+        text.extend(match target {
+            Ok(warning) => warning.map(str::to_owned),
+            Err(error) => unchecked("whether this id stops what you mean", error),
+        });
+        text.extend(
+            incident.unwrap_or_else(|error| unchecked("whether the incident exists", error)),
+        );
     }
 
     let (continuing, continuing_sessions) = continuing::of(&began, connection).await;
@@ -327,111 +342,6 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
         checkpoint_size,
     };
     Ok(CommandOutput::new(text + &continuing, report))
-}
-
-/// Warns if the target is probably not what was meant; `None` if that cannot be checked.
-async fn unknown_target_warning(
-    target: &v1::Target,
-    connection: &Connection,
-) -> Option<&'static str> {
-    let v1::Target { tenant_id, id, .. } = target;
-    match target.kind() {
-        v1::TargetKind::Session => {
-            let name = SessionName {
-                tenant_id: tenant_id.clone(),
-                session_id: id.clone(),
-            };
-            let error = connection.client.session_summary(&name).await.err()?;
-
-            let is_unknown = error
-                .refusal()
-                .is_some_and(|refusal| refusal.code == Code::NotFound);
-            is_unknown.then_some(
-                "no session with this id is in the log yet. Check that it is spelled right\n",
-            )
-        }
-        v1::TargetKind::Agent | v1::TargetKind::AgentInstance => {
-            let agents = views::agent::list(tenant_id, None, connection)
-                .await
-                .ok()?
-                .value
-                .agents;
-
-            let family = format!("{id}~");
-            if agents.iter().any(|it| it.agent_id.starts_with(&family)) {
-                return Some(
-                    "this does NOT stop the agents of this name that claims admit, because each \
-                     has its own id, NAME~DIGEST. `proofline agent list` shows them\n",
-                );
-            }
-
-            // An agent id may itself contain a slash; the instance id follows another.
-            let matches_id = |name: &str| {
-                id.strip_prefix(name)
-                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            };
-            (!agents.iter().any(|agent| matches_id(&agent.agent_id))).then_some(
-                "no agent with this id is registered, or in the log yet. Check that it is spelled \
-                 right\n",
-            )
-        }
-        v1::TargetKind::Server => {
-            let servers = views::registry::servers(tenant_id, connection)
-                .await
-                .ok()?
-                .value
-                .servers;
-            (!servers.iter().any(|server| server.0.server_id == *id)).then_some(
-                "no server with this id is registered, or in the log yet. Check its spelling and \
-                 case with `proofline agent server list`\n",
-            )
-        }
-        v1::TargetKind::Person => {
-            let key = views::lineage::key(tenant_id, v1::Dimension::Principal, id);
-            let counts = views::lineage::count(&[key], 0, connection).await.ok()?;
-            // The containment itself is an entry of the person.
-            counts.iter().all(|count| count.entries <= 2).then_some(
-                "this person has hardly any entries in the log. Check the subject and the issuer\n",
-            )
-        }
-        v1::TargetKind::Tenant if tenant_id != "*" => {
-            let is_unknown = connection
-                .client
-                .sessions(tenant_id, 1)
-                .await
-                .ok()?
-                .0
-                .is_empty();
-            is_unknown.then_some(
-                "this tenant has no sessions in the log yet. Check that it is spelled right\n",
-            )
-        }
-        v1::TargetKind::Tenant | v1::TargetKind::Credential | v1::TargetKind::Unspecified => None,
-    }
-}
-
-/// Warns if the containment names an incident that is not open yet. It is linked once that is
-/// opened.
-async fn unknown_incident_warning(
-    id: &str,
-    tenant: &str,
-    connection: &Connection,
-) -> Option<String> {
-    if id.is_empty() || tenant == "*" {
-        return None;
-    }
-
-    let known = views::incident::list(tenant, Listing::All, connection)
-        .await
-        .ok()?;
-    let is_unknown = known.get(id).and_then(Incident::opened).is_none();
-    let id = escape(id);
-    is_unknown.then(|| {
-        format!(
-            "incident {id} does not exist yet; it is linked to this containment when opened. \
-             Check that it is spelled right\n"
-        )
-    })
 }
 
 pub(super) async fn run(

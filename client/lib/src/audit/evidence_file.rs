@@ -343,11 +343,13 @@ impl Client {
                 continue;
             }
 
-            let exact = self
-                .tlog_proof(index)
-                .await
-                .ok()
-                .and_then(|proof| proof.entry);
+            let exact = match self.tlog_proof(index).await {
+                Ok(proof) => proof.entry,
+                Err(crate::ExportError::Call(error)) if error.is_retryable() => {
+                    return Err(error.into());
+                }
+                Err(_) => None,
+            };
             let entry = exact.and_then(|exact| LogEntry::parse(&exact).ok());
             if let Some(Action::ActivateRules(rules)) = entry.as_ref().and_then(action_of) {
                 let parts = rules

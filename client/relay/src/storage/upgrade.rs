@@ -86,7 +86,7 @@ pub(crate) async fn upgrade_store(
         replace().with_context(context)?;
     }
 
-    if retired.exists() {
+    if retired.try_exists().with_context(context)? {
         overwrite_and_remove(&retired).with_context(context)?;
     }
     Ok(())

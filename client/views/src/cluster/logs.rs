@@ -104,9 +104,15 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
         })
     };
 
-    let unconfirmed = responses
+    // If no node of the newest log has answered, its state is still unknown.
+    let newest = responses
         .iter()
-        .any(|(_, response)| response.unconfirmed && response.logs.len() == all.len());
+        .filter(|(_, response)| response.logs.len() == all.len());
+    let unconfirmed = match newest.map(|(_, response)| response.unconfirmed).max() {
+        Some(unconfirmed) => unconfirmed,
+        None => all.len() > 1 && is_unconfirmed(connection).await?,
+    };
+
     Ok(connection.reported(LogList {
         logs: all.iter().map(summary).collect::<Result<_>>()?,
         unconfirmed,

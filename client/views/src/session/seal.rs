@@ -12,6 +12,7 @@ use proofline_proto::{
 use proofline_verifier::{EntryIndex, LogEntry};
 
 use super::Session;
+use crate::error::{could_not_check, is_unknown_session};
 use crate::{clock::now_ns, connection::Connection, describe};
 
 /// Within this time of its last event a session counts as active.
@@ -100,28 +101,43 @@ impl fmt::Display for Rejections {
     }
 }
 
-/// Warns if the agent of a session that is about to be sealed may continue. Returns `None` if that
-/// cannot be determined.
+/// Warns if the agent of a session that is about to be sealed may continue.
 pub async fn seal_warning(name: &SessionName, connection: &Connection) -> Option<String> {
-    connection.catch_up().await;
-    let summary = connection
-        .client
-        .session_summary(name)
-        .await
-        .ok()
-        .filter(|summary| !summary.sealed)?;
-    let session = Session::load(summary, connection).await.ok()?;
-    let is_contained = session.containment().is_contained()?;
+    match read_seal_warning(name, connection).await {
+        Ok(warning) => warning,
+        // The ledger refuses that seal itself.
+        Err(error) if is_unknown_session(&error) => None,
+        Err(error) => Some(could_not_check(
+            "whether the session's agent is stopped",
+            &error,
+        )),
+    }
+}
 
-    let exact = connection
-        .client
-        .entry(EntryIndex(session.last_index))
-        .await
-        .ok()?;
-    let last = LogEntry::parse(&exact).ok()?;
+async fn read_seal_warning(
+    name: &SessionName,
+    connection: &Connection,
+) -> anyhow::Result<Option<String>> {
+    connection.catch_up().await;
+    let summary = connection.client.session_summary(name).await?;
+    if summary.sealed {
+        return Ok(None);
+    }
+
+    let session = Session::load(summary, connection).await?;
+    let Some(is_contained) = session.containment().is_contained() else {
+        anyhow::bail!("the node did not report its containments");
+    };
+
+    let last = LogEntry::parse(
+        &connection
+            .client
+            .entry(EntryIndex(session.last_index))
+            .await?,
+    )?;
     let idle = Duration::from_nanos(now_ns().saturating_sub(last.committed_unix_ns));
     let is_event = matches!(last.body, Body::Event(_));
-    warning(is_contained, is_event.then_some(idle))
+    Ok(warning(is_contained, is_event.then_some(idle)))
 }
 
 /// `quiet` is the time since the last entry, if that is an event.

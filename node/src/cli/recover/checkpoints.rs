@@ -82,7 +82,7 @@ impl KnownCheckpoints {
         for profile in &options.profile {
             read(profile)?;
             match profile.with_extension("held.json") {
-                held if held.exists() => known.add_file(state, &held)?,
+                held if held.try_exists()? => known.add_file(state, &held)?,
                 held => known.silent.push((
                     profile.display().to_string(),
                     format!("it holds no checkpoint: copy {} too", held.display()),
@@ -225,8 +225,9 @@ impl KnownCheckpoints {
         committed: TreeSize,
     ) -> Result<(), NodeError> {
         let source = path.display().to_string();
-        if let Ok(later) = ArchiveReader::open(path, state.log() + 1) {
-            return self.add(state, &source, later.note);
+        match ArchiveReader::open(path, state.log() + 1) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (),
+            later => return self.add(state, &source, later?.note),
         }
 
         let archived = match ArchiveReader::open(path, state.log()) {

@@ -86,7 +86,7 @@ pub(super) fn install_peer_root(plan: &Path, config: &Config) -> Result<(), Node
         key: peers.key.clone(),
         roots: plan.join("peers-root.pem"),
     };
-    if !new.roots.exists() {
+    if !new.roots.try_exists()? {
         return Ok(());
     }
 

@@ -117,12 +117,20 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
              --reason REASON`, which two registrars sign\n"
         ));
     }
+    text.extend(
+        report
+            .recovery_unchecked
+            .iter()
+            .map(|why| format!("\n{why}\n")),
+    );
     if report.unconfirmed {
         text.push_str(UNCONFIRMED);
     }
 
     let exit = match report.health {
-        ClusterHealth::Healthy if !report.unconfirmed => Exit::Done,
+        ClusterHealth::Healthy if !report.unconfirmed && report.recovery_unchecked.is_none() => {
+            Exit::Done
+        }
         ClusterHealth::Healthy | ClusterHealth::Degraded(_) | ClusterHealth::Unhealthy(_) => {
             Exit::Degraded
         }

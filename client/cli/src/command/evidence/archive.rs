@@ -231,11 +231,12 @@ pub(crate) fn checkpoints(
     };
 
     let first = read(only.unwrap_or(0))?;
-    let newest = only.unwrap_or_else(|| {
-        archive
-            .newest_log()
-            .max(policy.newest_log(first.origin.as_str()).unwrap_or(0))
-    });
+    let newest = match only {
+        Some(log) => log,
+        None => archive
+            .try_newest_log()?
+            .max(policy.newest_log(first.origin.as_str()).unwrap_or(0)),
+    };
     let later = (first.log() + 1..=newest).map(read);
     let all = std::iter::once(Ok(first))
         .chain(later)

@@ -25,13 +25,27 @@ impl TileArchive {
     }
 
     /// Returns the number of the newest log that has a directory here.
+    ///
+    /// # Errors
+    /// [`TileArchiveError::File`] when the logs cannot be listed.
+    pub fn try_newest_log(&self) -> Result<u32, TileArchiveError> {
+        let path = self.root.join("log");
+        let entries = match fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+            listed => listed.map_err(|source| TileArchiveError::File { path, source })?,
+        };
+
+        let numbers = entries
+            .iter()
+            .filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        Ok(numbers.max().unwrap_or(0))
+    }
+
+    /// Like [`Self::try_newest_log`], but treats logs that cannot be listed as missing.
+    #[doc(hidden)]
     #[must_use]
     pub fn newest_log(&self) -> u32 {
-        let directories = fs::read_dir(self.root.join("log")).into_iter().flatten();
-        directories
-            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-            .max()
-            .unwrap_or(0)
+        self.try_newest_log().unwrap_or(0)
     }
 
     /// Moves the files of a log to `lost/N` if they go beyond what survived of it: they may be the
@@ -63,14 +77,14 @@ impl TileArchive {
 }
 
 fn move_log(from: &Path, to: &Path) -> io::Result<()> {
-    if to.join(CHECKPOINT).exists() {
+    if to.join(CHECKPOINT).try_exists()? {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
     fs::create_dir_all(to)?;
-    for name in ["tile", CHECKPOINT]
-        .into_iter()
-        .filter(|name| from.join(name).exists())
-    {
+    for name in ["tile", CHECKPOINT] {
+        if !from.join(name).try_exists()? {
+            continue;
+        }
         fs::rename(from.join(name), to.join(name))?;
         to.ancestors()
             .take(3)
