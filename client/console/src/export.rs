@@ -62,7 +62,10 @@ pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
             .await?;
         (name, status)
     } else {
-        let (query, purpose) = trace::parse_query(&at.tenant, &params)?;
+        let (mut query, purpose) = trace::parse_query(&at.tenant, &params)?;
+        if params.get("direction").is_none() {
+            query.set_direction(proofline_views::lineage::export_direction(&query.starts));
+        }
         let name = match query.starts.as_slice() {
             [one] => one.value.chars().take(80).collect(),
             _ => "selection".to_owned(),

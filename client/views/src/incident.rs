@@ -16,7 +16,7 @@ use crate::{
     containment::{self, Containment},
     entry::command_of,
     json::{Proto, deref_to_message, nonzero},
-    lineage::{self, BlastRadius, Window},
+    lineage::{self, BlastRadius, InstanceFilter, Window},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -114,7 +114,8 @@ pub async fn scope(
         .into_iter()
         .map(|(dimension, value)| lineage::key(tenant, dimension, value))
         .collect();
-    let radius = lineage::blast_radius(starts, direction, window, connection)
+    let filter = instance_filter(tenant, incidents.containments_of(id, &all.containments));
+    let radius = lineage::narrowed_blast_radius(starts, &filter, direction, window, connection)
         .await?
         .value;
 
@@ -130,10 +131,35 @@ pub async fn scope(
 fn start_keys<'a>(
     containments: impl Iterator<Item = &'a Containment>,
 ) -> BTreeSet<(Dimension, &'a str)> {
-    containments
-        .filter_map(Containment::subject)
-        .filter_map(lineage::target_key)
-        .collect()
+    let mut keys = BTreeSet::new();
+    for subject in containments.filter_map(Containment::subject) {
+        keys.extend(lineage::target_key(subject));
+
+        // The id of an instance's agent may itself have slashes.
+        if subject.kind() == v1::TargetKind::AgentInstance {
+            let agents = subject
+                .id
+                .match_indices('/')
+                .filter_map(|(at, _)| subject.id.get(..at));
+            keys.extend(agents.map(|agent| (Dimension::Agent, agent)));
+        }
+    }
+    keys
+}
+
+fn instance_filter<'a>(
+    tenant: &str,
+    containments: impl Iterator<Item = &'a Containment>,
+) -> InstanceFilter {
+    let mut filter = InstanceFilter::default();
+    for subject in containments.filter_map(Containment::subject) {
+        if subject.kind() == v1::TargetKind::AgentInstance {
+            filter.instances.insert(subject.id.clone());
+        } else if let Some((dimension, value)) = lineage::target_key(subject) {
+            filter.whole.push(lineage::key(tenant, dimension, value));
+        }
+    }
+    filter
 }
 
 /// Returns whether an entry requires the incident list to be refetched: only the node computes

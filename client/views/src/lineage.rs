@@ -2,6 +2,7 @@
 //! left out.
 
 mod blocked;
+mod bystanders;
 mod live;
 mod query;
 mod result;
@@ -16,14 +17,18 @@ use proofline_proto::{
 };
 use proofline_verifier::{
     Checkpoint, CutResources, DEPTH_MAX, EntryIndex, EntryKeys, LogEnd, LogEntry, LogSegment,
+    VerifiedPage,
     describe::{QuantityTally, reported_loss},
     dimension_name,
 };
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
+use self::bystanders::CredentialLeaves;
+pub(crate) use self::bystanders::InstanceFilter;
 pub use self::{
     blocked::Attempts,
+    bystanders::{export_direction, for_export},
     live::{KeyUsage, LiveLineage, ProofStatus, SessionNode},
     query::{Window, WindowBound, key, principal_key, target_key},
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
@@ -163,11 +168,12 @@ fn cannot_count(error: &CallError) -> bool {
 }
 
 async fn read_pages(
-    query: v1::LineageQuestion,
+    mut query: v1::LineageQuestion,
     purpose: String,
     connection: &Connection,
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
 ) -> Result<QueryResult> {
+    let mut leaves = CredentialLeaves::split_from(&mut query);
     let request = v1::TraceLineageRequest {
         question: Some(query),
         kind: v1::AccessKind::Lineage.into(),
@@ -182,7 +188,7 @@ async fn read_pages(
 
     let mut seen_logs = BTreeSet::new();
     let mut origin = connection.profile.origin.clone();
-    while let Some(traced) = pages.next().await? {
+    while let Some(mut traced) = pages.next().await? {
         let log = logs::note_size(&traced.page.checkpoint).map_or(0, logs::log_of);
         // The first part of each log fixes its window: only that one must be under the newest
         // checkpoint.
@@ -198,6 +204,9 @@ async fn read_pages(
             origin = Checkpoint::parse_note(&traced.page.checkpoint)?
                 .origin
                 .to_string();
+        }
+        if let Some(leaves) = &mut leaves {
+            leaves.add_to(&mut traced.verified);
         }
         each(&traced, &origin)?;
     }
@@ -315,6 +324,24 @@ pub async fn blast_radius(
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<BlastRadius>> {
+    narrowed_blast_radius(
+        starts,
+        &InstanceFilter::default(),
+        direction,
+        window,
+        connection,
+    )
+    .await
+}
+
+/// Like [`blast_radius`], where some of the starts are agents that stand for their instances.
+pub(crate) async fn narrowed_blast_radius(
+    starts: Vec<v1::Key>,
+    filter: &InstanceFilter,
+    direction: LineageDirection,
+    window: &Window,
+    connection: &Connection,
+) -> Result<WithBasis<BlastRadius>> {
     let start_session = match (starts.as_slice(), direction) {
         ([start], LineageDirection::Down) if start.dimension() == Dimension::Session => {
             Some(start.value.clone())
@@ -326,12 +353,21 @@ pub async fn blast_radius(
         ..BlastRadiusBuilder::default()
     };
 
+    // What belongs to an instance is known only after the last page.
+    let mut deferred = Vec::new();
     let query = window.query(starts, direction, DEPTH_MAX);
     let summary = trace(query, window.purpose.clone(), connection, |traced, _| {
-        builder.add_page(traced);
+        if filter.instances.is_empty() {
+            builder.add_page(&traced.verified);
+        } else {
+            deferred.push(traced.verified.clone());
+        }
         Ok(())
     })
     .await?;
+
+    filter.narrow(&mut deferred, window);
+    deferred.iter().for_each(|page| builder.add_page(page));
 
     Ok(WithBasis {
         basis: summary.basis(),
@@ -359,9 +395,8 @@ struct BlastRadiusBuilder {
 }
 
 impl BlastRadiusBuilder {
-    fn add_page(&mut self, traced: &TracedPage) {
-        let entries: Vec<_> = traced
-            .verified
+    fn add_page(&mut self, page: &VerifiedPage) {
+        let entries: Vec<_> = page
             .found
             .iter()
             .map(|found| &found.entry)
@@ -376,7 +411,7 @@ impl BlastRadiusBuilder {
         for entry in entries {
             self.add_entry(entry);
         }
-        for node in &traced.verified.nodes {
+        for node in &page.nodes {
             self.reached
                 .entry(node.key.dimension)
                 .or_default()

@@ -6,7 +6,7 @@ use proofline_verifier::{Control, EntryKey};
 use proofline_views::lineage::Window;
 
 use crate::{
-    arguments::{KeyArguments, ScopeArguments},
+    arguments::{DirectionName, KeyArguments, ScopeArguments},
     exit::UsageError,
 };
 
@@ -81,7 +81,13 @@ fn question(starts: Vec<v1::Key>, reach: &ScopeArguments) -> v1::LineageQuestion
         .collect();
     v1::LineageQuestion {
         kinds,
-        ..window.query(starts, reach.direction.direction(), reach.depth)
+        ..window.query(
+            starts,
+            reach
+                .direction
+                .map_or(v1::LineageDirection::Both, DirectionName::direction),
+            reach.depth,
+        )
     }
 }
 

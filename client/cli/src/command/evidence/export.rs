@@ -12,7 +12,7 @@ use proofline_verifier::{
 };
 use proofline_views::{
     Connection,
-    lineage::{QueryResult, Window},
+    lineage::{QueryResult, Window, export_direction, for_export},
     period::Period,
     report::evidence::{EvidenceExport, FileVerification},
 };
@@ -126,7 +126,13 @@ pub(crate) async fn run(
         }
         (Some(_), None) => return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into()),
         (None, _) if window => query::of_window(&reach),
-        (None, _) => query::of_keys(&keys, &reach)?,
+        (None, _) => {
+            let mut question = query::of_keys(&keys, &reach)?;
+            if reach.direction.is_none() {
+                question.set_direction(export_direction(&question.starts));
+            }
+            question
+        }
     };
     Ok(export(question, control, options, connection).await?.0)
 }
@@ -144,7 +150,7 @@ pub(crate) async fn export(
         purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?,
         ..arguments
     };
-    let mut question = proofline_views::names::query(question, connection).await?;
+    let mut question = proofline_views::names::query(for_export(question), connection).await?;
     let cut_keys = proofline_views::lineage::cut_keys(&question, connection).await?;
     question.starts.extend(cut_keys);
 

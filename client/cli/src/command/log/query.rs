@@ -39,7 +39,7 @@ impl From<QueryArguments> for LineageArguments {
         }: QueryArguments,
     ) -> Self {
         let reach = ScopeArguments {
-            direction: DirectionName::Both,
+            direction: None,
             depth: 0,
             kind: Vec::new(),
             from,
