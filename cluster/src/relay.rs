@@ -15,10 +15,10 @@ use proofline_client::{
     Client, IfExists, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command,
     write_file, write_key,
 };
-use proofline_proto::text_file::read_text;
 use proofline_proto::{
     clock,
     feature::Feature,
+    text_file::read_text,
     v1::{self, command::Action},
 };
 use serde::Deserialize;

@@ -8,8 +8,11 @@ use std::{fs, path::Path};
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, write_file};
 use proofline_cluster::TENANT;
-use proofline_proto::units::{DAY_NS, HOUR_NS, SECOND_NS};
-use proofline_proto::{clock, v1};
+use proofline_proto::{
+    clock,
+    units::{DAY_NS, HOUR_NS, SECOND_NS},
+    v1,
+};
 use serde_json::Value;
 
 /// What the sample's own tools do. The coding agents' tools are in the shipped map `claude-code`.

@@ -202,9 +202,7 @@ impl crate::v1::BackupHead {
     /// Returns every node that the log registered, including retired ones.
     #[must_use]
     pub fn nodes(&self) -> Vec<crate::v1::NodeKey> {
-        use prost::Message as _;
-
-        use crate::v1::{Command, Entry, EntryCore, command::Action, entry_core::Body};
+        use crate::v1::{EntryCore, command::Action, entry_core::Body};
 
         let nodes_in = |entry: &[u8]| match EntryCore::of_entry(entry).ok()?.body? {
             Body::Genesis(genesis) => Some(genesis.nodes),

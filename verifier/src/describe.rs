@@ -8,7 +8,6 @@ mod content;
 
 use proofline_proofs::{EntryKeys, LogEntry, command_in_words};
 use proofline_proto::v1::{self, command::Action, event::Body as EventBody};
-use prost::Message as _;
 use v1::entry_core::Body;
 
 pub use self::content::{ContentText, dropped};

@@ -14,10 +14,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use axum::http::{HeaderMap, header};
 
-use crate::identity::listener::ListenerCertificate;
 use crate::{
     identity::{
         caller::{Caller, RequestOrigin},
+        listener::ListenerCertificate,
         registry::{CallerRegistry, bearer},
         tokens::TokenVerifier,
     },

@@ -20,10 +20,9 @@ use proofline_daemon::Supervisor;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::identity::listener::ListenerCertificate;
 use crate::{
     config::Config,
-    identity::{registry::CallerRegistry, tokens::TokenVerifier},
+    identity::{listener::ListenerCertificate, registry::CallerRegistry, tokens::TokenVerifier},
     ingress::{Relay, mcp::UpstreamServers},
     tenant::Tenant,
 };

@@ -3,9 +3,9 @@
 
 use jiff::Timestamp;
 use proofline_forms as form;
-use proofline_proto::units::DAY_S;
 use proofline_proto::{
     logs,
+    units::DAY_S,
     v1::{self, command::Action, entry_core::Body},
 };
 pub use proofline_verifier::describe::verdict_label as verdict;

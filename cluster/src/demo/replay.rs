@@ -5,9 +5,9 @@ use std::{collections::VecDeque, mem};
 
 use anyhow::{Context as _, Result};
 use proofline_cluster::TENANT;
-use proofline_proto::units::SECOND_NS;
 use proofline_proto::{
     clock,
+    units::SECOND_NS,
     v1::{self, Verdict, command::Action, event::Body},
 };
 use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap, Workspace};

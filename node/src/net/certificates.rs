@@ -19,8 +19,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use proofline_proto::durable;
-use proofline_proto::v1::{Certificate, EndingCertificate};
+use proofline_proto::{
+    durable,
+    v1::{Certificate, EndingCertificate},
+};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 

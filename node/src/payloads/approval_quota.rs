@@ -10,8 +10,7 @@ use proofline_ledger::{
     Refusal,
     limits::{PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT},
 };
-use proofline_proto::units::HOUR_S;
-use proofline_proto::v1::RegisterCollector;
+use proofline_proto::{units::HOUR_S, v1::RegisterCollector};
 
 /// The limit is a collector's hourly quota divided by this, and at least one payload of the largest
 /// size.

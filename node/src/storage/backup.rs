@@ -12,8 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proofline_backup::payloads::BackupFiles;
-use proofline_backup::{Address, BackedUpLog, Manifests, Objects, Segment};
+use proofline_backup::{Address, BackedUpLog, Manifests, Objects, Segment, payloads::BackupFiles};
 use proofline_proto::{logs, v1};
 use prost::Message;
 

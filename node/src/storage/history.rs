@@ -9,8 +9,7 @@ use std::{
 };
 
 use proofline_ledger::{Hash, TreeSize};
-use proofline_proto::durable;
-use proofline_proto::v1;
+use proofline_proto::{durable, v1};
 use serde::{Deserialize, Serialize};
 
 use super::signed_tree::{SignedTree, SignedTreeError};

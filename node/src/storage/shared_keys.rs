@@ -13,8 +13,8 @@ use ed25519_dalek::{
     Signature, SigningKey, VerifyingKey,
     pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _},
 };
-use proofline_proto::durable;
 use proofline_proto::{
+    durable,
     peer::{GetSharedKeysRequest, GetSharedKeysResponse, SharedFile},
     v1::NodeKey,
 };

@@ -11,11 +11,11 @@ use clap::{Args, Subcommand};
 use proofline_client::{CommandError, Link, Reason, SessionName};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
-use proofline_views::error::could_not_check;
 use proofline_views::{
     self as views, Connection, Listing, Proto,
     containment::{Containment, ContainmentChange},
     describe,
+    error::could_not_check,
     incident::Incident,
     report::admin::{CommandResult, NewContainment},
 };

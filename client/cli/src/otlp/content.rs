@@ -10,8 +10,7 @@ use std::{
 };
 
 use proofline_client::Content;
-use proofline_proto::durable;
-use proofline_proto::v1;
+use proofline_proto::{durable, v1};
 use serde_json::json;
 use thiserror::Error;
 

@@ -31,8 +31,7 @@ use std::{
     sync::Arc,
 };
 
-use proofline_backup::payloads::BackupFiles;
-use proofline_backup::{BackedUpLog, Objects};
+use proofline_backup::{BackedUpLog, Objects, payloads::BackupFiles};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{Policy, VerifiedCheckpoint};
 use prost::Message;

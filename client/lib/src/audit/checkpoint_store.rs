@@ -13,8 +13,10 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::durable::{IfExists, write_file};
-use proofline_proto::{logs, v1};
+use proofline_proto::{
+    durable::{IfExists, write_file},
+    logs, v1,
+};
 use proofline_verifier::{
     ConsistencyError, ConsistencyProof, HeldCheckpoint, LogHash, Outcome, Policy, Refusal as _,
     TreeError, TreeSize, TrustError, VerifiedCheckpoint, parse_path,

@@ -6,8 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use proofline_proto::durable::IfExists;
-use proofline_proto::{logs, v1};
+use proofline_proto::{durable::IfExists, logs, v1};
 use proofline_verifier::{
     AnswerSummary, EVIDENCE_FORMAT, LogEnd, LogSegment, Manifest, Policy, TreeSize,
 };

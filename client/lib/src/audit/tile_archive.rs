@@ -13,17 +13,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use proofline_proto::durable::{IfExists, write_file};
-use proofline_proto::logs;
+use proofline_proto::{
+    durable::{IfExists, write_file},
+    logs,
+};
 use proofline_verifier::{
-    Checkpoint, EntryIndex, KeyName, LogHash, SignedNote, TreeHead, TreeSize, VerifiedCheckpoint,
+    Checkpoint, EntryIndex, KeyName, LogHash, SignedNote, TreeHash, TreeHead, TreeSize,
+    VerifiedCheckpoint,
 };
 use thiserror::Error;
 
 use crate::{
     audit::{
         entries::{EntryReader, ReadMode},
-        tile::{TileFile, TileTree, WIDTH, bundle, bundle_path, unbundle},
+        tile::{TileFile, TileTree, WIDTH, bundle, bundle_path, tile_path, unbundle},
     },
     connection::{client::Client, retry::CallError},
     files::lock::FileLock,

@@ -11,9 +11,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_proto::clock;
-use proofline_proto::durable::{IfExists, write_file};
-use proofline_proto::text_file::read_lines;
+use proofline_proto::{
+    clock,
+    durable::{IfExists, write_file},
+    text_file::read_lines,
+};
 use rustls::{crypto::ring, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};

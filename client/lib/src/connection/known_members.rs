@@ -11,8 +11,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable::{IfExists, write_file};
-use proofline_proto::v1;
+use proofline_proto::{
+    durable::{IfExists, write_file},
+    v1,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::connection::profile::{Endpoint, Profile};

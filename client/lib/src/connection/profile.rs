@@ -1,14 +1,13 @@
 //! Profiles: a ledger's endpoints and origin, the trust policy, and the client certificate.
 
 use std::{
-    fs, io,
+    io,
     net::IpAddr,
     path::{Path, PathBuf},
 };
 
 use http::Uri;
-use proofline_proto::text_file::read_lines;
-use proofline_proto::text_file::read_text;
+use proofline_proto::text_file::{read_lines, read_text};
 use proofline_verifier::{Policy, PolicyError};
 use serde::{Deserialize, de::IgnoredAny};
 use thiserror::Error;

@@ -12,8 +12,7 @@ use std::{
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use proofline_proto::backoff::Backoff;
-use proofline_proto::text_file::read_lines;
+use proofline_proto::{backoff::Backoff, text_file::read_lines};
 use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::ring, version::TLS13};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
 use thiserror::Error;

@@ -20,8 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use proofline_proto::durable;
-use proofline_proto::{logs, v1};
+use proofline_proto::{durable, logs, v1};
 use thiserror::Error;
 
 pub(crate) use state::{BatchStatus, JournalState, PendingBatch};

@@ -7,8 +7,10 @@ use std::{
 };
 
 use proofline_privacy::PseudonymKey;
-use proofline_proto::durable::{IfExists, write_secret_file};
-use proofline_proto::text_file::read_text;
+use proofline_proto::{
+    durable::{IfExists, write_secret_file},
+    text_file::read_text,
+};
 
 use super::PrivacyError;
 use crate::connection::profile::tenant_keys_directory;

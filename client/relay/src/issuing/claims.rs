@@ -1,8 +1,10 @@
 //! The claims of an access token, from its call's intent and the ledger's grant.
 
 use proofline_client::ProposalDecision;
-use proofline_proto::units::SECOND_NS;
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    units::SECOND_NS,
+    v1::{self, event::Body},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{clock::now_s, protocol::request::TokenRecipient};

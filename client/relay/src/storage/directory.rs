@@ -12,8 +12,7 @@ use proofline_client::{
     Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy,
     read_key,
 };
-use proofline_proto::text_file::read_text;
-use proofline_proto::v1;
+use proofline_proto::{text_file::read_text, v1};
 use serde::Deserialize;
 
 use crate::{

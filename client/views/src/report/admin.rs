@@ -5,12 +5,11 @@ use proofline_proto::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::rules::changes::RuleChanges;
 use crate::{
     checkpoint::EndedLogs,
     containment::Containment,
     json::{Decimal, Proto},
-    rules::simulation::SimulationResult,
+    rules::{changes::RuleChanges, simulation::SimulationResult},
 };
 
 /// What each member did when it was told that its system clock is right.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use proofline_proto::units::DAY_NS;
 use proofline_proto::{
     device::{DeviceReport, Guard, PARENT_SESSION},
+    units::DAY_NS,
     v1::{self, Dimension, LineageDirection, event::Body},
 };
 use proofline_verifier::LogEntry;

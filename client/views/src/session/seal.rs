@@ -12,8 +12,12 @@ use proofline_proto::{
 use proofline_verifier::{EntryIndex, LogEntry};
 
 use super::Session;
-use crate::error::{could_not_check, is_unknown_session};
-use crate::{clock::now_ns, connection::Connection, describe};
+use crate::{
+    clock::now_ns,
+    connection::Connection,
+    describe,
+    error::{could_not_check, is_unknown_session},
+};
 
 /// Within this time of its last event a session counts as active.
 const ACTIVE: Duration = Duration::from_secs(600);

@@ -71,13 +71,12 @@ impl NodeContext {
 
             // A snapshot may contain approval decisions that this process did not apply.
             let version = |progress: &Progress| (progress.approval_generation, progress.installed);
-            match tokio::time::timeout_at(
-                until,
-                progress.wait_for(|now| version(now) != version(&seen)),
-            )
-            .await
-            {
-                Ok(Ok(_)) => {}
+            let changed = async {
+                let found = progress.wait_for(|now| version(now) != version(&seen));
+                found.await.map(drop)
+            };
+            match tokio::time::timeout_at(until, changed).await {
+                Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(shutting_down("the node is shutting down".to_owned())),
                 Err(_) if is_current => return Ok(response),
                 // A node that is cut off would say "waiting" for ever.

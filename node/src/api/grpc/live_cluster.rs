@@ -9,9 +9,8 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use proofline_proto::durable;
 use proofline_proto::{
-    Reason,
+    Reason, durable,
     v1::{self, cluster_client::ClusterClient, logs_client::LogsClient},
 };
 use tonic::{Code, Response, Status, transport::Channel};

@@ -9,10 +9,9 @@ use proofline_ledger::{EntryIndex, Refusal, StoreFault};
 use proofline_proto::{Reason, logs, v1::LineageQuestion};
 use tonic::{Code, Status};
 
-use crate::context::read_barrier::NotCurrent;
 pub(super) use crate::net::status::retryable_status;
 use crate::{
-    context::QueryLimitError,
+    context::{QueryLimitError, read_barrier::NotCurrent},
     net::status::{FAILOVER_DELAY, RETRY_DELAY, StatusBuilder},
     payloads::VaultError,
     raft::inbox::{AdmissionError, SubmissionError},

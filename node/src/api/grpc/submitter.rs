@@ -1,8 +1,7 @@
 //! Authorizes command submission: the caller needs a role for the command's tenant.
 
 use proofline_ledger::{ListFilter, Owner, StoreFault, listing, owner_of};
-use proofline_proto::v1::{Command, SignedCommand, command::Action};
-use prost::Message as _;
+use proofline_proto::v1::{SignedCommand, command::Action};
 use tonic::Status;
 
 use super::NodeContext;

@@ -4,7 +4,6 @@ use proofline_proto::{
     Reason,
     v1::{self, command::Action},
 };
-use prost::Message as _;
 use tonic::Status;
 
 use super::{NodeContext, status::refused};

@@ -4,8 +4,7 @@ use std::{fs, os::unix::fs::DirBuilderExt as _, path::Path, time::Instant};
 
 use proofline_backup::continuation_warning;
 use proofline_ledger::listing;
-use proofline_proto::durable;
-use proofline_proto::{logs, shell, v1};
+use proofline_proto::{durable, logs, shell, v1};
 
 use super::{
     payloads::{self, RestoredPayloads},

@@ -15,7 +15,6 @@ use proofline_proto::{
     v1::{self, command::Action},
 };
 use proofline_verifier::{Checkpoint, SignedNote, TreeHash as _};
-use prost::Message as _;
 use serde_json::Value;
 
 use super::refuse;

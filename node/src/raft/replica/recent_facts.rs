@@ -13,8 +13,10 @@ use std::{
 };
 
 use proofline_ledger::limits::RECENT_EVENTS_MAX;
-use proofline_proto::durable;
-use proofline_proto::v1::{IndexedEntry, RecentFactsPage};
+use proofline_proto::{
+    durable,
+    v1::{IndexedEntry, RecentFactsPage},
+};
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 

@@ -17,8 +17,7 @@ use std::{
 use proofline_ledger::{
     ChunkHasher, Inheritance, StartingState, StoreFault, TreeSize, close_log, listing,
 };
-use proofline_proto::durable;
-use proofline_proto::v1;
+use proofline_proto::{durable, v1};
 
 use super::{
     SharedState, SnapshotFiles, StoreError,

@@ -14,8 +14,7 @@ use proofline_client::IfExists;
 use proofline_joining::{
     Fingerprint, JoinRequest, JoinResponse, KeyFiles, RequestedIdentity, Role, write_private,
 };
-use proofline_proto::shell::quote;
-use proofline_proto::text_file::read_text;
+use proofline_proto::{shell::quote, text_file::read_text};
 use proofline_views::report::admin::{JoinReport, JoinRequestReport};
 
 use self::{

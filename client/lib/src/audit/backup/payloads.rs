@@ -19,8 +19,10 @@ use std::{
     time::Duration,
 };
 
-use proofline_backup::Manifests;
-use proofline_backup::payloads::{KeyState, Segment};
+use proofline_backup::{
+    Manifests,
+    payloads::{KeyState, Segment},
+};
 use proofline_proto::{clock, content::PAYLOAD_READ_MAX, v1};
 use proofline_verifier::EntryIndex;
 use thiserror::Error;

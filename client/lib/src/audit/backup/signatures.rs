@@ -11,7 +11,6 @@ use proofline_verifier::{
     ContentHash, EntryIndex, Frontier, LogEntry, RegistrationStatus, Registry, TreeHash as _,
     facts_digest, parse_hash, verify_statement,
 };
-use prost::Message as _;
 
 /// Verifies the signatures and facts of one log, entry by entry.
 #[derive(Clone)]

@@ -10,8 +10,7 @@ use std::{
 };
 
 use proofline_daemon::panic;
-use proofline_proto::durable;
-use proofline_proto::{clock, v1};
+use proofline_proto::{clock, durable, v1};
 use prost::Message as _;
 use redb::{
     ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _, TableHandle as _,

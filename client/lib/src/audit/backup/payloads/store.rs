@@ -16,8 +16,10 @@ use bytes::Bytes;
 use proofline_backup::payloads::{
     BackupFiles, KeyFile, Segment, SegmentName, encode_inventory, legacy::Group,
 };
-use proofline_proto::durable::{self, write_secret_file};
-use proofline_proto::v1;
+use proofline_proto::{
+    durable::{self, write_secret_file},
+    v1,
+};
 use prost::Message as _;
 
 use super::{PayloadBackupError, Result};
