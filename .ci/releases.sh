@@ -48,3 +48,4 @@ programs=(proofline proofline-node proofline-cluster proofline-verify proofline-
 build 14ba2b2 . "${programs[@]}"
 build 7fd4103 7fd4103 "${programs[@]}" proofline-relay
 build 4699202e 4699202e "${programs[@]}" proofline-relay
+build d6e51258 d6e51258 "${programs[@]}" proofline-relay proofline-guard

@@ -16,6 +16,7 @@ use std::{io::IsTerminal as _, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
 use clap::{CommandFactory as _, Parser, Subcommand, error::ErrorKind};
+use proofline_backup as _;
 use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::Tls;
 use proofline_joining::CaCommand;

@@ -1,7 +1,7 @@
 //! The identity in a profile: names and keys that commands use by default.
 
 use std::{
-    env, fs,
+    env,
     path::{Path, PathBuf},
 };
 

@@ -1,7 +1,6 @@
 //! Activation of rule sets and apply versions. Each takes effect at the entry after its command.
 
 use proofline_proto::{feature::Feature, logs, v1};
-use prost::Message as _;
 
 use crate::commands::erasure;
 use crate::commands::owner::Owner::NoTenant;

@@ -4,7 +4,6 @@
 //! proofs are unchanged.
 
 use proofline_proto::{feature::Feature, logs, v1};
-use prost::Message as _;
 use v1::command::Action;
 use v1::entry_core::Body;
 

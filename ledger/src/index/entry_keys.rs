@@ -2,7 +2,6 @@
 //! sections 17.3 and 17.5.
 
 use proofline_proto::v1;
-use prost::Message as _;
 use prost::bytes::Bytes;
 use v1::command::Action;
 use v1::entry_core::Body;

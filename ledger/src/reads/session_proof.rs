@@ -5,7 +5,6 @@
 //! the verifier's own.
 
 use proofline_proto::v1;
-use prost::Message as _;
 use prost::bytes::Bytes;
 use rs_merkle::{Hasher, MerkleTree};
 use v1::entry_core::Body;

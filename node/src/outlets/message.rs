@@ -3,10 +3,9 @@
 use proofline_ledger::{EntryIndex, QueuedMessage, Store, StoreFault, outlets};
 use proofline_proto::console::ConsoleLinks;
 use proofline_proto::v1::{
-    Command, Containment, Decision, Event, Outlet, SharedSignals, SignalKind, SignedCommand,
-    WebhookFormat, command::Action, entry_core::Body, outlet::Kind,
+    Containment, Decision, Event, Outlet, SharedSignals, SignalKind, SignedCommand, WebhookFormat,
+    command::Action, entry_core::Body, outlet::Kind,
 };
-use prost::Message as _;
 use thiserror::Error;
 
 use super::{

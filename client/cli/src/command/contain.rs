@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use proofline_client::{CommandError, Link, Reason, SessionName};
+use proofline_client::{CommandError, Link, Reason};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
 use proofline_views::{
@@ -16,10 +16,8 @@ use proofline_views::{
     containment::{Containment, ContainmentChange},
     describe,
     error::could_not_check,
-    incident::Incident,
     report::admin::{CommandResult, NewContainment},
 };
-use tonic::Code;
 
 use super::signing::{cover_older_spellings, sign_and_submit};
 use crate::{

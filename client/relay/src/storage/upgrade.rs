@@ -2,8 +2,8 @@
 //! key the digest of arguments.
 
 use std::{
-    fs::{self, File},
-    io::{self, Read as _},
+    fs::{self},
+    io::{self},
     path::Path,
 };
 

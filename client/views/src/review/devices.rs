@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::{
     basis::WithBasis,
-    clock::{SECOND_NS, now_ns},
+    clock::now_ns,
     connection::Connection,
     json::Decimal,
     lineage::{self, Completeness, Window, WindowBound},

@@ -63,6 +63,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline-relay",
         &[
+            "proofline-backup",
             "proofline-client",
             "proofline-connect",
             "proofline-daemon",
@@ -241,6 +242,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
 
 /// The libraries that the launcher, the benchmarks and the end-to-end tests may use.
 const LIBRARIES: &[&str] = &[
+    "proofline-backup",
     "proofline-client",
     "proofline-cluster",
     "proofline-forms",
@@ -563,17 +565,21 @@ fn features(arguments: &[&str]) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn cargo_install_compiles_cedar_once() {
-    let below_cedar = features(&["--package", "cedar-policy"]);
-    let node = features(&["--package", "proofline-node"]);
-
-    for program in ["proofline", "proofline-relay", "proofline-cluster"] {
-        let other = features(&["--package", program]);
-        for name in below_cedar.keys() {
+fn cargo_install_compiles_each_library_once() {
+    let mut first_seen = BTreeMap::new();
+    for program in [
+        "proofline",
+        "proofline-node",
+        "proofline-relay",
+        "proofline-cluster",
+    ] {
+        for (name, enabled) in features(&["--package", program]) {
+            let (other, expected) = first_seen
+                .entry(name.clone())
+                .or_insert((program, enabled.clone()));
             assert_eq!(
-                other.get(name),
-                node.get(name),
-                "{name} differs in {program} and the node: add the feature to {WORKSPACE_HACK}"
+                enabled, *expected,
+                "{name} differs in {program} and {other}: add the feature to {WORKSPACE_HACK}"
             );
         }
     }

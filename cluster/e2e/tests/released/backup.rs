@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use proofline_cluster::Binaries;
+use proofline_cluster::{Binaries, Cluster};
 use serde_json::{Value, json};
 
 use crate::{
@@ -51,10 +51,10 @@ fn offline_check_finds_bit_flip_in_every_file(version: Version) {
             .json()
             .remove(0)
     };
-    let entries = if version == Version::V0_2 {
-        "636"
-    } else {
-        "628"
+    let entries = match version {
+        Version::V0_2 => "636",
+        Version::V0_3 => "628",
+        _ => "603",
     };
     assert_eq!(
         lacks(
@@ -99,6 +99,38 @@ fn offline_check_finds_bit_flip_in_every_file(version: Version) {
     }
 }
 
+fn recover(stored: &StoredCluster, line: &str) {
+    succeed(
+        Command::new(today("proofline-node"))
+            .arg("recover")
+            .args(line.split(' '))
+            .current_dir(&stored.plan.root),
+    );
+}
+
+/// Replaces all nodes by a new one that starts from a backup.
+async fn restore(stored: &StoredCluster, cluster: &mut Cluster, source: &str) {
+    cluster.stop_all().await.unwrap();
+    let (node, _) = cluster.add_node().unwrap();
+    recover(
+        stored,
+        &format!(
+            "plan --config {}.toml --backup {source} --reason flood --out plan",
+            node.name
+        ),
+    );
+    stored.answer(&format!("log sign cluster/plan/order --yes {SIGNERS}"));
+    cluster.plan.new_peer_root(&node).unwrap();
+    recover(
+        stored,
+        &format!("begin --config {}.toml --plan plan", node.name),
+    );
+    cluster.start_all().await.unwrap();
+    cluster.plan.add_client("admin").unwrap();
+    stored.answer("node policy --out all.policy");
+    fs::copy(stored.release.path("all.policy"), stored.plan.policy()).unwrap();
+}
+
 for_each_release!(async feed_and_backup_continue_and_restore_works, since 0.2);
 async fn feed_and_backup_continue_and_restore_works(version: Version) {
     let has_payloads = version >= Version::V0_3;
@@ -115,19 +147,14 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     let stored = StoredCluster::unpack(version, archives).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     stored.keep_content();
-    let recover = |line: &str| {
-        succeed(
-            Command::new(today("proofline-node"))
-                .arg("recover")
-                .args(line.split(' '))
-                .current_dir(&stored.plan.root),
-        );
-    };
     let (untouched, _) = cluster.add_node().unwrap();
-    recover(&format!(
-        "plan --config {}.toml --backup {source} --reason trial --out trial",
-        untouched.name
-    ));
+    recover(
+        &stored,
+        &format!(
+            "plan --config {}.toml --backup {source} --reason trial --out trial",
+            untouched.name
+        ),
+    );
 
     let old_lines = feed_ids(&stored.release.path("siem")).len();
     for directory in ["siem", "fresh"] {
@@ -146,11 +173,15 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
         &continued[old_lines - 1..]
     );
 
-    let damaged = [
-        "archive/tile/entries/001",
-        "genesis.bin",
-        "signatures/0/0/000000",
-    ];
+    let damaged: &[&str] = if version >= Version::V0_4 {
+        &["genesis.bin", "segments/0/000000000000-afc922f89cf28f18"]
+    } else {
+        &[
+            "archive/tile/entries/001",
+            "genesis.bin",
+            "signatures/0/0/000000",
+        ]
+    };
     damaged
         .iter()
         .for_each(|file| flip_a_bit(&stored.release.path("backup").join(file)));
@@ -176,19 +207,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     );
 
     let session = stored.answer("session show run-42");
-    cluster.stop_all().await.unwrap();
-    let (node, _) = cluster.add_node().unwrap();
-    recover(&format!(
-        "plan --config {}.toml --backup {source} --reason flood --out plan",
-        node.name
-    ));
-    stored.answer(&format!("log sign cluster/plan/order --yes {SIGNERS}"));
-    cluster.plan.new_peer_root(&node).unwrap();
-    recover(&format!("begin --config {}.toml --plan plan", node.name));
-    cluster.start_all().await.unwrap();
-    cluster.plan.add_client("admin").unwrap();
-    stored.answer("node policy --out all.policy");
-    fs::copy(stored.release.path("all.policy"), stored.plan.policy()).unwrap();
+    restore(&stored, &mut cluster, source).await;
     assert_eq!(
         stored.answer("session show run-42")["entries"],
         session["entries"]
@@ -196,5 +215,25 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     if has_payloads {
         stored.assert_content_as_left();
     }
+    cluster.stop_all().await.unwrap();
+}
+
+for_each_release!(async released_keys_survive_a_restore_of_the_last_log, since 0.3);
+async fn released_keys_survive_a_restore_of_the_last_log(version: Version) {
+    let stored = StoredCluster::unpack(version, &["backup", "backup-keys"]).await;
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    stored.keep_content();
+    stored.answer("backup backup");
+    restore(&stored, &mut cluster, "../backup --last-log").await;
+
+    let mut keys = proofline_kit::files(&stored.release.path("backup-keys"));
+    keys.retain(|file| file.extension().is_some_and(|extension| extension == "key"));
+    let read_keys = || Vec::from_iter(keys.iter().map(|file| fs::read(file).unwrap()));
+    let before = read_keys();
+
+    let report = stored.answer("backup backup --payloads --keys backup-keys");
+    assert_eq!(report["payloads"]["destroyed"], "0", "{report}");
+    assert_ne!(report["payloads"]["missing"].as_str().unwrap(), "0");
+    assert!(!before.is_empty() && read_keys() == before);
     cluster.stop_all().await.unwrap();
 }

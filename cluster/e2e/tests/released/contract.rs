@@ -118,6 +118,18 @@ fn required(usage: &str) -> Vec<Vec<String>> {
 
 #[test]
 fn released_flags_work_and_none_became_required() {
+    assert_command_lines_work(|program| !UNSHIPPED.contains(&program));
+}
+
+#[test]
+fn long_flags_of_benchmark_and_harness_work() {
+    assert_command_lines_work(|program| UNSHIPPED.contains(&program));
+}
+
+/// Programs that CI does not build.
+const UNSHIPPED: [&str; 2] = ["proofline-bench", "proofline-jepsen"];
+
+fn assert_command_lines_work(is_chosen: fn(&str) -> bool) {
     let files =
         Version::ALL.map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
     assert!(files.iter().all(|lines| lines.lines().count() > 100));
@@ -127,6 +139,10 @@ fn released_flags_work_and_none_became_required() {
             panic!("{line}")
         };
         let (program, commands) = words.split_once(' ').unwrap_or((words, ""));
+        if !is_chosen(program) {
+            continue;
+        }
+
         let help = helps.entry(words).or_insert_with(|| {
             say(Command::new(today(program))
                 .args(commands.split_whitespace())
@@ -156,6 +172,7 @@ fn released_flags_work_and_none_became_required() {
             .collect();
         assert!(more.is_empty(), "{words} now asks for {more:?}");
     }
+    assert!(!helps.is_empty());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 
 use proofline_verifier::Policy;
 
-use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, today};
+use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
 
 /// Each file with a policy for it, and whether that verifies it.
 fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
@@ -24,7 +24,7 @@ fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
             ("run-42.evidence.zip", "policy-log-0.txt", true),
             ("two-logs.evidence.zip", "policy.txt", true),
         ],
-        Version::V0_3 => &[
+        Version::V0_3 | Version::V0_4 => &[
             ("run-42.evidence.zip", "policy.txt", true),
             ("run-42.evidence.zip", "policy-log-0.txt", true),
             ("two-logs.evidence.zip", "policy.txt", true),
@@ -80,7 +80,7 @@ fn released_evidence_gets_the_same_verdict(version: Version) {
         );
 
         let mut new = verify(version, &today("proofline-verify"), file, policy);
-        if file.ends_with(".audit.zip") {
+        if version == Version::V0_3 && file.ends_with(".audit.zip") {
             new.out = without_warning_of_release(&new.out);
         }
 
@@ -89,11 +89,30 @@ fn released_evidence_gets_the_same_verdict(version: Version) {
     }
 }
 
+for_each_release!(timestamps_verify_as_before, since 0.4);
+fn timestamps_verify_as_before(version: Version) {
+    for (file, policy, _) in files(version) {
+        let [old, new] = [
+            version.program("proofline-verify"),
+            today("proofline-verify"),
+        ]
+        .map(|program| {
+            succeed(
+                Command::new(program)
+                    .args([file, "--policy", policy, "--output", "json"])
+                    .args(["--timestamp-roots", "timestamp-roots.pem"])
+                    .current_dir(version.folder()),
+            )
+        });
+        assert_says_as_much_except(&old, &new, &["sentence"], file);
+    }
+}
+
 for_each_release!(stored_checkpoint_is_still_trusted);
 fn stored_checkpoint_is_still_trusted(version: Version) {
     let (note, policy) = match version {
         Version::V0_1 => ("last.checkpoint", "policy.txt"),
-        Version::V0_2 | Version::V0_3 => ("log-0.checkpoint", "policy-log-0.txt"),
+        _ => ("log-0.checkpoint", "policy-log-0.txt"),
     };
     let read = |name| std::fs::read(version.file(name)).unwrap();
     Policy::parse(&read(policy))
@@ -104,32 +123,34 @@ fn stored_checkpoint_is_still_trusted(version: Version) {
 
 for_each_release!(archive_is_checked_and_replayed_as_before);
 fn archive_is_checked_and_replayed_as_before(version: Version) {
-    let (packed, archive) = match version {
-        Version::V0_1 => ("archive", "archive"),
-        Version::V0_2 | Version::V0_3 => ("backup", "backup/archive"),
+    let (packed, paths): (_, &[&str]) = match version {
+        Version::V0_1 => ("archive", &["archive"]),
+        _ => ("backup", &["backup/archive", "backup"]),
     };
     let release = version.unpack(&[packed]);
-    let (archive, policy) = (release.path(archive), version.file("policy.txt"));
-    let check = |program: &Path| {
-        say(Command::new(program)
-            .arg("archive-check")
-            .arg(&archive)
-            .arg("--policy")
-            .arg(&policy)
-            .args(["-o", "json"]))
-    };
-    let replay = |program: &Path| {
-        say(Command::new(program)
-            .arg("replay")
-            .arg("--archive")
-            .arg(&archive)
-            .arg("--policy")
-            .arg(&policy)
-            .args(["-o", "json"]))
-    };
     let (old, new) = (release.program("proofline"), today("proofline"));
-    assert_eq!(check(&old).code, Some(0));
-    assert_says_as_much(&check(&old), &check(&new), "archive-check");
-    assert_eq!(replay(&old).code, Some(0));
-    assert_says_as_much(&replay(&old), &replay(&new), "replay");
+    let run = |program: &Path, command: &str, archive: &str| {
+        succeed(
+            Command::new(program)
+                .args(command.split(' '))
+                .args([archive, "-o", "json", "--policy"])
+                .arg(version.file("policy.txt"))
+                .current_dir(release.path("")),
+        )
+    };
+
+    // Release 0.4.0 cannot read its own backup as an archive.
+    let for_old = if version == Version::V0_4 {
+        run(&old, "backup backup --to-archive", "converted");
+        "converted"
+    } else {
+        paths[0]
+    };
+
+    for command in ["archive-check", "replay --archive"] {
+        let before = run(&old, command, for_old);
+        for path in paths {
+            assert_says_as_much(&before, &run(&new, command, path), path);
+        }
+    }
 }

@@ -15,9 +15,10 @@
 /// Makes a test for each release of a function that takes a [`Version`]. With `since`, earlier
 /// releases lack what it tests.
 macro_rules! for_each_release {
-    (@since 0.1, $($rest:tt)*) => { for_each_release!(@tests [v0_1 V0_1, v0_2 V0_2, v0_3 V0_3] $($rest)*); };
-    (@since 0.2, $($rest:tt)*) => { for_each_release!(@tests [v0_2 V0_2, v0_3 V0_3] $($rest)*); };
-    (@since 0.3, $($rest:tt)*) => { for_each_release!(@tests [v0_3 V0_3] $($rest)*); };
+    (@since 0.1, $($rest:tt)*) => { for_each_release!(@tests [v0_1 V0_1, v0_2 V0_2, v0_3 V0_3, v0_4 V0_4] $($rest)*); };
+    (@since 0.2, $($rest:tt)*) => { for_each_release!(@tests [v0_2 V0_2, v0_3 V0_3, v0_4 V0_4] $($rest)*); };
+    (@since 0.3, $($rest:tt)*) => { for_each_release!(@tests [v0_3 V0_3, v0_4 V0_4] $($rest)*); };
+    (@since 0.4, $($rest:tt)*) => { for_each_release!(@tests [v0_4 V0_4] $($rest)*); };
     (@tests [$($name:ident $version:ident),*] async $test:ident) => {
         mod $test {
             $(
@@ -40,6 +41,14 @@ macro_rules! for_each_release {
     };
     ($($test:ident)+, since $first:tt) => { for_each_release!(@since $first, $($test)+); };
     ($($test:ident)+) => { for_each_release!(@since 0.1, $($test)+); };
+}
+
+/// The same for a test of mixed clusters. CI runs it with the newest release, and leaves the names
+/// that begin with `long_` to the acceptance suite `releases`.
+macro_rules! mixed_with_each_release {
+    ($test:ident) => {
+        for_each_release!(@tests [long_v0_1 V0_1, long_v0_2 V0_2, long_v0_3 V0_3, v0_4 V0_4] async $test);
+    };
 }
 
 mod backup;
@@ -92,10 +101,11 @@ pub(crate) enum Version {
     V0_1,
     V0_2,
     V0_3,
+    V0_4,
 }
 
 impl Version {
-    pub(crate) const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
+    pub(crate) const ALL: [Self; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
 
     fn folder(self) -> PathBuf {
         let directory = std::env::var_os("PROOFLINE_RELEASED")
@@ -104,6 +114,7 @@ impl Version {
             Self::V0_1 => "",
             Self::V0_2 => "7fd4103",
             Self::V0_3 => "4699202e",
+            Self::V0_4 => "d6e51258",
         };
         Path::new(&directory).join(folder)
     }
@@ -121,6 +132,7 @@ impl Version {
             Self::V0_1 => 1,
             Self::V0_2 => 2,
             Self::V0_3 => 3,
+            Self::V0_4 => 4,
         }
     }
 

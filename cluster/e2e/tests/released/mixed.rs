@@ -253,7 +253,7 @@ pub(crate) fn release_with_a_key(version: Version) -> Release {
     release
 }
 
-for_each_release!(async mixed_cluster_runs_upgrades_and_downgrades);
+mixed_with_each_release!(mixed_cluster_runs_upgrades_and_downgrades);
 async fn mixed_cluster_runs_upgrades_and_downgrades(version: Version) {
     let release = release_with_a_key(version);
     let (old, new) = (release.program("proofline"), today("proofline"));
@@ -342,7 +342,7 @@ async fn old_witness_cosigns_for_new_nodes(version: Version) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_server_only_node_blocks_no_election() {
+async fn long_old_server_only_node_blocks_no_election() {
     let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(1).unwrap();

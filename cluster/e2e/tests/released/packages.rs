@@ -13,7 +13,7 @@ use proofline_cluster::PlannedRelay;
 
 use proofline_kit::in_checkout;
 
-use crate::{Release, Version, succeed};
+use crate::{Release, Version, succeed, today};
 
 const PYTHON_AGENT: &str = r#"
 from proofline import Denied, ask, record
@@ -43,14 +43,10 @@ static NODE_MODULES: LazyLock<PathBuf> = LazyLock::new(|| {
     Path::new(tools.trim()).join("node_modules")
 });
 
-/// Installed once for all tests.
-static PYTEST: LazyLock<PathBuf> = LazyLock::new(|| {
-    let tools = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pytest");
-    if !tools.join("bin/pytest").exists() {
-        succeed(Command::new("python3").args(["-m", "venv"]).arg(&tools));
-        succeed(Command::new(tools.join("bin/pip")).args(["install", "--quiet", "pytest"]));
-    }
-    tools.join("bin/pytest")
+/// The environment that today's package is tested in, with the collector's dependencies.
+static PYTHON_TOOLS: LazyLock<PathBuf> = LazyLock::new(|| {
+    let mut install = Command::new(in_checkout(".ci/python-tools.sh"));
+    succeed(&mut install).out.trim().into()
 });
 
 fn python(program: &Path, package: &Path) -> Command {
@@ -109,12 +105,65 @@ impl Released {
     }
 }
 
+/// The packages' own tests read these from the checkout around them.
+fn link_vectors_and_contract(release: &Release) {
+    for folder in ["docs", "proto", "verifier"] {
+        symlink(in_checkout(folder), release.path(folder)).unwrap();
+    }
+}
+
+for_each_release!(long_released_go_example_works_with_new_nodes, since 0.4);
+fn long_released_go_example_works_with_new_nodes(version: Version) {
+    let release = version.unpack(&["packages"]);
+    link_vectors_and_contract(&release);
+    succeed(
+        Command::new(release.path("client/go/test.sh")).arg(today("proofline").parent().unwrap()),
+    );
+}
+
+/// Kills the released collector with a signed batch in its journal, and lets today's deliver it.
+const JOURNAL_UPGRADE: &str = r#"
+import os, pathlib, sys
+from local_cluster import Cluster
+from test_kills import Run
+cluster = Cluster(pathlib.Path(sys.argv[1]))
+try:
+    cluster.start(1)
+    old = Run(cluster, 0, "work", "after-store_signed-2")
+    assert old.reaches_its_step()
+    old.kill()
+    assert len(cluster.entries("--session", "lane-0")) == 1
+    os.environ["PYTHONPATH"] = sys.argv[2]
+    assert not Run(cluster, 0, "recover", "never").reaches_its_step()
+    print(cluster.entries("--session", "lane-0"))
+finally:
+    cluster.stop()
+"#;
+
+for_each_release!(python_collector_continues_a_released_journal, since 0.4);
+fn python_collector_continues_a_released_journal(version: Version) {
+    let release = version.unpack(&["packages"]);
+    let entries = succeed(
+        python(&PYTHON_TOOLS.join("python"), &release.path("client/python"))
+            .args(["-c", JOURNAL_UPGRADE])
+            .args([release.path(""), in_checkout("client/python/src")])
+            .env("PROOFLINE_PROGRAMS", today("proofline").parent().unwrap())
+            .env("GRPC_ENABLE_FORK_SUPPORT", "0")
+            .current_dir(release.path("client/python/tests/cluster")),
+    );
+
+    for kind in ["'intent_declared':", "'action_intent':"] {
+        assert_eq!(entries.out.matches(kind).count(), 1, "{entries:?}");
+    }
+}
+
 for_each_release!(released_python_tests_still_pass, since 0.2);
 fn released_python_tests_still_pass(version: Version) {
     let release = version.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
+    link_vectors_and_contract(&release);
     succeed(
-        python(&PYTEST, &in_checkout("client/python"))
+        python(&PYTHON_TOOLS.join("pytest"), &in_checkout("client/python"))
             .arg("-q")
             .current_dir(release.path("client/python")),
     );

@@ -62,7 +62,7 @@ async fn wait_until_it_has(node: &Client, payloads: u64) {
     }
 }
 
-for_each_release!(async batches_on_old_nodes_stay_erasable);
+mixed_with_each_release!(batches_on_old_nodes_stay_erasable);
 async fn batches_on_old_nodes_stay_erasable(version: Version) {
     let (release, new) = (release_with_a_key(version), today("proofline"));
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::{Version, lacks, packages, stored::StoredCluster, succeed, today};
 
 /// What differs when the same is asked again in another session. Each must still be there.
-const MAY_DIFFER: [&str; 5] = ["id", "index", "message", "wait", "contained"];
+const MAY_DIFFER: [&str; 6] = ["id", "index", "message", "wait", "contained", "token"];
 
 /// Killed when dropped.
 pub(crate) struct Relay {
@@ -116,6 +116,19 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
     }
 }
 
+async fn assert_open_call_gets_one_outcome(relay: &Relay, stored: &StoredCluster) {
+    relay
+        .post(
+            "/v1/ask/q-9/outcome?wait=1",
+            &json!({ "status": "succeeded" }),
+        )
+        .await;
+    assert_eq!(
+        stored.answer("session show run-46")["session"]["entries"],
+        "2"
+    );
+}
+
 for_each_release!(async new_relay_drains_old_queue_serves_old_callers, since 0.2);
 async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
     let packages = packages::Released::build(version);
@@ -137,6 +150,9 @@ async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
     let relay = Relay::start(&stored, &binaries).await;
     assert_eq!(relay.queued_entries(&stored).await, "3");
     assert_answers_as_recorded(&relay, &stored).await;
+    if version >= Version::V0_4 {
+        assert_open_call_gets_one_outcome(&relay, &stored).await;
+    }
     for session in packages.run_agents(&relay.planned) {
         // An allowed call with its outcome, a denied call, and a recorded event.
         relay.queued_entries(&stored).await;

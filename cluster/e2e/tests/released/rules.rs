@@ -190,11 +190,24 @@ fn released_tool_maps_give_the_same_events(version: Version) {
     };
     let file = |name: &str| version.file(&format!("tools/{name}.toml"));
     let traces = tempfile::NamedTempFile::new().unwrap();
-    for name in ["claude-code", "codex", "gemini-cli", "servers"] {
-        let maps: Vec<_> = common.iter().copied().chain([name]).map(file).collect();
+    let mut own = ["claude-code", "codex", "gemini-cli", "servers"]
+        .map(file)
+        .to_vec();
+    if version >= Version::V0_4 {
+        own.extend(["cursor", "patches", "vscode"].map(file));
+        own.push(version.file("shop.toml"));
+    }
+
+    for map in own {
+        let maps: Vec<_> = common
+            .iter()
+            .copied()
+            .map(file)
+            .chain([map.clone()])
+            .collect();
         fs::write(
             traces.path(),
-            trace_for(&fs::read_to_string(file(name)).unwrap()).to_string(),
+            trace_for(&fs::read_to_string(map).unwrap()).to_string(),
         )
         .unwrap();
         assert_same_events(version, traces.path(), &maps);

@@ -48,12 +48,11 @@ const QUESTIONS_V0_1: [&str; 27] = [
     "session show airline-000-0",
 ];
 /// From apply version 2 on a read is recorded in the log, so none of these is about the whole log.
-const QUESTIONS_SINCE_V0_2: [&str; 17] = [
+const QUESTIONS_SINCE_V0_2: [&str; 16] = [
     "session list",
     "session show run-42",
     "session show run-43",
     "entry 0",
-    "entry 606",
     "entry 1000000000005",
     "collector list",
     "collector head gateway",
@@ -135,15 +134,20 @@ impl StoredCluster {
     /// Release 0.3.0 left a retention of 30 days, which the next entry would apply to its payloads
     /// once they are older.
     pub(crate) fn keep_content(&self) {
-        if self.release.version >= Version::V0_3 {
+        if self.release.version == Version::V0_3 {
             self.answer(&format!("retention set 36500 --reason test {SIGNERS}"));
         }
     }
 
-    /// Checks the prompts that release 0.3.0 left: one is stored, and one is erased.
+    /// Checks the prompts that the release left: one is stored, and one is erased.
     #[track_caller]
     pub(crate) fn assert_content_as_left(&self) {
-        self.answer("payload get 584 --name prompt --out kept.txt");
+        let (kept, erased, erasure) = match self.release.version {
+            Version::V0_3 => (584, 591, "598"),
+            _ => (541, 551, "561"),
+        };
+
+        self.answer(&format!("payload get {kept} --name prompt --out kept.txt"));
         assert_eq!(
             fs::read_to_string(self.release.path("kept.txt")).unwrap(),
             "Repair the build"
@@ -151,11 +155,11 @@ impl StoredCluster {
 
         let erased = self.ask(
             &today("proofline"),
-            "payload get 591 --name prompt --out erased.txt",
+            &format!("payload get {erased} --name prompt --out erased.txt"),
         );
         assert_eq!(
             (erased.code, &erased.json()[0]["erased_by"]),
-            (Some(1), &"598".into()),
+            (Some(1), &erasure.into()),
             "{erased:?}"
         );
     }
@@ -168,7 +172,7 @@ fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<S
         (Version::V0_1, "status") => &["version"][..],
         (Version::V0_1, _) => &[],
         // From apply version 2 on, reading makes the log grow.
-        (Version::V0_2 | Version::V0_3, _) => &["checkpoint_size"],
+        _ => &["checkpoint_size"],
     };
     let mut lacking = lacks(&before, &now, &[&MAY_DIFFER, also].concat());
     if old.code != new.code {
@@ -220,7 +224,7 @@ fn assert_knows_its_imports(stored: &StoredCluster) {
             None,
             2_000,
         ),
-        Version::V0_2 | Version::V0_3 => (
+        _ => (
             version.file("traces.jsonl.gz"),
             Some(version.import_tools()),
             500,
@@ -255,10 +259,28 @@ async fn released_cluster_opens_and_continues(version: Version) {
     let old = version.program("proofline");
     let questions = match version {
         Version::V0_1 => QUESTIONS_V0_1.to_vec(),
-        Version::V0_2 => [&QUESTIONS_SINCE_V0_2[..], &["session show airline-000-0"]].concat(),
+        Version::V0_2 => [
+            &QUESTIONS_SINCE_V0_2[..],
+            &["entry 606", "session show airline-000-0"],
+        ]
+        .concat(),
         Version::V0_3 => [
             &QUESTIONS_SINCE_V0_2[..],
-            &["session show report-writer-1001", "session show run-44"],
+            &[
+                "entry 606",
+                "session show report-writer-1001",
+                "session show run-44",
+            ],
+        ]
+        .concat(),
+        Version::V0_4 => [
+            &QUESTIONS_SINCE_V0_2[..],
+            &[
+                "entry 572",
+                "session show run-44",
+                "session show run-45",
+                "session show run-46",
+            ],
         ]
         .concat(),
     };
@@ -319,7 +341,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
     match version {
         Version::V0_1 => assert_erased_stays_erased(&stored),
         Version::V0_2 => assert_answers_as_recorded(&stored),
-        Version::V0_3 => {
+        _ => {
             assert_answers_as_recorded(&stored);
             stored.assert_content_as_left();
         }

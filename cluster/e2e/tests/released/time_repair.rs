@@ -13,8 +13,9 @@ use crate::{
 
 const REGISTRARS: &str = "--signer ALICE --signer BOB";
 
-for_each_release!(async old_verifier_refuses_a_time_repair, since 0.3);
-async fn old_verifier_refuses_a_time_repair(version: Version) {
+#[tokio::test(flavor = "multi_thread")]
+async fn old_verifier_refuses_a_time_repair() {
+    let version = Version::V0_3;
     let release = release_with_a_key(version);
     let (old, new, old_node) = (
         release.program("proofline"),

@@ -306,7 +306,8 @@ async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
         "audit --from 0 --sample 1000 --seed tulip --payloads --consistent-with held --out \
          pack.zip",
     );
-    for (binaries, exit_code) in [(&old, 4), (&new, 0)] {
+    let by_old = if version == Version::V0_3 { 4 } else { 0 };
+    for (binaries, exit_code) in [(&old, by_old), (&new, 0)] {
         let mut command = Command::new(binaries.path("proofline-verify"));
         command
             .args(["pack.zip", "--consistent-with", "held", "--policy"])

@@ -99,7 +99,7 @@ async fn entries(plan: &Plan) -> Vec<Bytes> {
     entries
 }
 
-for_each_release!(async rolling_upgrade_works_under_load);
+mixed_with_each_release!(rolling_upgrade_works_under_load);
 async fn rolling_upgrade_works_under_load(version: Version) {
     let release = release_with_a_key(version);
     let (old, new, node) = (

@@ -15,6 +15,7 @@ mod clock;
 mod comparing;
 mod containment;
 mod crowd;
+mod cut_off;
 mod damage;
 mod demo_console;
 mod discovery;

@@ -1,6 +1,7 @@
 //! Ending a log, and continuing in its successor.
 
 mod backup;
+mod backup_keys;
 mod loss;
 mod nodes;
 mod reading;

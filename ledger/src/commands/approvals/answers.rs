@@ -1,7 +1,6 @@
 //! The commands that answer an approval request, and that withdraw an answer.
 
 use proofline_proto::{feature::Feature, logs, v1};
-use prost::Message as _;
 use v1::event::Body;
 
 use super::{is_for_person, is_lapsed, list, superseded_key};

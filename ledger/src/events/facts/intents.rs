@@ -1,7 +1,6 @@
 //! Finds earlier intents in the log, such as the one that an outcome completes.
 
 use proofline_proto::{feature::Feature, v1};
-use prost::Message as _;
 use v1::event::Body;
 
 use crate::entry::damaged;

@@ -2,7 +2,6 @@
 //! and holds.
 
 use proofline_proto::v1;
-use prost::Message as _;
 
 use super::{next_key, page_start, scoped_id};
 use crate::entry;

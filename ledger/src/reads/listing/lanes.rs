@@ -4,7 +4,6 @@ use proofline_proto::{
     feature::Feature,
     v1::{self, entry_core::Body},
 };
-use prost::Message as _;
 
 use crate::entry::{self, damaged};
 use crate::events::duplicates;

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use proofline_proto::v1::{self, Dimension, TargetKind, command::Action, event::Body as EventBody};
-use prost::Message as _;
 use v1::entry_core::Body;
 
 use super::key::EntryKey;

@@ -1,6 +1,6 @@
 //! The options that all exports share.
 
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, IncludePayloads};

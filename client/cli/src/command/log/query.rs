@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::{
-    arguments::{DirectionName, FilterArguments, KeyArguments, ScopeArguments, WindowArguments},
+    arguments::{FilterArguments, KeyArguments, ScopeArguments, WindowArguments},
     command::lineage::{LineFormat, LineageArguments},
 };
 

@@ -5,7 +5,7 @@
 //! each direction reaches what lies before and after a bad page.
 
 use std::{
-    fs::{self, File},
+    fs::{self},
     path::Path,
 };
 

@@ -169,16 +169,19 @@ async fn archive_readers_are_authorized_and_logged() {
 #[tokio::test]
 async fn tile_evidence_reports_missing_signatures() {
     let world = with_moved_logs().await;
-    let from_tiles = async |log| {
+    let from_tiles = async |log, archive| {
         serve(
             &world,
             log,
-            &format!("directory = 'rebuilt/{log}'\narchive = 'archive'"),
+            &format!("directory = 'rebuilt/{log}'\narchive = '{archive}'"),
         )
         .await
         .unwrap()
     };
-    let _servers = [from_tiles(0).await, from_tiles(1).await];
+    let _servers = [
+        from_tiles(0, "archive").await,
+        from_tiles(1, "backup/archive").await,
+    ];
     world.typed(
         "tenant",
         &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),

@@ -311,3 +311,96 @@ async fn erasure_destroys_key_despite_damaged_file() {
     );
     expect(&backup.check(), 0, "2 decrypted, 0 lacking");
 }
+
+/// Each person's session has another combination of hold, erasure and age. The truth is in the table.
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_go_exactly_with_erasures_and_expiries_that_no_hold_stops() {
+    let mut backup = PayloadBackup::start().await;
+    let is_kept = [
+        ("held", true),
+        ("released", false),
+        ("contained", true),
+        ("erased-but-held", true),
+        ("expired", false),
+        ("erased", false),
+        ("recent", true),
+    ];
+    let run = |kit: &Kit, line: &str, operators: &[&str]| {
+        let signers: Vec<_> = operators
+            .iter()
+            .map(|name| format!("--signer={}", kit.signer(name)))
+            .collect();
+        let words: Vec<_> = line
+            .split(' ')
+            .chain(signers.iter().map(String::as_str))
+            .collect();
+        kit.proofline(&words).exit_code
+    };
+    let registrars = ["alice", "bob"];
+    assert_eq!(
+        run(
+            &backup.kit,
+            "retention set 30 --tenant acme --reason law",
+            &registrars
+        ),
+        0
+    );
+    for (person, _) in &is_kept[..5] {
+        backup.add(person).await;
+    }
+
+    // The containment places hold 1.
+    assert_eq!(
+        run(
+            &backup.kit,
+            "contain suspend contained --tenant acme --reason x",
+            &["rita"]
+        ),
+        0
+    );
+    for session in ["held", "released", "erased-but-held"] {
+        let line = format!("hold place session {session} --tenant acme --matter x --authority y");
+        assert_eq!(run(&backup.kit, &line, &["rita"]), 0);
+    }
+    assert_eq!(
+        run(
+            &backup.kit,
+            "hold release 3 --reason over",
+            &["rita", "sam"]
+        ),
+        0
+    );
+
+    backup.kit.advance(20 * DAY);
+    for (person, _) in &is_kept[5..] {
+        backup.add(person).await;
+    }
+    assert!(backup.update().contains("21 added, 0 destroyed"));
+    backup.copy_to("yesterday");
+
+    backup.kit.end_log();
+    for session in ["erased", "erased-but-held"] {
+        let line = format!("payload erase --session {session} --tenant acme --ground secret");
+        run(&backup.kit, &line, &registrars);
+    }
+    assert!(backup.update().contains("0 added, 3 destroyed"));
+
+    backup.kit.advance(15 * DAY);
+    assert_eq!(
+        run(
+            &backup.kit,
+            "retention set 31 --tenant acme --reason law",
+            &registrars
+        ),
+        0
+    );
+    holds(&backup.kit, 0, 12).await;
+    assert!(backup.update().contains("0 added, 6 destroyed"));
+
+    let of_person = backup.uploads.chunks(3).zip(is_kept);
+    let kept: Vec<_> = of_person
+        .filter(|(_, (_, is_kept))| *is_kept)
+        .flat_map(|(uploads, _)| uploads.iter().map(|upload| upload.index))
+        .collect();
+    assert_eq!(backup.decryptable("yesterday"), kept);
+}

@@ -10,7 +10,6 @@ use proofline_proto::feature::Feature;
 use proofline_proto::v1::{
     self, DeclarePurpose, Dimension, EntryKind, command::Action, entry_core::Body,
 };
-use prost::Message as _;
 
 use super::{Plan, chain, check_cancelled, positions};
 use crate::ids::TreeSize;

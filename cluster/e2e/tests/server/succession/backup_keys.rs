@@ -1,0 +1,107 @@
+//! After a restore the nodes may lack payloads, and the backup then has their only copy.
+
+use std::{fs, process::Command};
+
+use proofline_cluster::Tls;
+use proofline_kit::{
+    Collector, REGISTRARS, World,
+    batches::{append_drafts, call, erase, upload},
+    expect,
+    prelude::*,
+    succession::backup,
+};
+
+async fn store_three(world: &World, gateway: &mut Collector, session: &str) {
+    let drafts = (0..3).map(|number| call(session, "search", format!("question {number}")));
+    let uploads = append_drafts(world, gateway, drafts.collect(), &[0]).await;
+    assert_eq!(upload(world, 0, &uploads).await, [None; 3]);
+}
+
+/// Runs the backup, and returns how many payloads are destroyed, missing, and of lost entries.
+fn nightly(world: &World, option: &str) -> [u64; 3] {
+    let report = backup(world, &format!(" --payloads --keys keys{option}"), 0);
+    ["destroyed", "missing", "of_lost_entries"].map(|name| {
+        let count = report["payloads"][name].as_str();
+        count.unwrap_or_else(|| panic!("{report}")).parse().unwrap()
+    })
+}
+
+fn assert_restorable(world: &World, payloads: u64) {
+    let rehearsal = world.recover("rehearse --backup backup --payload-keys keys --temp-dir .");
+    expect(&rehearsal, 0, &format!("{payloads} payloads are restored"));
+}
+
+async fn restore(world: &mut World, source: &str) {
+    world.cluster.kill(0).unwrap();
+    let (node, _) = world.cluster.add_node().unwrap();
+    let plan = format!("plan --config node-2.toml --backup {source} --reason flood --out plan");
+    expect(&world.recover(&plan), 0, "");
+    expect(
+        &world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")),
+        0,
+        "",
+    );
+
+    world.cluster.plan.new_peer_root(&node).unwrap();
+    expect(
+        &world.recover("begin --config node-2.toml --plan plan"),
+        0,
+        "",
+    );
+    world.cluster.start_all().await.unwrap();
+
+    for identity in ["admin", "auditor"] {
+        world.plan().add_client(identity).unwrap();
+    }
+    expect(
+        &world.typed("auditor", "node policy --out all.policy"),
+        0,
+        "",
+    );
+    fs::copy(world.path("all.policy"), world.plan().policy()).unwrap();
+    world.sign_as_registrars(&["log", "confirm", "--reason", "checked"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payloads_that_a_restore_left_out_stay_until_they_are_erased() {
+    let mut world = World::start(1, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    store_three(&world, &mut gateway, "ann").await;
+    store_three(&world, &mut gateway, "ben").await;
+    world.end_log();
+    assert_eq!(nightly(&world, ""), [0, 0, 0]);
+
+    restore(
+        &mut world,
+        "backup --last-log --payload-keys keys --archive backup/archive --archive backup",
+    )
+    .await;
+    assert_eq!(nightly(&world, ""), [0, 6, 0]);
+    assert_eq!(nightly(&world, " --destroy-lost-payloads"), [0, 6, 0]);
+    assert_restorable(&world, 6);
+
+    erase(&world, "--session ann");
+    assert_eq!(nightly(&world, ""), [3, 3, 0]);
+    assert_restorable(&world, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payloads_of_lost_entries_go_only_on_request() {
+    let mut world = World::start(1, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    store_three(&world, &mut gateway, "ann").await;
+    nightly(&world, "");
+    expect(
+        &world.output(Command::new("cp").args(["-r", "backup", "yesterday"])),
+        0,
+        "",
+    );
+    store_three(&world, &mut gateway, "ben").await;
+    nightly(&world, "");
+
+    restore(&mut world, "yesterday --payload-keys keys").await;
+    assert_eq!(nightly(&world, ""), [0, 0, 3]);
+    assert_eq!(nightly(&world, ""), [0, 0, 3]);
+    assert_eq!(nightly(&world, " --destroy-lost-payloads"), [3, 0, 0]);
+    assert_restorable(&world, 3);
+}
