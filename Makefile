@@ -14,25 +14,30 @@ JEMALLOC := --features proofline-node/jemalloc,proofline-relay/jemalloc
 
 # What `--version` and `status` say. Where there is no git, they name the version alone.
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-export PROOFLINE_COMMIT := $(shell git describe --always --abbrev=12 --exclude='*' --dirty=-changed 2>/dev/null)
+export PROOFLINE_COMMIT := $(or $(PROOFLINE_COMMIT),$(shell git describe --always --abbrev=12 --exclude='*' --dirty=-changed 2>/dev/null))
 export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COMMIT)))
 
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-guard --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: docs docs-check rustdoc install-test help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks coding-agents lint-outside bench-console bench-index alone python typescript released kills package package-test bench bench-compare bench-core jepsen jepsen-long succession fuzz
+# A comment after a target lists it: `##` in `make help`, `#+` as an acceptance suite, and `#-` in `make targets`.
+list = awk -F ':.* \#$(1) ' '/^[a-z0-9-]+:.* \#$(1) / { printf "%-17s %s\n", $$1, $$2 }' Makefile
+ACCEPTANCE := $(shell $(call list,[+]) | cut -d' ' -f1)
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile)
+.NOTPARALLEL:
 
-help: ## show this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+MAIN := \#
+help:
+	@$(call list,$(MAIN))
 
-setup: ## install what the build and the tests need, and compile RocksDB once for this machine
+setup: ## install what the build and the tests need
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh
 
 build: ## build the programs
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build
 	cargo build $(PROGRAMS) $(TIMINGS)
 
-demo: build ## an agent incident on three nodes; in a terminal, then a console with a month of sample activity
+demo: build ## show an agent incident on three nodes, then the console
 	$(CARGO_TARGET_DIR)/debug/proofline-cluster demo
 
 build-tests: setup
@@ -40,197 +45,194 @@ build-tests: setup
 
 # Half of the tests wait for a node or a relay most of the time.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
-test: build-tests ## the quick tests: pure ones, those on the kit, the simulation, and a few of three real nodes
-	.ci/test.sh -- --skip planted:: --skip under_load::
+test: ## run the quick tests
+	@$(if $(PROOFLINE_TIMES),,.ci/stage.sh test) $(MAKE) --no-print-directory test-stages
 
-.PHONY: build-e2e e2e e2e-clusters faults
+test-stages:
+	@.ci/stage.sh build $(MAKE) --no-print-directory build-tests
+	.ci/test.sh -- $(call skip,planted:: under_load:: $(SLOW))
+
+skip = $(addprefix --skip ,$(1))
 E2E := --test server --test clusters
-# The tests in those that inject faults or load, or need planted bugs.
-FAULTS := evil:: log_changes:: planted:: relay::kills:: slow_link:: under_load::
-e2e-clusters faults: export RUST_TEST_THREADS = 1
+# Tests on the kit that are too slow for `make test`.
+SLOW := audit::
+# Tests that time elections, and so run one at a time.
+SERIAL := cut_off::
+# Tests that inject faults or load, or need planted bugs.
+FAULTS := catching_up:: crowd:: evil:: flood:: log_changes:: long_log:: planted:: relay::kills:: slow_link:: under_load::
 
 build-e2e: setup
 	cargo build $(PROGRAMS) --examples $(E2E) $(TIMINGS)
 
-e2e: e2e-clusters python-relay python-collector browser ## the tests that need processes, signals, disks or a browser; lists those that it skips
-.NOTPARALLEL:
+build-all: setup
+	cargo build $(PROGRAMS) --bin proofline-docs --examples --tests $(TIMINGS)
+	cargo build $(PROGRAMS) $(E2E) --test released $(TIMINGS)
+
+e2e: e2e-clusters python-relay python-collector browser ## run the tests with processes, disks and a browser
 
 e2e-clusters: build-e2e
-	.ci/test.sh $(E2E) -- $(addprefix --skip ,$(FAULTS))
+	.ci/test.sh $(E2E) -- --test-threads 1 $(SERIAL) $(call skip,$(FAULTS))
+	.ci/test.sh $(E2E) -- --test-threads 3 $(call skip,$(SERIAL) $(FAULTS))
+	.ci/test.sh --tests -- --test-threads 3 $(SLOW)
 
-acceptance: faults
-faults: setup ## inject faults and load into real clusters, and check that planted bugs are caught; most of it needs root
+faults: export RUST_TEST_THREADS = 1
+faults: setup #+ inject faults and load into real clusters, and check that planted bugs are caught; most of it needs root
 	cargo build $(PROGRAMS) --bin proofline-node-planted
 	status=0; .ci/test.sh $(E2E) --test pure --test storage -- $(FAULTS) || status=$$?; .ci/test.sh --test harness -- && exit $$status
 
-fmt: ## check the formatting
+fmt: #- check the formatting
 	cargo fmt --all --check
 
-clippy: setup ## lint everything, warnings are errors
-	cargo clippy --workspace --all-targets -- -D warnings
-	cargo clippy --workspace --test '*' -- -D warnings
+UNPLANTED := --workspace --exclude 'proofline-*-planted'
+clippy: setup #- lint everything, warnings are errors
+	cargo clippy $(UNPLANTED) --all-targets -- -D warnings
+	cargo clippy $(UNPLANTED) --test '*' -- -D warnings
 
-.PHONY: deny
-deny: ## check the licence and the source of every locked crate
+lint-rest: setup #+ lint the copies with planted bugs, and document every crate
+	cargo clippy --workspace -- -D warnings
+	RUSTDOCFLAGS='-D warnings' cargo doc $(UNPLANTED) --lib --no-deps
+
+deny: #- check the licence and the source of every locked crate
 	deny="$$(PROOFLINE_CACHE=$(CACHE) .ci/rust-tool.sh cargo-deny 0.19.0)" && "$$deny" --locked --workspace --all-features check licenses sources
 
-.PHONY: build-docs
 build-docs: setup
 	cargo build $(PROGRAMS) --bin proofline-docs
 
-docs: build-docs ## generate docs/reference, check all links, and build the site in $CARGO_TARGET_DIR/site
+docs: build-docs ## generate the reference, and build the manual
 	PROOFLINE_CACHE=$(CACHE) .ci/docs.sh write
 
-docs-check: build-docs ## fail if a generated page is stale, a link is broken, or the site does not build
+docs-check: build-docs #- fail if a generated page is stale, a link is broken, or the site does not build
 	PROOFLINE_CACHE=$(CACHE) .ci/docs.sh check
 
-rustdoc: setup ## document the crates, warnings are errors
-	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --lib --no-deps --exclude 'proofline-*-planted'
+# The last one gives their dependencies the features that clippy has checked them with.
+LIBRARIES := client ledger proofs proto tools traces verifier workspace-hack
+rustdoc: setup #- document the released crates, warnings are errors
+	RUSTDOCFLAGS='-D warnings' cargo doc $(addprefix --package proofline-,$(LIBRARIES)) --lib --no-deps
 
-wasm: ## build proofline-verify.html, the verifier for browsers
+wasm: #- build proofline-verify.html, the verifier for browsers
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh wasm
 	verifier/page/build.sh debug
 
-browser: build wasm ## test the console and proofline-verify.html in Chromium
+browser: build wasm #- test the console and proofline-verify.html in Chromium
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug
 
-acceptance: outside frameworks coding-agents install-test jepsen-long ## the suites that are long or install other people's programs; needs root
-
-.PHONY: mcp
-acceptance: mcp
-mcp: setup build ## test the MCP proxies with the official conformance suite and SDKs
+mcp: setup build #+ test the MCP proxies with the official conformance suite and SDKs
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/mcp/run.sh $(CARGO_TARGET_DIR)/debug
 
-.PHONY: tokens
-acceptance: tokens
-tokens: build ## exchange access tokens at Vault for users of PostgreSQL, and send them to an MCP server; needs micromamba
+tokens: build #+ exchange access tokens at Vault for users of PostgreSQL, and send them to an MCP server; needs micromamba
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/tokens/run.sh $(CARGO_TARGET_DIR)/debug
 
-.PHONY: object-storage
-acceptance: object-storage
-object-storage: setup ## back up to a real S3 server under load, lose all disks, and restore; needs root and micromamba
+object-storage: setup #+ back up to a real S3 server under load, lose all disks, and restore; needs root and micromamba
 	cargo build $(PROGRAMS) --bin proofline-jepsen --test kit
 	kit="$$(ls -t $$(find $(CARGO_TARGET_DIR)/debug/deps -name 'kit-*' -type f -executable) | head -1)" && \
 		PROOFLINE_CACHE=$(CACHE) .ci/object-storage.sh $(CARGO_TARGET_DIR)/debug "$$kit"
 
-.PHONY: go
-acceptance: go
-go: build ## build the Go collector, and kill it while it appends to three nodes; needs Go
+go: build #+ build the Go collector, and kill it while it appends to three nodes; needs Go
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh go
 	client/go/test.sh $(CARGO_TARGET_DIR)/debug
 
-.PHONY: fresh-seeds
-acceptance: fresh-seeds
-fresh-seeds: ## run the quick tests with a new seed for the property tests, or repeat one (SEED=N)
+fresh-seeds: #+ run every property with its full number of cases, and a new seed (SEED=N)
 	seed="$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '))" && echo "fresh-seeds: SEED=$$seed" && \
-		PROPTEST_RNG_SEED="$$seed" $(MAKE) --no-print-directory test
+		PROOFLINE_FULL_TESTS=1 PROPTEST_RNG_SEED="$$seed" $(MAKE) --no-print-directory test SLOW=
 
-.PHONY: simulation
-acceptance: simulation
-simulation: setup ## simulate the replicated core with 100 seeds
+simulation: setup #+ simulate the replicated core with 100 seeds
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen simulate --twice 5
 
-.PHONY: months
-acceptance: months
-months: build-tests ## compare packs, commands and the console with the truth of 200 random months
+months: build-tests #+ compare packs, commands and the console with the truth of 200 random months
 	PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months
 
-.PHONY: keycloak
-acceptance: keycloak
-keycloak: build ## sign in to a shared console through Keycloak
+keycloak: build #+ sign in to a shared console through Keycloak
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh keycloak
 	home="$$(PROOFLINE_CACHE=$(CACHE) .ci/keycloak.sh)" && \
 		KEYCLOAK_HOME="$$home" PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug keycloak.js
 
-.PHONY: company other-systems
-acceptance: company other-systems
-company: build ## sign in through Keycloak, work through two relays behind HAProxy, and lose one
+company: build #+ sign in through Keycloak, work through two relays behind HAProxy, and lose one
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh company
 	home="$$(PROOFLINE_CACHE=$(CACHE) .ci/keycloak.sh)" && \
 		KEYCLOAK_HOME="$$home" client/connect/tests/fleet/run.sh $(CARGO_TARGET_DIR)/debug test_company
 
-other-systems: build ## build the programs for laptops for Windows and macOS, and run the former under Wine; needs micromamba
+other-systems: build #+ build the programs for laptops for Windows and macOS, and run the former under Wine; needs micromamba
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh other-systems
 	PROOFLINE_CACHE=$(CACHE) client/connect/cross/build.sh $(CARGO_TARGET_DIR)/cross
 	PROOFLINE_CROSS=$(CARGO_TARGET_DIR)/cross client/connect/tests/fleet/run.sh $(CARGO_TARGET_DIR)/debug test_other_systems
 
-install-test: setup ## run the `cargo install` command of the manual, then the demo and `connect`
+install-test: setup #+ run the `cargo install` command of the manual, then the demo and `connect`
 	.ci/install.sh
 
-frameworks: build-e2e ## test the Python package, the relay and the import with agents of real frameworks
+frameworks: build-e2e #+ test the Python package, the relay and the import with agents of real frameworks
 	cargo test --workspace --no-fail-fast --test import --test server --test harness -- --include-ignored acceptance::
 	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/ingest/traces/tests/frameworks/environment.sh)" \
 		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
 
-coding-agents: setup build ## connect the real Claude Code, Codex and Gemini CLI, and drive them with a scripted model; needs root
+coding-agents: setup build #+ connect the real Claude Code, Codex and Gemini CLI, and drive them with a scripted model; needs root
 	PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug
 
-outside: build-e2e ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
+outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	cargo build $(PROGRAMS) --bin proofline-node-planted
 	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \
 		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
 
-lint-outside: ## lint the code of those suites without running them
+lint-outside: #- lint the code of those suites without running them
 	@PROOFLINE_CACHE=$(CACHE) .ci/lint-outside.sh
 
-bench-console: build ## time the first view of the console's screens on a million entries
+bench-console: build #- time the first view of the console's screens on a million entries
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug size.js
 
-bench-index: ## time the console's index on ten million synthetic entries
+bench-index: #- time the console's index on ten million synthetic entries
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
 	cargo bench --package proofline-index --bench index
 
-acceptance: alone
-alone: setup ## check that each package compiles by itself, as `cargo install` builds it
+alone: setup #+ check that each package compiles by itself, as `cargo install` builds it
 	.ci/alone.sh
 
-.PHONY: jemalloc
-acceptance: jemalloc
-jemalloc: setup ## check that node and relay compile with the allocator of the packages
+jemalloc: setup #+ check that node and relay compile with the allocator of the packages
 	cargo check $(PROGRAMS) $(JEMALLOC)
 
-python: ## lint, type-check and test the Python package
+python: #- lint, type-check and test the Python package
 	@PROOFLINE_CACHE=$(CACHE) .ci/python.sh
 
 PYTEST = PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src PROOFLINE_PROGRAMS=$(CARGO_TARGET_DIR)/debug \
 	"$$(PROOFLINE_CACHE=$(CACHE) .ci/python-tools.sh)/pytest" -q -p no:cacheprovider
 
-.PHONY: python-relay python-collector python-kills
-python-relay: setup build ## test the Python package against a real relay
+python-relay: setup build #- test the Python package against a real relay
 	$(PYTEST) client/python/tests/relay
 
-python-collector: setup build ## test the Python collector against real clusters
+python-collector: setup build #- test the Python collector against real clusters
 	$(PYTEST) client/python/tests/cluster/test_collector.py
 
-acceptance: python-kills
-python-kills: setup build ## kill the Python collector at each write to its journal, and the leader with it
+python-kills: setup build #+ kill the Python collector at each write to its journal, and the leader with it
 	$(PYTEST) client/python/tests/cluster/test_kills.py
 
-typescript: ## lint, type-check, test and pack the TypeScript package
+typescript: #- lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: setup ## what CI runs: format, lints, `test`, `e2e`, the manual
+check: setup ## run what CI runs: lints, test, e2e, released, docs
 	.ci/check.sh
 
+# FROM=DIRECTORY names prebuilt releases, with the data that they wrote. Without it they are built from their commits.
 ifdef FROM
 released: setup build
 	@test -d $(FROM) || { echo "released: $(FROM) is no directory" >&2; exit 1; }
-	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-jepsen
-	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
+	PROOFLINE_RELEASED=$(realpath $(FROM)) .ci/test.sh --test released -- --test-threads 4
 else
-released: setup ## build the releases from their commits, and try them with today's programs; FROM=DIRECTORY names prebuilt ones
+released: setup ## try the earlier releases with today's programs
 	.ci/releases.sh $(CACHE)/releases
 	cargo build $(PROGRAMS)
-	PROOFLINE_RELEASED=$(CACHE)/releases cargo test --workspace --test released -- \
+	PROOFLINE_RELEASED=$(CACHE)/releases .ci/test.sh --test released -- \
 		contract::plan_gives contract::relay_api imports:: mixed:: packages:: payloads::batches rules::rule_packs upgrade::rolling_upgrade
 	@echo "released: SKIPPED the tests of the releases' recorded data, gRPC descriptors and command lines, which only FROM has. \`make test\` opens a small archive of each release"
 endif
 
-kills: setup build ## kill the relay, its agents and nodes for ten minutes (KILLS_S=600)
+releases: setup #+ `make released`, with mixed clusters of every release, and the released Go example
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh go
+	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-jepsen
+	PROOFLINE_FULL_TESTS=1 $(MAKE) --no-print-directory released
+
+kills: setup build #- kill the relay, its agents and nodes for ten minutes (KILLS_S=600)
 	PROOFLINE_KILLS_S=$(or $(KILLS_S),600) cargo test --workspace --test server kills_lose_nothing -- --nocapture
 
 package: ## write a tarball, a Debian package and a container image
@@ -239,35 +241,33 @@ package: ## write a tarball, a Debian package and a container image
 	verifier/page/build.sh release
 	cluster/deploy/package/build.sh $(CARGO_TARGET_DIR)/release $(VERSION) $(CARGO_TARGET_DIR)/package
 
-package-test: build wasm ## install the development build as a package into an empty root, run three nodes there, then upgrade and purge it
+package-test: build wasm #- install the development build as a package into an empty root, run three nodes there, then upgrade and purge it
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package
 	rm -rf $(CARGO_TARGET_DIR)/package-test
 	DPKG_DEB_COMPRESSOR_TYPE=none cluster/deploy/package/build.sh $(CARGO_TARGET_DIR)/debug $(VERSION) $(CARGO_TARGET_DIR)/package-test
 	cluster/deploy/package/check.sh $(CARGO_TARGET_DIR)/package-test
 
 # Only the package of the test is uncompressed, to save time.
-.PHONY: package-lint
-acceptance: package-lint
-package-lint: package-test ## check that package against Debian's policy with lintian
+package-lint: package-test #+ check that package against Debian's policy with lintian
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh lintian
 	lintian --allow-root --fail-on error --suppress-tags uses-no-compression-for-control-tarball,uses-no-compression-for-data-tarball \
 		$(CARGO_TARGET_DIR)/package-test/proofline_$(subst -,~,$(VERSION))_*.deb
 
-jepsen: setup ## break a cluster of real processes for five minutes, needs root (SEED=1)
+jepsen: setup #- break a cluster of real processes for five minutes, needs root (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --for 5m --seed $(or $(SEED),1)
 
-jepsen-long: setup ## break five voters for 15 minutes, then three voters with a learner; needs root and a quiet machine
+jepsen-long: setup #+ break five voters for 15 minutes, then three voters with a learner; needs root and a quiet machine
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --seed 7 --for 15m --nodes 5
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --seed 9 --for 150s --learner --faults network,process,relay
 
-succession: setup ## end logs under kill -9 and after a lost majority, then with planted bugs (SEED=1)
+succession: setup #- end logs under kill -9 and after a lost majority, then with planted bugs (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen --bin proofline-node-planted
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1)
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1) --planted
 
-fuzz: ## fuzz what the verifier and the tool maps read, a minute for each of eight targets (FUZZ_SECONDS=60); the compiler's sanitizers are unlocked for it
+fuzz: #- fuzz what the verifier and the tool maps read, a minute for each of eight targets (FUZZ_SECONDS=60); the compiler's sanitizers are unlocked for it
 	command -v cargo-fuzz > /dev/null || env -u CARGO_TARGET_DIR cargo install --locked cargo-fuzz
 	cd verifier && for form in answer evidence files texts; do \
 		mkdir -p $(CARGO_TARGET_DIR)/fuzz/$$form && \
@@ -278,16 +278,26 @@ fuzz: ## fuzz what the verifier and the tool maps read, a minute for each of eig
 		RUSTC_BOOTSTRAP=1 cargo fuzz run --target-dir $(CARGO_TARGET_DIR)/fuzz/build $$reader $(CARGO_TARGET_DIR)/fuzz/$$reader $(CURDIR)/client/rules/tools \
 			-- -max_total_time=$(or $(FUZZ_SECONDS),60) -max_len=20000 -timeout=5 || exit 1; done
 
-bench-core: ## micro-benchmarks without a cluster: apply, trees, proofs, verification, traces of agents
+bench-core: #- micro-benchmarks without a cluster: apply, trees, proofs, verification, traces of agents
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
 	cargo bench --package proofline-benches --bench core --bench traces
 
-bench: ## measure beside etcd and PostgreSQL (under 15 minutes), write bench-results.json
+bench: ## measure beside etcd and PostgreSQL
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
 	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench run
 
-bench-compare: ## measure in turns with etcd, or with what WITH names (docs/internals/performance.md)
+bench-compare: #- measure in turns with etcd, or with what WITH names (docs/internals/performance.md)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
 	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node --bin proofline-relay
 	$(CARGO_TARGET_DIR)/release/proofline-bench compare $(or $(WITH),--etcd etcd)
+
+acceptance: ## run the long suites, or one of them (SUITE=faults)
+	$(if $(filter-out $(ACCEPTANCE),$(SUITE)),$(error no suite is called $(filter-out $(ACCEPTANCE),$(SUITE)). `make suites` lists them))
+	$(MAKE) --no-print-directory $(or $(SUITE),$(ACCEPTANCE))
+
+suites: ## list those suites
+	@$(call list,[+])
+
+targets: ## list the other targets: lints, fuzzing, benchmarks
+	@$(call list,-)

@@ -1,51 +1,43 @@
 #!/usr/bin/env bash
-# Runs what `make check` names. The Rust tests with processes mostly wait for their one cluster, so the browser's tests run beside
-# them, and the other tests and the lints are compiled in the processor time that both leave.
+# Runs what `make check` names. Tests that mostly wait run side by side, after everything is compiled.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-logs="$(mktemp -d)"
-declare -A jobs=()
-trap 'rm -rf "$logs"; for job in "${jobs[@]}"; do kill -- "-$job" 2>/dev/null || true; done' EXIT
-
-# Cargo locks the target directory, so what is built already must not be asked for again.
+log="$(mktemp)"
+job=
+trap 'rm -f "$log"; [ -z "$job" ] || kill -- "-$job" 2>/dev/null || true' EXIT
 make=(make --no-print-directory --assume-old=setup)
-built=(--assume-old={build,wasm,build-e2e,build-tests,build-docs})
 
-begin() { # NAME COMMAND...
+stages() { # TARGET...
+  local target
+  for target; do .ci/stage.sh "$target" "${make[@]}" "$target"; done
+}
+
+begin() { # TARGET...
+  echo "check: $* run in the background, and write to $log"
   set -m # a process group of its own, which the trap can end
-  "${@:2}" >"$logs/$1" 2>&1 </dev/null &
-  jobs[$1]=$!
+  stages "$@" >"$log" 2>&1 </dev/null &
+  job=$!
   set +m
 }
 
-# Only `wait` knows that a job has ended: by now, another process may have its id.
-finish() { # NAME
-  echo "check: waiting for the $1, which writes to $logs/$1"
+# Only `wait` knows that the job has ended: by now, another process may have its id.
+finish() {
   local status=0
-  wait "${jobs[$1]}" || status=$?
-  unset "jobs[$1]"
+  wait "$job" || status=$?
+  job=
 
-  cat "$logs/$1"
+  cat "$log"
   return "$status"
 }
 
-begin compiler chrt --idle 0 "${make[@]}" build wasm build-e2e
-"${make[@]}" fmt deny python typescript lint-outside
-finish compiler
+begin fmt deny python typescript lint-outside
+stages build-all wasm clippy rustdoc
+make+=(--assume-old={build,wasm,build-e2e,build-docs})
+stages docs-check test
+finish
 
-# Cargo keeps its lock until the first test runs.
-exec 3< <("${make[@]}" "${built[@]}" e2e-clusters)
-tests=$!
-while IFS= read -r line <&3; do
-  printf '%s\n' "$line"
-  if [ "${#jobs[@]}" -eq 0 ] && [[ "$line" == "running "* ]]; then
-    begin browser "${make[@]}" "${built[@]}" python-relay python-collector browser
-    begin compiler chrt --idle 0 "${make[@]}" build-tests build-docs clippy rustdoc
-  fi
-done
-wait "$tests"
-[ "${#jobs[@]}" -gt 0 ] || { echo "check: no test ran" >&2; exit 1; }
-finish browser
-finish compiler
+begin python-relay python-collector browser
+stages e2e-clusters
+finish
 
-"${make[@]}" "${built[@]}" test docs-check
+stages released

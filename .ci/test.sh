@@ -3,27 +3,35 @@
 #
 #   .ci/test.sh [OPTION OF CARGO]... -- [FILTER]...
 #
-# A test that needs root has `#[ignore = "needs root"]`. One that reads other people's recordings has `with_recordings` in its name.
+# A test that needs root has `#[ignore = "needs root"]`. One that reads other people's recordings has `with_recordings` in its name. One
+# with `exhaustive_` runs only if PROOFLINE_FULL_TESTS is set.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -z "${PROOFLINE_RECORDINGS:-}" ] || PROOFLINE_RECORDINGS="$(realpath --canonicalize-missing "$PROOFLINE_RECORDINGS")"
 log="$(mktemp)"
 trap 'rm -f "$log"' EXIT
 
-run=(cargo test --workspace --no-fail-fast "$@" --skip acceptance::)
+runner="target.'cfg(all())'.runner = ['$PWD/.ci/test-runner.sh']"
+run=(cargo test --config "$runner" --workspace --no-fail-fast "$@" --skip acceptance::)
+[ -n "${PROOFLINE_FULL_TESTS:-}" ] || run+=(--skip exhaustive_)
 options=()
 [ "$(id -u)" -ne 0 ] || options+=(--include-ignored)
-has_recordings() { [ -n "${PROOFLINE_RECORDINGS:-}" ] && [ -f "$PROOFLINE_RECORDINGS/airline-otlp.jsonl.gz" ]; }
+has_recordings() { [ -n "${PROOFLINE_RECORDINGS:-}" ]; }
 has_recordings || options+=(--skip with_recordings)
 status=0
 "${run[@]}" "${options[@]}" | tee "$log" || status=$?
+sed -n 's/^test \(.*\) \.\.\. .* <\([0-9.]*\)s>$/test \2 \1/p' "$log" >>"${PROOFLINE_TIMES:-/dev/null}"
+if [ "$status" -eq 0 ] && ! grep -q '^running [1-9]' "$log"; then
+  echo "test: no test matches: $*" >&2
+  exit 1
+fi
 
 as_root="$(sed -n 's/^test \(.*\) \.\.\. ignored, needs root$/  \1/p' "$log")"
 [ -z "$as_root" ] || printf 'test: SKIPPED these tests, which need root for mounts and network namespaces:\n%s\n' "$as_root"
 
 with_recordings="$(has_recordings || "${run[@]}" --list 2>/dev/null | sed -n 's/^\(.*with_recordings.*\): test$/  \1/p')"
 if [ -n "$with_recordings" ]; then
-  echo "test: SKIPPED these tests, because PROOFLINE_RECORDINGS names no directory with airline-otlp.jsonl.gz (CONTRIBUTING.md, \"Recordings\"):"
+  echo "test: SKIPPED these tests, because PROOFLINE_RECORDINGS is not set (CONTRIBUTING.md, \"Recordings\"):"
   echo "$with_recordings"
 fi
 

@@ -116,6 +116,8 @@ fn decode(bytes: &[u8]) -> Option<String> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     #[test]
@@ -158,7 +160,7 @@ mod tests {
                 .to_string()
                 .contains("save it as UTF-8")
         );
-        assert!(read_text_from(b"\xFF\xFEa".as_slice()).is_err());
+        assert_error(read_text_from(b"\xFF\xFEa".as_slice()), "?89.0");
         assert_eq!(
             read_text_from(io::repeat(b'a')).unwrap_err().kind(),
             io::ErrorKind::FileTooLarge

@@ -74,6 +74,8 @@ impl FromStr for Fingerprint {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::Fingerprint;
 
     #[test]
@@ -90,6 +92,6 @@ mod tests {
             assert_eq!(typed.parse::<Fingerprint>().unwrap(), fingerprint);
         }
         assert_ne!(Fingerprint::of(b"other"), fingerprint);
-        assert!("abcd-efgh".parse::<Fingerprint>().is_err());
+        assert_error("abcd-efgh".parse::<Fingerprint>(), "?8.0");
     }
 }

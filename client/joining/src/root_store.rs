@@ -487,6 +487,8 @@ impl RootStore {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
     use crate::request::KeyFiles;
 
@@ -530,13 +532,13 @@ mod tests {
         }
         keeper.renew(91, 90).unwrap();
         let old = keeper.peers.pem().to_owned();
-        assert!(keeper.replace_peer_root("node-3", 90, None).is_err());
+        assert_error(keeper.replace_peer_root("node-3", 90, None), "?9.0");
         let new = keeper
             .replace_peer_root("node-1", 90, Some("correct horse"))
             .unwrap()
             .peers_root
             .unwrap();
-        assert!(RootStore::open(&roots, || bail!("no passphrase")).is_err());
+        assert_error(RootStore::open(&roots, || bail!("no passphrase")), "?10.0");
         let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
         assert!(new != old && keeper.peers.pem() == new && keeper.renewed().unwrap().is_empty());
         let renewed: Vec<_> = keeper
@@ -553,12 +555,13 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let roots = root.path().join("roots");
         RootStore::create(&roots, "ledger.example", Some("correct horse")).unwrap();
-        assert!(RootStore::open(&roots, || Ok("battery".to_owned())).is_err());
-        let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
-        assert!(
-            RootStore::create(&roots, "ledger.example", None).is_err(),
-            "roots are made once"
+        assert_error(
+            RootStore::open(&roots, || Ok("battery".to_owned())),
+            "?11.0",
         );
+        let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
+        // Roots are made once.
+        assert_error(RootStore::create(&roots, "ledger.example", None), "?12.0");
 
         let mut asked = request(root.path(), "gateway");
         let fingerprint = asked.fingerprint();
@@ -574,10 +577,8 @@ mod tests {
         );
         let other = root.path().join("other");
         fs::create_dir(&other).unwrap();
-        assert!(
-            keeper.sign(&mut request(&other, "gateway"), 90).is_err(),
-            "another key under the same name"
-        );
+        // Another key under the same name.
+        assert_error(keeper.sign(&mut request(&other, "gateway"), 90), "?13.0");
 
         assert!(
             keeper.renew(30, 90).unwrap().is_empty(),
@@ -603,11 +604,10 @@ mod tests {
         assert!(keeper.remove("gateway").unwrap().unwrap().removed);
         assert!(keeper.renew(91, 90).unwrap().is_empty() && keeper.renewed().unwrap().is_empty());
         let third = tempfile::tempdir().unwrap();
-        assert!(
-            keeper
-                .sign(&mut request(third.path(), "gateway"), 90)
-                .is_err(),
-            "the old certificate is still valid"
+        // The old certificate is still valid.
+        assert_error(
+            keeper.sign(&mut request(third.path(), "gateway"), 90),
+            "?14.0",
         );
     }
 }

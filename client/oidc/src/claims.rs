@@ -151,6 +151,7 @@ pub(crate) fn decode_part<T: DeserializeOwned>(part: &str) -> Result<T, String> 
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
     use serde_json::json;
 
     use super::*;
@@ -177,8 +178,8 @@ mod tests {
         ] {
             assert_eq!(token.values(name).unwrap(), values, "{name}");
         }
-        assert!(token.values("kubernetes.io").is_err());
-        assert!(token.subject("groups").is_err());
+        assert_error(token.values("kubernetes.io"), "?22.0");
+        assert_error(token.subject("groups"), "?23.0");
     }
 
     #[test]

@@ -7,6 +7,8 @@
 //! unreachable and the configuration lets the tool run; a caller can name only the tenant, agents
 //! and people that the configuration gives it. The relay evaluates no rules: the ledger does.
 //!
+//! Its integration tests are in `cluster/kit/tests/kit/relay/` and `cluster/e2e/tests/server/relay/`.
+//!
 //! The modules, from the outside in; each imports only those below it:
 //!
 //! | module | job |

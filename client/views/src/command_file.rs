@@ -182,6 +182,7 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use proofline_client::{generate_key, sign_command};
+    use proofline_testing::assert_error;
 
     use serde_json::json;
 
@@ -224,10 +225,8 @@ mod tests {
         let command = CommandFile::read(&path).unwrap();
         assert!(command.is_signed_by_enough());
         assert_eq!(command.signers(), ["alice", "bob"]);
-        assert!(
-            half_signed().create(&path).is_err(),
-            "a file was overwritten"
-        );
+        // A file was overwritten.
+        assert_error(half_signed().create(&path), "?40.0");
     }
 
     #[test]
@@ -256,9 +255,12 @@ mod tests {
     fn invalid_signature_is_detected() {
         let mut signed = half_signed().into_signed();
         signed.signatures[0].signature[5] ^= 1;
-        assert!(CommandFile::new(signed.clone()).is_err());
+        assert_error(CommandFile::new(signed.clone()), "?41.0");
         let mut document = half_signed().file_json().unwrap();
         document["signed_command"] = hex::encode(signed.encode_to_vec()).into();
-        assert!(CommandFile::parse(&serde_json::to_vec(&document).unwrap()).is_err());
+        assert_error(
+            CommandFile::parse(&serde_json::to_vec(&document).unwrap()),
+            "?42.0",
+        );
     }
 }

@@ -169,6 +169,7 @@ fn encoded(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
     use serde_json::{Value, json};
     use sha2::{Digest as _, Sha256};
 
@@ -303,7 +304,7 @@ mod tests {
             Action::Release(v1::Release::default()),
             Action::ResolveApproval(answer),
         ] {
-            assert!(link(action).is_err());
+            assert_error(link(action), "?43.0");
         }
     }
 
@@ -329,8 +330,8 @@ mod tests {
             ))
         };
         assert_eq!(returned(halt("acme"), Vec::new()).unwrap().1, halt("acme"));
-        assert!(returned(halt("acme"), vec![1; 32]).is_err());
-        assert!(returned(halt("*"), Vec::new()).is_err());
-        assert!(parse_signed("not base64!").is_err());
+        assert_error(returned(halt("acme"), vec![1; 32]), "?44.0");
+        assert_error(returned(halt("*"), Vec::new()), "?45.0");
+        assert_error(parse_signed("not base64!"), "?46.0");
     }
 }

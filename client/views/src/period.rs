@@ -70,6 +70,8 @@ impl FromStr for Period {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
     use crate::clock::parse_time;
 
@@ -106,7 +108,7 @@ mod tests {
             "2026-10-01",
             "2026-Q99",
         ] {
-            assert!(text.parse::<Period>().is_err(), "{text}");
+            assert_error(text.parse::<Period>(), "?47.0");
         }
     }
 

@@ -147,6 +147,8 @@ fn integer(expression: &Expr) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     fn formatted(constant: &str) -> Result<String> {
@@ -169,6 +171,6 @@ mod tests {
 
     #[test]
     fn unknown_expression_is_an_error() {
-        assert!(formatted("A_MAX: u64 = OTHER * 2").is_err());
+        assert_error(formatted("A_MAX: u64 = OTHER * 2"), "?65.0");
     }
 }

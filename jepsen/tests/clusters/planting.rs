@@ -6,6 +6,7 @@ use proofline_jepsen::{
     planted::{BUGS, EVIL},
     succession,
 };
+use proofline_testing::assert_error;
 
 #[path = "../../planted/patching.rs"]
 mod patching;
@@ -59,7 +60,7 @@ fn malformed_patch_is_refused() {
         "--- a.rs\n@@ one\n+a line\n",
         "--- a.rs\n@@ one\n a line\n*another\n",
     ] {
-        assert!(parse(wrong).is_err(), "{wrong:?}");
+        assert_error(parse(wrong), "?66.0");
     }
 }
 

@@ -70,6 +70,8 @@ fn without_annotation(rule: &str, name: &str) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::super::Mode;
     use super::*;
 
@@ -97,7 +99,7 @@ mod tests {
     #[test]
     fn older_log_asks_a_second_person() {
         let set = RuleSet::parse(RULES).unwrap();
-        assert!(RuleSet::parse_under(RULES, 3).is_err());
+        assert_error(RuleSet::parse_under(RULES, 3), "?71.0");
 
         let older = set.for_version(3).unwrap();
         assert!(set.rules().eq(older.rules()));

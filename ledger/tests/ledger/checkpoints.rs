@@ -3,6 +3,7 @@
 use ed25519_dalek::Signer as _;
 use proofline_ledger::{LogTree, Outcome, Refusal, TreeSize, listing};
 use proofline_proto::{peer, v1};
+use proofline_testing::assert_error;
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _,
     VerifierKey,
@@ -156,7 +157,7 @@ fn last_checkpoint_of_a_set_of_nodes_is_kept() {
     world.command(&[ALICE, BOB], retire(3)).unwrap();
     let newest = note(&text(&world, ORIGIN, 2), &[1, 2]);
     assert_eq!(publish(&mut world, newest.clone()), Outcome::Published);
-    world.command(&[ALICE, BOB], retire(9)).unwrap_err();
+    assert_error(world.command(&[ALICE, BOB], retire(9)), "?215");
 
     let kept = |size| listing::former_checkpoints(&world.store, TreeSize(size)).unwrap();
     assert_eq!(

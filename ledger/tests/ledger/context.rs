@@ -5,6 +5,7 @@ use proofline_ledger::{Refusal, Replay};
 use proofline_proto::v1::{
     self, RejectionReason, TargetKind, Vantage, Verdict, command::Action, event::Body,
 };
+use proofline_testing::assert_error;
 
 use crate::{deciding::activate, world::*};
 
@@ -244,7 +245,7 @@ fn before_upgrade_only_named_purpose_counts() {
             .rejection(),
         RejectionReason::Unspecified
     );
-    assert!(guarded.register(true).is_err());
+    assert_error(guarded.register(true), "?72.0");
 }
 
 #[test]

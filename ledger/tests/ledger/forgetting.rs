@@ -4,6 +4,7 @@ use proofline_ledger::{
     CommittedPayload, EntryIndex, Refusal, Replay, RetentionStatus, Subject, WrongPayload, payloads,
 };
 use proofline_proto::{peer, v1};
+use proofline_testing::assert_error;
 use prost::Message as _;
 use v1::command::Action;
 use v1::entry_core::Body;
@@ -412,7 +413,7 @@ fn erasures_and_deferrals_replay_identically() {
     world
         .command(&[RESPONDER], hold(v1::TargetKind::Session, TENANT, "s"))
         .unwrap();
-    world.command(&[ALICE, BOB], erase("u-1")).unwrap_err();
+    assert_error(world.command(&[ALICE, BOB], erase("u-1")), "?216");
     world
         .command(&[RESPONDER, SECOND_RESPONDER], release(1))
         .unwrap();
@@ -442,7 +443,7 @@ fn erasures_and_deferrals_replay_identically() {
             core: core.encode_to_vec().into(),
             session_root: Vec::new(),
         };
-        replay.push(forged.encode_to_vec().into()).unwrap_err();
+        assert_error(replay.push(forged.encode_to_vec().into()), "?217");
         return;
     }
     panic!("there is a deferral");

@@ -4,6 +4,7 @@ use proofline_ledger::{
     Change, Changes, Direction, KeyIndex, KeyRange, MapStore, Row, Store as _, StoreFault, Table,
     indexed_commitment, received_index,
 };
+use proofline_testing::assert_error;
 
 use crate::bounded_state::{reads, under_version_4};
 use crate::completeness::commit;
@@ -58,7 +59,7 @@ fn with(store: &MapStore, table: Table, key: &[u8], value: Option<Vec<u8>>) -> M
 fn true_index_serves_only_once_it_is_accepted() {
     let store = received();
     assert_eq!(indexed_commitment(&store).unwrap(), None);
-    KeyIndex::open(&store).unwrap_err();
+    assert_error(KeyIndex::open(&store), "?218");
     assert!(is_accepted(store).unwrap());
 }
 

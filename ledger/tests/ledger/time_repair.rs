@@ -2,6 +2,7 @@
 
 use proofline_ledger::{Outcome, Refusal, Replay};
 use proofline_proto::{logs, peer::item::Item, v1};
+use proofline_testing::assert_error;
 use proptest::prelude::*;
 use v1::{command::Action, event::Body};
 
@@ -111,25 +112,23 @@ fn repair_needs_v4_registrars_and_future_time() {
             at_unix_ns: world.now,
             wrong_since_unix_ns: 0,
         };
-        assert!(
-            order_repair(&mut world, &[ALICE, BOB], repair).is_err(),
-            "nothing is ahead"
-        );
+        // Nothing is ahead.
+        assert_error(order_repair(&mut world, &[ALICE, BOB], repair), "?73.0");
 
         world.now += YEAR_NS;
         collector.append(&mut world, vec![event("s", "a")]).unwrap();
         world.now -= YEAR_NS;
-        assert!(order_repair(&mut world, &[ALICE], repair).is_err());
-        assert!(
+        assert_error(order_repair(&mut world, &[ALICE], repair), "?74.0");
+        assert_error(
             order_repair(
                 &mut world,
                 &[ALICE, BOB],
                 v1::TimeRepair {
                     wrong_since_unix_ns: repair.at_unix_ns + 1,
                     ..repair
-                }
-            )
-            .is_err()
+                },
+            ),
+            "?75.0",
         );
 
         let refusal = order_repair(&mut world, &[ALICE, BOB], repair).err();

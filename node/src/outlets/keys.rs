@@ -273,12 +273,14 @@ impl Jwk {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     #[test]
     fn unreadable_key_directory_is_an_error() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert!(KeyDirectory(file.path()).public().is_err());
+        assert_error(KeyDirectory(file.path()).public(), "?79.0");
         assert_eq!(
             KeyDirectory(&file.path().with_extension("absent"))
                 .public()

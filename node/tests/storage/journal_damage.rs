@@ -15,6 +15,7 @@ use proofline_node::{
     raft_types::Vote,
     storage::data_dir::{DataDir, DataDirError, NodeIdentity},
 };
+use proofline_testing::assert_error;
 
 use crate::{
     state::copy_directory,
@@ -387,7 +388,7 @@ async fn append_with_a_gap_is_refused() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| {
-            journal.blocking_append([entry(1, 11)]).await.unwrap_err();
+            assert_error(journal.blocking_append([entry(1, 11)]).await, "?221");
             assert_eq!(last(journal).await, Some(log_id(1, 9)));
         })
         .await;

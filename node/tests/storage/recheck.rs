@@ -27,6 +27,7 @@ use proofline_proto::{
     peer,
     v1::{self, command::Action},
 };
+use proofline_testing::assert_error;
 use proofline_verifier::{
     BatchDigest, TreeHash as _, batch_signed_bytes, command_signed_bytes, events_root,
     open_lane_signed_bytes, outlet_delivery_signed_bytes,
@@ -480,7 +481,7 @@ async fn rule_containment_is_cosigned_only_if_found() {
         .unwrap();
     let blamed = replaced(&entry, b"rule starts", b"rule stares");
     node.put(Table::Entries, 5_u64.to_be_bytes().to_vec(), blamed);
-    node.cosign(4, 8).await.unwrap_err();
+    assert_error(node.cosign(4, 8).await, "?222");
 }
 
 #[tokio::test]

@@ -18,6 +18,7 @@ use proofline_node::{
     raft_types::{Entry, EntryPayload, Membership},
     storage::state::{StateStore, StateWriter, StoreError},
 };
+use proofline_testing::assert_error;
 use proptest::prelude::*;
 
 use crate::world::{ORIGIN, World, log_id};
@@ -563,10 +564,12 @@ async fn mismatched_snapshot_changes_nothing() {
         .unwrap();
     snapshot.meta.last_log_id = Some(log_id(1, 9));
     let (mut follower, store, _) = machine(&to);
-    follower
-        .install_snapshot(&snapshot.meta, snapshot.snapshot)
-        .await
-        .unwrap_err();
+    assert_error(
+        follower
+            .install_snapshot(&snapshot.meta, snapshot.snapshot)
+            .await,
+        "?223",
+    );
     assert_eq!(store.view().position().unwrap().applied, None);
     assert_eq!(names_in(&to), ["CURRENT", "db-1"]);
 }

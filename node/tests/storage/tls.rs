@@ -10,6 +10,7 @@ use proofline_node::{
     },
     raft::replica::Member,
 };
+use proofline_testing::assert_error;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, SanType,
@@ -194,45 +195,52 @@ async fn valid_certificate_authenticates_its_node() {
 #[tokio::test]
 async fn expired_certificate_is_refused() {
     let cluster = Cluster::new().await;
-    cluster
-        .called_by(&cluster.peers.issue(&node("alpha"), EXPIRED))
-        .await
-        .unwrap_err();
+    assert_error(
+        cluster
+            .called_by(&cluster.peers.issue(&node("alpha"), EXPIRED))
+            .await,
+        "?224",
+    );
 }
 
 #[tokio::test]
 async fn certificate_under_another_root_is_refused() {
     let cluster = Cluster::new().await;
-    cluster
-        .called_by(&Authority::new("others").issue(&node("alpha"), VALID))
-        .await
-        .unwrap_err();
+    assert_error(
+        cluster
+            .called_by(&Authority::new("others").issue(&node("alpha"), VALID))
+            .await,
+        "?225",
+    );
 }
 
 #[tokio::test]
 async fn certificate_under_same_named_root_is_refused() {
     let cluster = Cluster::new().await;
-    cluster
-        .called_by(&Authority::new("peers").issue(&node("alpha"), VALID))
-        .await
-        .unwrap_err();
+    assert_error(
+        cluster
+            .called_by(&Authority::new("peers").issue(&node("alpha"), VALID))
+            .await,
+        "?226",
+    );
 }
 
 #[tokio::test]
 async fn self_signed_certificate_is_refused() {
     let cluster = Cluster::new().await;
-    cluster
-        .called_by(&self_signed(&node("alpha")))
-        .await
-        .unwrap_err();
+    assert_error(
+        cluster.called_by(&self_signed(&node("alpha"))).await,
+        "?227",
+    );
 }
 
 #[tokio::test]
 async fn caller_without_a_certificate_is_refused() {
     let cluster = Cluster::new().await;
-    call(&Transport::Plaintext, &cluster.listener.member("beta"))
-        .await
-        .unwrap_err();
+    assert_error(
+        call(&Transport::Plaintext, &cluster.listener.member("beta")).await,
+        "?228",
+    );
 }
 
 #[tokio::test]
@@ -252,9 +260,7 @@ async fn client_and_peer_certificates_do_not_mix() {
         .await;
         let transport =
             Transport::mutual(CertificateFiles::new(sent, &peers).credentials()).unwrap();
-        call(&transport, &listener.member("beta"))
-            .await
-            .unwrap_err();
+        assert_error(call(&transport, &listener.member("beta")).await, "?229");
     }
 }
 
@@ -266,9 +272,10 @@ async fn server_with_the_wrong_name_is_refused() {
             .credentials(),
     )
     .unwrap();
-    call(&transport, &cluster.listener.member("gamma"))
-        .await
-        .unwrap_err();
+    assert_error(
+        call(&transport, &cluster.listener.member("gamma")).await,
+        "?230",
+    );
 }
 
 #[tokio::test]
@@ -287,9 +294,7 @@ async fn foreign_or_expired_server_is_refused() {
             CertificateFiles::new(&peers.issue(&node("alpha"), VALID), &peers).credentials(),
         )
         .unwrap();
-        call(&transport, &listener.member("beta"))
-            .await
-            .unwrap_err();
+        assert_error(call(&transport, &listener.member("beta")).await, "?231");
     }
 }
 
@@ -301,9 +306,10 @@ async fn new_connection_uses_replaced_certificate() {
         &cluster.peers,
     );
     let transport = Transport::mutual(caller.credentials()).unwrap();
-    call(&transport, &cluster.listener.member("beta"))
-        .await
-        .unwrap_err();
+    assert_error(
+        call(&transport, &cluster.listener.member("beta")).await,
+        "?232",
+    );
 
     caller.write(&cluster.peers.issue(&node("renamed-alpha"), VALID));
     cluster
@@ -374,7 +380,10 @@ async fn non_node_certificate_cannot_call_nodes() {
         certificate: certificate.pem(),
         key: key.serialize_pem(),
     };
-    Transport::mutual(CertificateFiles::new(&nameless, &peers).credentials()).unwrap_err();
+    assert_error(
+        Transport::mutual(CertificateFiles::new(&nameless, &peers).credentials()),
+        "?233",
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use proofline_testing::quick_or_full;
 use proofline_verifier::{
     Fact, HeldCheckpoint, Integrity, Policy, Report, verify, verify_cose_receipt,
 };
@@ -154,7 +155,7 @@ fn flipped(member: prop::sample::Index, bit: prop::sample::Index) -> EvidenceFil
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(600) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_or_full(256, 600)) })]
 
     #[test]
     fn evidence_members_must_match_the_manifest(member in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {
@@ -171,7 +172,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(4_000) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_or_full(256, 4_000)) })]
 
     #[test]
     fn every_valid_file_resists_bit_flips(file in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {

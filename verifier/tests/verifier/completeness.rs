@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use proofline_proto::v1;
+use proofline_testing::quick_or_full;
 use proofline_verifier::{
     AnswerError, AnswerExtent, AnswerSummary, AnswerVerifier, EntryKeys, LogEntry, Policy,
     command_authority,
@@ -451,7 +452,7 @@ static PAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
 });
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(1_500) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_or_full(256, 1_500)) })]
 
     #[test]
     fn any_flipped_page_bit_fails_verification(page in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {

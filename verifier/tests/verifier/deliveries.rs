@@ -2,6 +2,7 @@
 
 use ed25519_dalek::Signer as _;
 use proofline_proto::v1;
+use proofline_testing::assert_error;
 use proofline_verifier::{SignedError, outlet_delivery_signed_bytes, verify_outlet_delivery};
 
 use crate::world::{ORIGIN, START_NS, nodes, text};
@@ -87,7 +88,7 @@ fn altered_delivery_does_not_verify() {
             "alteration {place}"
         );
     }
-    assert!(verify_outlet_delivery("another", &dead_letter(12)).is_err());
+    assert_error(verify_outlet_delivery("another", &dead_letter(12)), "?90.0");
     let short = v1::OutletDelivery {
         public_key: vec![1; 31],
         ..dead_letter(12)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use proofline_testing::assert_error;
 use proofline_verifier::{
     Checkpoint, CheckpointError, KeyError, KeyName, NoteError, NoteSignature, Outcome, Policy,
     PolicyDraft, PolicyError, PolicyLineError, Refusal as _, SignatureType, SignedNote, Threshold,
@@ -141,7 +142,7 @@ fn malformed_keys_are_refused() {
         String::new(),
     ];
     for vkey in refused {
-        assert!(VerifierKey::parse(&vkey).is_err(), "{vkey}");
+        assert_error(VerifierKey::parse(&vkey), "?91.0");
     }
 }
 
@@ -190,7 +191,7 @@ fn note_has_one_form() {
     ];
     assert!(SignedNote::parse(whole.as_bytes()).is_ok());
     for (how, note) in refused {
-        assert!(SignedNote::parse(note.as_bytes()).is_err(), "{how}");
+        assert_error(SignedNote::parse(note.as_bytes()), "?92.0");
     }
     assert_eq!(
         SignedNote::parse(&[0xFF, b'\n', b'\n']),
@@ -447,13 +448,13 @@ fn ml_dsa_witness_parses_but_never_counts() {
             .outcome(),
         Outcome::NotChecked
     );
-    assert!(
+    // The key id is checked.
+    assert_error(
         Policy::parse(
             text("any")
                 .replace("pq.example+", "other.example+")
-                .as_bytes()
-        )
-        .is_err(),
-        "the key id is checked"
+                .as_bytes(),
+        ),
+        "?93.0",
     );
 }

@@ -1,5 +1,6 @@
 //! Every tree up to 130 leaves against the recursive definitions, and every way to bend a path.
 
+use proofline_testing::assert_error;
 use proofline_verifier::{
     ContentHash, Frontier, LeafIndex, LogHash, TreeError, TreeHash, TreeHead, TreeSize, fold_path,
     parse_path, verify_consistency, verify_inclusion,
@@ -163,9 +164,9 @@ fn altered_inclusion_path_fails() {
         let (tree, root) = (&leaves[..size], LOG.root(&leaves[..size]));
         for index in 0..size {
             for (how, path) in bent(&LOG.path(tree, index), root) {
-                assert!(
-                    includes::<LogHash>(tree[index], index, size, root, &path).is_err(),
-                    "leaf {index} of {size} {how}"
+                assert_error(
+                    includes::<LogHash>(tree[index], index, size, root, &path),
+                    "?94.0",
                 );
             }
         }
@@ -180,15 +181,12 @@ fn no_leaf_verifies_at_the_index_of_another() {
         for index in 0..size {
             let path = LOG.path(tree, index);
             for other in (0..size + 3).filter(|other| *other != index) {
-                assert!(
-                    includes::<LogHash>(tree[index], other, size, root, &path).is_err(),
-                    "leaf {index} as {other} of {size}"
+                assert_error(
+                    includes::<LogHash>(tree[index], other, size, root, &path),
+                    "?95.0",
                 );
                 let fake = tree.get(other).copied().unwrap_or_default();
-                assert!(
-                    includes::<LogHash>(fake, index, size, root, &path).is_err(),
-                    "leaf {other} as {index} of {size}"
-                );
+                assert_error(includes::<LogHash>(fake, index, size, root, &path), "?96.0");
             }
         }
     }
@@ -224,7 +222,10 @@ fn inner_node_is_not_a_leaf() {
         LOG.root(&leaves[2..]),
     );
     let as_content = [leaves[0], leaves[1]].concat();
-    assert!(includes::<LogHash>((LOG.leaf)(&as_content), 0, 2, root, &[right]).is_err());
+    assert_error(
+        includes::<LogHash>((LOG.leaf)(&as_content), 0, 2, root, &[right]),
+        "?97.0",
+    );
     assert_ne!((LOG.leaf)(&as_content), left);
     assert_ne!(
         (CONTENT.leaf)(&as_content),
@@ -237,8 +238,9 @@ fn largest_sizes_neither_overflow_nor_verify() {
     let hash = LogHash::from_bytes([7; 32]);
     for path in [vec![], vec![hash; 63], vec![hash; 64], vec![hash; 65]] {
         for index in [0, 1, u64::MAX / 2, u64::MAX - 1] {
-            assert!(
-                verify_inclusion(hash, LeafIndex(index), TreeSize(u64::MAX), hash, &path).is_err()
+            assert_error(
+                verify_inclusion(hash, LeafIndex(index), TreeSize(u64::MAX), hash, &path),
+                "?98.0",
             );
         }
         for older in [1, u64::MAX / 2, u64::MAX / 2 + 1, u64::MAX - 1] {
@@ -252,7 +254,7 @@ fn largest_sizes_neither_overflow_nor_verify() {
                     root: hash,
                 },
             );
-            assert!(verify_consistency(older, newer, &path).is_err());
+            assert_error(verify_consistency(older, newer, &path), "?99.0");
         }
     }
 }
@@ -271,7 +273,7 @@ fn altered_consistency_path_fails() {
                         head(newer, to),
                         &typed(&path),
                     );
-                    assert!(refused.is_err(), "{older} to {newer} {how}");
+                    assert_error(refused, "?100.0");
                 }
             }
         }
@@ -286,8 +288,14 @@ fn wrong_root_or_reversed_sizes_fail() {
             let (from, to) = (LOG.root(&leaves[..older]), LOG.root(&leaves[..newer]));
             let path = typed::<LogHash>(&LOG.consistency(&leaves[..newer], older));
             let other = LOG.root(&leaves[1..]);
-            assert!(verify_consistency(head(older, other), head(newer, to), &path).is_err());
-            assert!(verify_consistency(head(older, from), head(newer, other), &path).is_err());
+            assert_error(
+                verify_consistency(head(older, other), head(newer, to), &path),
+                "?101.0",
+            );
+            assert_error(
+                verify_consistency(head(older, from), head(newer, other), &path),
+                "?102.0",
+            );
             let reversed = verify_consistency(head(newer, to), head(older, from), &path);
             assert!(matches!(reversed, Err(TreeError::SizesReversed { .. })));
         }
@@ -306,9 +314,18 @@ fn empty_tree_consistency_needs_the_empty_root() {
         verify_consistency::<LogHash>(head(0, empty), head(0, empty), &[]),
         Ok(())
     );
-    assert!(verify_consistency::<LogHash>(head(0, full), head(5, full), &[]).is_err());
-    assert!(verify_consistency::<LogHash>(head(0, empty), head(5, full), &typed(&[full])).is_err());
-    assert!(verify_consistency::<LogHash>(head(5, full), head(5, empty), &[]).is_err());
+    assert_error(
+        verify_consistency::<LogHash>(head(0, full), head(5, full), &[]),
+        "?103.0",
+    );
+    assert_error(
+        verify_consistency::<LogHash>(head(0, empty), head(5, full), &typed(&[full])),
+        "?104.0",
+    );
+    assert_error(
+        verify_consistency::<LogHash>(head(5, full), head(5, empty), &[]),
+        "?105.0",
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
 use clap::Args as _;
+use proofline_testing::assert_error;
 
 use super::{
     access::{AccessCommand, role::RoleCommand},
@@ -56,12 +57,11 @@ fn signer_is_an_operator_with_a_file() {
         }]
     );
     for wrong in ["alice", "=file", "alice="] {
-        assert!(
+        assert_error(
             parse(&format!(
                 "proofline role grant spiffe://a/b auditor --tenant acme --signer {wrong}"
-            ))
-            .is_err(),
-            "{wrong}"
+            )),
+            "?6.0",
         );
     }
 }
@@ -97,7 +97,7 @@ fn invalid_argument_combinations_fail() {
         "proofline blast-radius --tenant t",
         "proofline blast-radius s --session s --tenant t",
     ] {
-        assert!(parse(wrong).is_err(), "{wrong}");
+        assert_error(parse(wrong), "?7.0");
     }
     parse("proofline prove --session s --tenant t --position 2 --out f").unwrap();
 }

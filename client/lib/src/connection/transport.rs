@@ -260,6 +260,8 @@ pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     async fn within(connect_timeout: &ConnectTimeout, ms: u64) -> bool {
@@ -296,9 +298,8 @@ mod tests {
             shares.map(|share| ConnectTimeout::new(share).current()),
             [CONNECT_TIMEOUT_MIN, shares[1], CONNECT_TIMEOUT_INITIAL]
         );
-        assert!(
-            refused.is_err() && connect_timeout.current() == CONNECT_TIMEOUT_MAX,
-            "a refusal says nothing about how long it takes"
-        );
+        // A refusal says nothing about how long it takes.
+        assert_error(refused, "?16.0");
+        assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_MAX);
     }
 }

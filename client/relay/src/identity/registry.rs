@@ -342,6 +342,8 @@ fn user_id(user: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     fn configured(token: Option<&Path>, agents: &[&str]) -> CallerConfig {
@@ -428,7 +430,7 @@ mod tests {
                 "{:?}",
                 callers.faults()
             );
-            assert!(callers.find(None, RequestOrigin::User(7)).is_err());
+            assert_error(callers.find(None, RequestOrigin::User(7)), "?24.0");
             assert!(
                 matches!(&callers.faults()[..], [fault] if !fault.contains("secret")),
                 "{:?}",
@@ -500,10 +502,7 @@ mod tests {
             (None, RequestOrigin::Network),
             (None, RequestOrigin::User(7)),
         ] {
-            assert!(
-                callers.find(header, origin).is_err(),
-                "{header:?} {origin:?}"
-            );
+            assert_error(callers.find(header, origin), "?25.0");
         }
     }
 
@@ -512,8 +511,9 @@ mod tests {
         let caller = |agents: &[&str]| Caller::new(configured(None, agents));
         assert_eq!(caller(&["a", "b"]).agent(None).unwrap().agent_id, "a");
         assert_eq!(caller(&["a", "b"]).agent(Some("b")).unwrap().agent_id, "b");
-        assert!(caller(&["a"]).agent(Some("b")).is_err());
-        assert!(caller(&["*"]).agent(Some("b")).is_ok() && caller(&["*"]).agent(None).is_err());
-        assert!(caller(&["a"]).initiator(Some("00u2")).is_err());
+        assert_error(caller(&["a"]).agent(Some("b")), "?26.0");
+        assert!(caller(&["*"]).agent(Some("b")).is_ok());
+        assert_error(caller(&["*"]).agent(None), "?27.1");
+        assert_error(caller(&["a"]).initiator(Some("00u2")), "?28.0");
     }
 }

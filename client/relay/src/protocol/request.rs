@@ -322,6 +322,8 @@ pub(crate) fn id(given: Option<&str>) -> Result<String, ApiError> {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     #[test]
@@ -351,6 +353,8 @@ mod tests {
             "tenant"
         );
         assert_eq!(wrong("nothing"), "body");
-        assert!(id(Some("a/b")).is_err() && id(Some("")).is_err() && id(None).is_ok());
+        assert_error(id(Some("a/b")), "?37.0");
+        assert_error(id(Some("")), "?37.1");
+        assert!(id(None).is_ok());
     }
 }

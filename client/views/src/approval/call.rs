@@ -255,6 +255,8 @@ fn preimage(
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     fn asked(tool: &str) -> v1::Approval {
@@ -286,7 +288,7 @@ mod tests {
                 .starts_with("refund (nobody can see")
         );
         of.intent.as_mut().unwrap().amount_minor = 7;
-        assert!(PendingCall::named(&of).is_err());
+        assert_error(PendingCall::named(&of), "?39.0");
     }
 
     #[test]

@@ -12,6 +12,9 @@ use crate::workspace::{PLANTED, Package, packages, root, sources};
 /// Every program may depend on it.
 const WORKSPACE_HACK: &str = "proofline-workspace-hack";
 
+/// Every test may depend on it.
+const TESTING: &str = "proofline-testing";
+
 /// Each package, the workspace packages that it may depend on, and those that only its tests may.
 const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-proto", &[], &[]),
@@ -198,6 +201,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["proofline-backup", "proofline-traces", "proofline-witness"],
     ),
     (WORKSPACE_HACK, &[], &[]),
+    (TESTING, &[], &[]),
     ("proofline-e2e", &[], LIBRARIES),
     (
         "proofline-simulation",
@@ -304,7 +308,7 @@ fn dependencies_follow_the_architecture() {
         {
             let is_allowed = name == WORKSPACE_HACK
                 || uses.contains(&name.as_str())
-                || (*is_dev && tests.contains(&name.as_str()));
+                || (*is_dev && (name == TESTING || tests.contains(&name.as_str())));
             assert!(is_allowed, "{} may not depend on {name}", package.name);
         }
     }

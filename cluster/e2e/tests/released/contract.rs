@@ -122,7 +122,7 @@ fn released_flags_work_and_none_became_required() {
 }
 
 #[test]
-fn long_flags_of_benchmark_and_harness_work() {
+fn exhaustive_flags_of_benchmark_and_harness_work() {
     assert_command_lines_work(|program| UNSHIPPED.contains(&program));
 }
 

@@ -44,10 +44,10 @@ macro_rules! for_each_release {
 }
 
 /// The same for a test of mixed clusters. CI runs it with the newest release, and leaves the names
-/// that begin with `long_` to the acceptance suite `releases`.
+/// that begin with `exhaustive_` to the acceptance suite `releases`.
 macro_rules! mixed_with_each_release {
     ($test:ident) => {
-        for_each_release!(@tests [long_v0_1 V0_1, long_v0_2 V0_2, long_v0_3 V0_3, v0_4 V0_4] async $test);
+        for_each_release!(@tests [exhaustive_v0_1 V0_1, exhaustive_v0_2 V0_2, exhaustive_v0_3 V0_3, v0_4 V0_4] async $test);
     };
 }
 

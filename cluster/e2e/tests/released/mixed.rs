@@ -342,7 +342,7 @@ async fn old_witness_cosigns_for_new_nodes(version: Version) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_old_server_only_node_blocks_no_election() {
+async fn exhaustive_old_server_only_node_blocks_no_election() {
     let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(1).unwrap();

@@ -112,8 +112,8 @@ fn link_vectors_and_contract(release: &Release) {
     }
 }
 
-for_each_release!(long_released_go_example_works_with_new_nodes, since 0.4);
-fn long_released_go_example_works_with_new_nodes(version: Version) {
+for_each_release!(exhaustive_released_go_example_works_with_new_nodes, since 0.4);
+fn exhaustive_released_go_example_works_with_new_nodes(version: Version) {
     let release = version.unpack(&["packages"]);
     link_vectors_and_contract(&release);
     succeed(

@@ -1,4 +1,4 @@
-//! The shipped programs as processes, on one cluster at a time. Tests that need no process are in
+//! The shipped programs as processes, with a cluster for each test. Tests that need no process are in
 //! `cluster/kit/tests/`.
 #![allow(
     clippy::unwrap_used,

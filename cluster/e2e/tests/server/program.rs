@@ -396,9 +396,10 @@ async fn cluster_reports_status_until_stopped() {
     let version = said_by("proofline-node", &["--version".as_ref()]);
     let version = version.trim().trim_start_matches("proofline-node ");
     // `make` names the commit for the build and for the tests.
-    assert!(
-        version.contains(&std::env::var("PROOFLINE_COMMIT").unwrap_or_default()),
-        "{version}"
+    let expected = std::env::var("PROOFLINE_VERSION");
+    assert_eq!(
+        version,
+        expected.as_deref().unwrap_or(env!("CARGO_PKG_VERSION"))
     );
     let status = said_by(
         "proofline",

@@ -9,6 +9,7 @@ use ed25519_dalek::SigningKey;
 use proofline_cluster::TENANT;
 use proofline_kit::{AuditFile, Collector, Kit, expect, files, inputs::event, prelude::*, program};
 use proofline_proto::{clock, v1};
+use proofline_testing::assert_error;
 use proofline_verifier::{TimestampRequest, TimestampRoots, TimestampToken};
 use proofline_witness::Witness;
 use prost::Message as _;
@@ -306,19 +307,15 @@ fn tokens_of_each_algorithm_verify_and_show_any_change() {
         let response = authority.reply(&request.encode()).unwrap();
 
         let token = request.accept(&response, &roots).unwrap();
-        assert!(
+        assert_error(
             TimestampRequest {
                 nonce: 7,
                 ..request
             }
-            .accept(&response, &roots)
-            .is_err(),
-            "{key}: a replay"
+            .accept(&response, &roots),
+            "?51.0",
         );
-        assert!(
-            TimestampToken::verify(&token, b"another").is_err(),
-            "{key}: other data"
-        );
+        assert_error(TimestampToken::verify(&token, b"another"), "?52.0");
 
         // What no signature covers may change, but never the time or the authority.
         let read = |token: &[u8]| {

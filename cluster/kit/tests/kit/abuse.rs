@@ -5,6 +5,7 @@ use std::{marker::PhantomData, time::Duration};
 
 use proofline_kit::{Kit, TIMEOUT, inputs::event, prelude::*};
 use proofline_proto::v1;
+use proofline_testing::assert_error;
 use prost::{Message as _, bytes::BufMut as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{
@@ -63,11 +64,9 @@ async fn oversize_header_is_refused() {
     request
         .metadata_mut()
         .insert("x-filler", "a".repeat(64 << 10).parse().unwrap());
-    assert!(
-        kit.control(0, "admin")
-            .cluster_status(request)
-            .await
-            .is_err()
+    assert_error(
+        kit.control(0, "admin").cluster_status(request).await,
+        "?53.0",
     );
     kit.control(0, "admin")
         .cluster_status(v1::ClusterStatusRequest {})

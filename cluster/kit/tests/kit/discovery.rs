@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_kit::{Kit, channel, prelude::*};
+use proofline_testing::assert_error;
 use prost::Message as _;
 use prost_types::FileDescriptorProto;
 use tonic::transport::Channel;
@@ -154,20 +155,18 @@ async fn health_and_reflection_need_a_certificate() {
     let request = HealthCheckRequest {
         service: String::new(),
     };
-    assert!(
-        HealthClient::new(stranger.clone())
-            .check(request)
-            .await
-            .is_err()
+    assert_error(
+        HealthClient::new(stranger.clone()).check(request).await,
+        "?54.0",
     );
     let request = ServerReflectionRequest {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
-    assert!(
+    assert_error(
         ServerReflectionClient::new(stranger)
             .server_reflection_info(tokio_stream::iter([request]))
-            .await
-            .is_err()
+            .await,
+        "?55.0",
     );
 }

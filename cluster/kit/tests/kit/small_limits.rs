@@ -1,8 +1,6 @@
 //! A few events get past limits that the kit has made small.
 
-use std::fs;
-
-use proofline_kit::{Kit, inputs::run_started, prelude::*, succession::append_batch};
+use proofline_kit::{Kit, inputs::run_started, prelude::*};
 use proofline_proto::{test_limits::Limit, v1};
 use prost::Message as _;
 
@@ -39,19 +37,35 @@ async fn containment_says_that_a_session_has_more_credentials_than_are_kept() {
     assert!(!containment_is_incomplete(Kit::start()).await);
 }
 
-/// Returns whether the node still has an early entry and a late one when their log has moved away.
-async fn inherited(mut kit: Kit) -> [bool; 2] {
-    append_batch(&kit, "gateway", 40).await;
+/// Returns whether the next log knows the ids of the first and of the last of 40 events.
+async fn inherited(kit: Kit) -> Vec<bool> {
+    let mut gateway = kit.collector("gateway").await;
+    let events = (1..=40).map(|id| v1::Event {
+        event_id: vec![id; 16],
+        deduplicate: true,
+        ..run_started("s")
+    });
+    let batch = gateway.sign(events.map(|event| event.encode_to_vec()).collect());
+    kit.repeat_through("gateway", batch, &[0]).await;
     kit.end_log();
 
-    kit.stop_node();
-    fs::rename(kit.path("node-1/logs"), kit.path("cold")).unwrap();
-    kit.start_node();
-    ["10", "40"].map(|index| {
-        kit.proofline(&["log", "show", index, "--timeout=1"])
-            .exit_code
-            == 0
-    })
+    let name = |id| v1::EventName {
+        session_id: "s".to_owned(),
+        event_id: vec![id; 16],
+    };
+    let request = v1::FindEventsRequest {
+        collector_id: "gateway".to_owned(),
+        events: vec![name(1), name(40)],
+    };
+    let found = kit
+        .ingest(0, "gateway")
+        .find_events(request)
+        .await
+        .unwrap()
+        .into_inner();
+
+    assert_eq!(found.whole_history, !found.indexes.contains(&0));
+    found.indexes.iter().map(|index| *index != 0).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

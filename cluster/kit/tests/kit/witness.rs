@@ -4,6 +4,7 @@ use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ed25519_dalek::{Signer as _, SigningKey};
+use proofline_testing::assert_error;
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, Policy, SignatureType, SignedNote, TreeHash as _,
     TreeSize, VerifierKey, verify_cosigned_by,
@@ -266,10 +267,8 @@ async fn witness_handles_extensions_and_empty_tree() {
     policy
         .verify_extended(&SignedNote::parse(cosigned.as_bytes()).unwrap())
         .unwrap();
-    assert!(
-        policy.verify_checkpoint(cosigned.as_bytes()).is_err(),
-        "evidence has no extension lines"
-    );
+    // Evidence has no extension lines.
+    assert_error(policy.verify_checkpoint(cosigned.as_bytes()), "?63.0");
     assert_eq!(
         post(at, &request(1, &[leaf(1)], &log.note(2, two())))
             .await

@@ -275,6 +275,8 @@ fn nonce() -> Nonce {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     fn payload(index: u64, content: &str) -> UploadedPayload {
@@ -338,10 +340,9 @@ mod tests {
         let Segment { keys, sealed } = segment();
         let mut repaired = Vec::new();
         for (record, content) in keys.records().zip(["one", "two", "three"]) {
-            assert!(
-                record
-                    .seal_into(&mut repaired, &payload(record.index, "other"))
-                    .is_err()
+            assert_error(
+                record.seal_into(&mut repaired, &payload(record.index, "other")),
+                "?64.0",
             );
             record
                 .seal_into(&mut repaired, &payload(record.index, content))

@@ -2,11 +2,23 @@
 
 use proofline_simulation::{Knobs, Topology, simulate, simulate_all};
 
-/// `make simulation` runs more.
 const SEEDS: u64 = 25;
 
 #[test]
-fn seeds_pass_and_two_repeat_exactly() {
+fn seeds_pass() {
+    let summary = simulate_all(0..5, 0, None, |_| ()).unwrap();
+    assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
+
+    let seen = summary.counts;
+    assert!(
+        seen.crashes > 0 && seen.partitions > 0 && seen.acknowledged > 0,
+        "{summary}"
+    );
+    assert_eq!(seen.rejected_appends, 0);
+}
+
+#[test]
+fn exhaustive_campaign_passes_and_covers_each_fault() {
     let summary = simulate_all(0..SEEDS, 2, None, |_| ()).unwrap();
     assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
     assert_eq!((summary.seeds, summary.twice), (SEEDS, 2));

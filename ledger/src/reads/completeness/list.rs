@@ -336,6 +336,7 @@ impl<'a, S: Store> KeyList<'a, S> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
+    use proofline_testing::assert_error;
     use proptest::prelude::*;
 
     use super::*;
@@ -463,6 +464,6 @@ mod tests {
                 value: Some(row),
             }],
         });
-        KeyList::open(&without, of).unwrap().index(3).unwrap_err();
+        assert_error(KeyList::open(&without, of).unwrap().index(3), "?214");
     }
 }

@@ -165,6 +165,8 @@ fn is_segment(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     #[test]
@@ -204,7 +206,7 @@ mod tests {
             "spiffe://example.org/a?b",
             "spiffe://example.org/a%20b",
         ] {
-            assert!(SpiffeId::parse(wrong).is_err(), "{wrong}");
+            assert_error(SpiffeId::parse(wrong), "?77.0");
         }
     }
 
@@ -215,6 +217,6 @@ mod tests {
             own.node("beta").unwrap().as_str(),
             "spiffe://example.org/node/beta"
         );
-        assert!(own.node("beta/../alpha").is_err());
+        assert_error(own.node("beta/../alpha"), "?78.0");
     }
 }

@@ -1,6 +1,7 @@
 use ed25519_dalek::SigningKey;
 use proofline_ledger::{EntryIndex, UnixNanos};
 use proofline_proto::v1::{ContainmentAction, ContainmentChange};
+use proofline_testing::assert_error;
 
 use serde_json::Value;
 
@@ -133,7 +134,7 @@ fn verification_is_about_the_stream_itself() {
         &change(),
         Initiator::Admin,
     );
-    assert!(as_change.is_err(), "{as_change:?}");
+    assert_error(as_change, "?80.0");
 }
 
 #[test]

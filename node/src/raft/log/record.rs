@@ -155,6 +155,8 @@ fn parse(index: u64, record: &[u8]) -> Result<(ChainLink, RecordKind), RecordDam
 #[cfg(test)]
 mod tests {
 
+    use proofline_testing::assert_error;
+
     use super::*;
     use crate::raft_types::leader_id;
 
@@ -187,7 +189,7 @@ mod tests {
     fn shortened_record_is_damaged() {
         let (record, _) = encode(&entry(7, b"group"), ChainHash::START).unwrap();
         for length in 0..record.len() {
-            assert!(link(7, &record[..length]).is_err());
+            assert_error(link(7, &record[..length]), "?81.0");
         }
     }
 

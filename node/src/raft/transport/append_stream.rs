@@ -174,6 +174,7 @@ impl Window {
 mod tests {
     use bytes::Bytes;
     use proofline_proto::peer::append_entries_response::{Result as Reply, Success};
+    use proofline_testing::assert_error;
     use tokio_stream::wrappers::UnboundedReceiverStream;
 
     use super::*;
@@ -333,7 +334,7 @@ mod tests {
 
         let sent_at = Instant::now();
         link.append([entry(8, 1)]).await;
-        assert!(link.answers.recv().await.unwrap().is_err());
+        assert_error(link.answers.recv().await.unwrap(), "?82.0");
         assert_eq!(sent_at.elapsed(), TIMEOUT);
     }
 }

@@ -55,7 +55,22 @@ pub(super) fn extend(mut active: Vec<BundleFile>, added: Vec<BundleFile>) -> Vec
     }
 
     active.retain(|file| !file.tool_maps.is_empty());
-    active.extend(added);
+
+    // Equal files are shared, as long as each map's parts keep their order.
+    let mut from = 0;
+    for file in added {
+        let mut later = active.iter_mut().enumerate().skip(from);
+        match later.find(|(_, known)| known.name == file.name && known.text == file.text) {
+            Some((position, shared)) => {
+                shared.tool_maps.extend(file.tool_maps);
+                from = position + 1;
+            }
+            None => {
+                active.push(file);
+                from = active.len();
+            }
+        }
+    }
     active
 }
 

@@ -1,6 +1,7 @@
 //! Redaction cannot hide a command from an approver, whatever the patterns are.
 
 use proofline_privacy::Redactor;
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -130,7 +131,7 @@ const SHELL: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(256, 4_000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn shell_syntax_and_whitespace_are_never_masked(line in fragments(SHELL)) {

@@ -5,6 +5,7 @@ use proofline_proto::{
     content,
     v1::{self, event::Body},
 };
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, Value};
@@ -254,7 +255,7 @@ const PIECES: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(256, 8_000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn filter_is_idempotent_and_precheck_is_sound(text in fragments(PIECES)) {

@@ -3,6 +3,7 @@
 #[path = "../../fuzz/readers.rs"]
 mod readers;
 
+use proofline_testing::quick_or_full;
 use proptest::{prelude::*, test_runner::Config};
 
 const PIECES: &[&str] = &[
@@ -73,7 +74,7 @@ const PIECES: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(Config { cases: 2_000, failure_persistence: None, ..Config::default() })]
+    #![proptest_config(Config { cases: quick_or_full(256, 2_000), failure_persistence: None, ..Config::default() })]
 
     #[test]
     fn no_reader_panics_or_overfills_an_event(pieces in prop::collection::vec(prop::sample::select(PIECES), 0..40)) {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
+use proofline_testing::quick_or_full;
 use proofline_tools::ToolMap;
 use proptest::{
     prelude::*,
@@ -175,7 +176,7 @@ fn logged(line: &str) -> String {
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 5_000, failure_persistence: None, ..Config::default() })]
+    #![proptest_config(Config { cases: quick_or_full(256, 5_000), failure_persistence: None, ..Config::default() })]
 
     #[test]
     fn marker_is_logged_only_as_a_declared_target(

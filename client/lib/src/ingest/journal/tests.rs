@@ -1,6 +1,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use proofline_testing::assert_error;
 use tempfile::TempDir;
 
 use super::*;
@@ -623,10 +624,8 @@ fn sources_past_head_or_end_are_forgotten() {
                     &Purpose::Record,
                 )
                 .unwrap();
-            assert!(
-                journal.moved(Some("next"), head, vec![end]).is_err(),
-                "a batch still waits for the old log"
-            );
+            // A batch still waits for the old log.
+            assert_error(journal.moved(Some("next"), head, vec![end]), "?20.0");
             journal
                 .acknowledged(Submission(number), receipt(number + 1))
                 .unwrap();

@@ -1,3 +1,4 @@
+use proofline_testing::assert_error;
 use proofline_verifier::verify_statement;
 use proptest::prelude::*;
 
@@ -58,7 +59,10 @@ proptest! {
 #[test]
 fn batch_is_bound_to_its_origin() {
     let batch = lane().sign(vec![Bytes::from_static(b"event")]).unwrap();
-    assert!(verify_statement("other.example/agents", &statement(&batch)).is_err());
+    assert_error(
+        verify_statement("other.example/agents", &statement(&batch)),
+        "?21.0",
+    );
 }
 
 #[test]

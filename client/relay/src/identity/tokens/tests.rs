@@ -1,6 +1,7 @@
 use std::{fs, sync::Arc};
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, jwk::Jwk};
+use proofline_testing::assert_error;
 use serde_json::{Value, json};
 
 use super::*;
@@ -137,20 +138,16 @@ async fn invalid_token_is_refused() {
         );
     }
     let forged = signed(&key(2), "first", &json!({}));
-    assert!(
-        identities.workload(&forged).await.is_err(),
-        "signed by another key"
-    );
+    // Signed by another key.
+    assert_error(identities.workload(&forged).await, "?29.0");
     let shared = encode(
         &Header::new(Algorithm::HS256),
         &json!({ "iss": IDP, "exp": now_s() + 600.0 }),
         &EncodingKey::from_secret(&[1; 32]).unwrap(),
     );
-    assert!(
-        identities.workload(&shared.unwrap()).await.is_err(),
-        "signed with a secret"
-    );
-    assert!(identities.workload("no token").await.is_err());
+    // Signed with a secret.
+    assert_error(identities.workload(&shared.unwrap()).await, "?30.0");
+    assert_error(identities.workload("no token").await, "?31.0");
 }
 
 #[tokio::test]
@@ -166,12 +163,11 @@ async fn sign_in_needs_a_fresh_token() {
         ("00u1", "mfa")
     );
     for auth_time in [json!(null), json!(now_s() - 301.0)] {
-        assert!(
+        assert_error(
             identities
                 .person(&provider.token(&json!({ "auth_time": auth_time })))
-                .await
-                .is_err(),
-            "{auth_time}"
+                .await,
+            "?32.0",
         );
     }
 }
@@ -187,10 +183,8 @@ async fn key_refresh_is_rate_limited() {
     let next = key(2);
     provider.publish(&[("first", &provider.key), ("next", &next)]);
     let token = signed(&next, "next", &json!({}));
-    assert!(
-        identities.workload(&token).await.is_err(),
-        "it was asked for a moment ago"
-    );
+    // It was asked for a moment ago.
+    assert_error(identities.workload(&token).await, "?33.0");
     tokio::time::advance(Duration::from_secs(11)).await;
     identities.workload(&token).await.unwrap();
     fs::remove_file(provider.directory.path().join("jwks.json")).unwrap();
@@ -256,12 +250,12 @@ async fn es512_verifies_only_with_a_signing_key() {
             is_valid,
             "{usage}"
         );
-        assert!(
+        assert_error(
             provider
                 .identities()
                 .workload(&token("another message"))
-                .await
-                .is_err()
+                .await,
+            "?34.0",
         );
     }
 }

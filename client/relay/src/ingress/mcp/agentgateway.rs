@@ -252,6 +252,8 @@ async fn identify_client(
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     #[test]
@@ -261,10 +263,8 @@ mod tests {
             b"\x1a",
         ]
         .concat();
-        assert!(
-            McpRequest::decode(request.as_slice()).is_err(),
-            "it is cut off"
-        );
+        // It is cut off.
+        assert_error(McpRequest::decode(request.as_slice()), "?35.0");
         let request = b"\x0a\x03crm\x12\x0atools/call\x1a\x0a\x0a\x08\x0a\x01k\x12\x03\x1a\x01v\x22\x02{}\x2a\x06\x0a\x01h\x12\x01x";
         let request = McpRequest::decode(request.as_slice()).unwrap();
         assert_eq!(

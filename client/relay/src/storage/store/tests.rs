@@ -1,6 +1,7 @@
 use std::fs;
 
 use proofline_proto::v1;
+use proofline_testing::assert_error;
 
 use super::*;
 
@@ -101,7 +102,7 @@ async fn damaged_record_is_an_error_not_absent() {
         .await
         .unwrap();
     assert_eq!(store.json_record::<Vec<u64>>("absent").unwrap(), None);
-    assert!(store.json_record::<Vec<u64>>("damaged").is_err());
+    assert_error(store.json_record::<Vec<u64>>("damaged"), "?38.0");
 }
 
 #[tokio::test]

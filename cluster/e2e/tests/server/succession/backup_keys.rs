@@ -59,7 +59,8 @@ async fn restore(world: &mut World, source: &str) {
         "",
     );
     fs::copy(world.path("all.policy"), world.plan().policy()).unwrap();
-    world.sign_as_registrars(&["log", "confirm", "--reason", "checked"]);
+    let confirm = "log confirm --reason checked --signer rita=keys/rita.key.pem --signer sam=keys/sam.key.pem";
+    expect(&world.typed("admin", confirm), 0, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

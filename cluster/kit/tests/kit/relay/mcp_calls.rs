@@ -13,6 +13,7 @@ use proofline_kit::{
     inputs::{outside_cases, recording},
     prelude::*,
 };
+use proofline_testing::assert_error;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -228,17 +229,16 @@ async fn stateless_calls_group_by_trace_or_activity() {
             .await
             .unwrap();
         proxied.relayed.restart_when_idle().await;
-        assert!(
+        assert_error(
             proxied
                 .call(
                     then_at,
                     "Proofline-Subject: you\r\n",
                     params("send_mail"),
-                    DONE
+                    DONE,
                 )
-                .await
-                .is_err(),
-            "{meta}"
+                .await,
+            "?56.0",
         );
     }
 }
@@ -288,35 +288,28 @@ async fn multi_round_call_needs_one_approval() {
         ("one", round(1, "forged")),
         ("two", round(1, "first")),
     ] {
-        assert!(
-            proxied
-                .call(server, session, params.clone(), DONE)
-                .await
-                .is_err(),
-            "{params}"
+        assert_error(
+            proxied.call(server, session, params.clone(), DONE).await,
+            "?57.0",
         );
     }
     proxied
         .call("one", session, round(1, "first"), &asks("second"))
         .await
         .unwrap();
-    assert!(
-        proxied
-            .call("one", session, round(1, "first"), DONE)
-            .await
-            .is_err(),
-        "the state is used"
+    // The state is used.
+    assert_error(
+        proxied.call("one", session, round(1, "first"), DONE).await,
+        "?58.0",
     );
     proxied
         .call("one", session, round(1, "second"), DONE)
         .await
         .unwrap();
-    assert!(
-        proxied
-            .call("one", session, round(1, ""), DONE)
-            .await
-            .is_err(),
-        "a further call needs a new approval"
+    // A further call needs a new approval.
+    assert_error(
+        proxied.call("one", session, round(1, ""), DONE).await,
+        "?59.0",
     );
 
     approve(3).await;
@@ -324,12 +317,10 @@ async fn multi_round_call_needs_one_approval() {
         "rita",
         &["contain", "agent", "agent-1", "--reason", "a test"],
     );
-    assert!(
-        proxied
-            .call("one", session, round(3, "first"), DONE)
-            .await
-            .is_err(),
-        "a contained agent gets no further round"
+    // A contained agent gets no further round.
+    assert_error(
+        proxied.call("one", session, round(3, "first"), DONE).await,
+        "?60.0",
     );
     for case in outside_cases("contained") {
         let send = async |headers| {
@@ -343,11 +334,8 @@ async fn multi_round_call_needs_one_approval() {
                 )
                 .await
         };
-        assert!(
-            send("").await.is_err() && send("Proofline-Agent: other\r\n").await.is_ok(),
-            "{}",
-            case["name"]
-        );
+        assert_error(send("").await, "?61.0");
+        assert!(send("Proofline-Agent: other\r\n").await.is_ok());
     }
     assert!(format!("{:?}", proxied.relayed.kit.events()).contains("uri: \"crm://customers/7\""));
 }

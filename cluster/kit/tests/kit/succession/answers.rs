@@ -15,6 +15,7 @@ use proofline_proto::{
     logs,
     v1::{self, Dimension, LineageDirection as Way, event::Body},
 };
+use proofline_testing::assert_error;
 use proofline_verifier::{
     AnswerExtent, AnswerFault, AnswerSummary, EntryKey, HtmlReport, LineageNode, Policy,
     SpanVerifier, rfc3339_of_nanoseconds,
@@ -313,10 +314,7 @@ async fn no_log_and_no_continuation_can_be_left_out() {
     );
     for left_out in 0..pages.len() - 1 {
         let others = [&pages[..left_out], &pages[left_out + 1..]].concat();
-        assert!(
-            check(&policy, &asked, &others).is_err(),
-            "without page {left_out}"
-        );
+        assert_error(check(&policy, &asked, &others), "?62.0");
         assert_ne!(
             check(&policy, &asked, &pages[..=left_out]).unwrap().extent,
             AnswerExtent::Complete,

@@ -22,6 +22,7 @@ use proofline_kit::{
     told,
 };
 use proofline_proto::v1::ActionVerb;
+use proofline_testing::assert_error;
 use prost::Message as _;
 use serde_json::json;
 
@@ -306,7 +307,7 @@ async fn rewritten_log_does_not_get_into_the_backup() {
     append_batch(&kit, "second", 60).await;
 
     let before = contents(&root(&kit));
-    update(&kit, &unsteady(&kit, 9, false)).await.unwrap_err();
+    assert_error(update(&kit, &unsteady(&kit, 9, false)).await, "?213");
     assert!(contents(&root(&kit)) == before);
 }
 

@@ -3,6 +3,7 @@ use std::{path::Path, time::Duration};
 
 use bytes::Bytes;
 use futures::stream;
+use proofline_testing::assert_error;
 use tempfile::TempDir;
 
 use super::*;
@@ -142,10 +143,7 @@ async fn incomplete_stream_is_refused_and_cleaned_up() {
         ),
     ];
     for (what, parts, announced) in cases {
-        assert!(
-            world.receive(parts, announced).await.is_err(),
-            "{what} was accepted"
-        );
+        assert_error(world.receive(parts, announced).await, "?83.0");
     }
     assert_eq!(world.left_behind(), 0);
 }
@@ -153,7 +151,7 @@ async fn incomplete_stream_is_refused_and_cleaned_up() {
 #[tokio::test]
 async fn stream_begins_with_its_header() {
     let mut without = stream::iter(vec![bytes(b"table")]);
-    assert!(header(&mut without).await.is_err());
+    assert_error(header(&mut without).await, "?84.0");
     let mut with = stream::iter(vec![part(Part::Header(SnapshotHeader {
         files: 3,
         ..SnapshotHeader::default()
@@ -170,7 +168,7 @@ async fn resumed_transfer_skips_complete_files() {
         header_of("000002.sst", b"two"),
         bytes(b"t"),
     ];
-    world.receive(broken, 2).await.unwrap_err();
+    assert_error(world.receive(broken, 2).await, "?219");
     let coming = ["000001.sst", "000002.sst"].map(|name| FileHeader {
         name: name.to_owned(),
         size_bytes: 3,
@@ -205,7 +203,7 @@ async fn resumed_transfer_skips_complete_files() {
         world.store.arrivals().retain_and_list(&coming[1..]).len(),
         1
     );
-    world.receive(vec![known()], 1).await.unwrap_err();
+    assert_error(world.receive(vec![known()], 1).await, "?220");
 }
 
 #[tokio::test(start_paused = true)]

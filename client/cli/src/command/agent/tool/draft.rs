@@ -229,6 +229,8 @@ impl StdioSession {
 
 #[cfg(test)]
 mod tests {
+    use proofline_testing::assert_error;
+
     use super::*;
 
     #[test]
@@ -252,9 +254,7 @@ mod tests {
         ] {
             assert_eq!(names(&form).unwrap(), "a b", "{form}");
         }
-        assert!(
-            names(&json!([{ "name": "a" }, { "title": "b" }])).is_err()
-                && names(&json!([{ "name": "a", "parameters": {} }])).is_err()
-        );
+        assert_error(names(&json!([{ "name": "a" }, { "title": "b" }])), "?0.0");
+        assert_error(names(&json!([{ "name": "a", "parameters": {} }])), "?0.1");
     }
 }

@@ -1,4 +1,5 @@
 use ed25519_dalek::SigningKey;
+use proofline_testing::assert_error;
 
 use super::*;
 
@@ -115,7 +116,7 @@ fn invalid_plan_is_refused_before_writing() {
         ),
     ];
     for (what, plan) in wrong {
-        assert!(create_of(&plan).is_err(), "{what}");
+        assert_error(create_of(&plan), "?1.0");
     }
 }
 
@@ -128,5 +129,5 @@ fn genesis_is_never_overwritten() {
     );
     fs::write(&from, plan()).unwrap();
     create(&from, &out, None).unwrap();
-    assert!(create(&from, &out, None).is_err());
+    assert_error(create(&from, &out, None), "?2.0");
 }

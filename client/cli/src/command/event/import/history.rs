@@ -103,6 +103,7 @@ impl HistoryMarker {
 mod tests {
     use proofline_client::SourceKey;
     use proofline_proto::v1;
+    use proofline_testing::assert_error;
 
     use super::*;
 
@@ -145,7 +146,8 @@ mod tests {
             (marks(Some("36h")), marks(Some("2w")), marks(Some("never"))),
             ([true; 3], [false; 3], [false; 3])
         );
-        assert!("7".parse::<HistoryAge>().is_err() && "-1d".parse::<HistoryAge>().is_err());
+        assert_error("7".parse::<HistoryAge>(), "?3.0");
+        assert_error("-1d".parse::<HistoryAge>(), "?3.1");
     }
 
     #[test]
@@ -167,7 +169,10 @@ mod tests {
         assert!(
             matches!(admit(HistorySupport::NeedsUpgrade), Ok((false, 0, note)) if note.contains("apply version 3"))
         );
-        assert!(admit(HistorySupport::Forbidden).is_err());
-        assert!(HistoryMarker::new("1d".parse().ok(), HistorySupport::NeedsUpgrade).is_err());
+        assert_error(admit(HistorySupport::Forbidden), "?4.0");
+        assert_error(
+            HistoryMarker::new("1d".parse().ok(), HistorySupport::NeedsUpgrade),
+            "?5.0",
+        );
     }
 }

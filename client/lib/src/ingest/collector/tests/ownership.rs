@@ -1,3 +1,5 @@
+use proofline_testing::assert_error;
+
 use super::*;
 
 impl World {
@@ -45,7 +47,7 @@ async fn diverged_clone_does_not_re_sign_events() {
     let mut clone = world.copy_of(&original);
     clone.chain = original.chain.clone();
     original.append(events(&["b"])).await.unwrap();
-    clone.append(events(&["b", "c"])).await.unwrap_err();
+    assert_error(clone.append(events(&["b", "c"])).await, "?210");
     assert!(matches!(
         clone.flush().await,
         Err(AppendError::TakenOver { .. })

@@ -1,5 +1,6 @@
 //! Tests of proposals: on one lane, and on the lanes of a [`Proposer`].
 
+use proofline_testing::assert_error;
 use v1::{ActionOutcome, ApprovalState, OutcomeStatus, Verdict, event::Body};
 
 use super::*;
@@ -148,10 +149,12 @@ async fn timed_out_proposal_is_never_resent() {
             .chain([Some(InjectedFault::NoLeader); 12]),
     );
     let mut collector = world.collector();
-    collector
-        .propose(&proposal().within(Duration::from_millis(100)))
-        .await
-        .unwrap_err();
+    assert_error(
+        collector
+            .propose(&proposal().within(Duration::from_millis(100)))
+            .await,
+        "?211",
+    );
     collector.flush().await.unwrap();
     assert_eq!((world.ledger.acts().len(), collector.waiting()), (0, 0));
     drop(allowed(collector.propose(&proposal()).await));
@@ -203,10 +206,12 @@ async fn outcome_is_durable_while_nodes_are_down() {
     let mut collector = world.hasty_collector();
     let permit = allowed(collector.propose(&proposal()).await);
     world.ledger.plan([Some(InjectedFault::NoLeader)]);
-    collector
-        .report(permit, outcome(OutcomeStatus::Succeeded))
-        .await
-        .unwrap_err();
+    assert_error(
+        collector
+            .report(permit, outcome(OutcomeStatus::Succeeded))
+            .await,
+        "?212",
+    );
     drop(collector);
     world.collector().recover().await.unwrap();
     assert_eq!(world.outcomes(), [OutcomeStatus::Succeeded]);

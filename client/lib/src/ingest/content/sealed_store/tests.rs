@@ -1,5 +1,7 @@
 use std::fs;
 
+use proofline_testing::assert_error;
+
 use super::*;
 
 type Record = (RecordId, Option<u64>, Vec<u8>);
@@ -159,7 +161,7 @@ async fn segment_is_deleted_with_its_last_record() {
     store.sync(ids.clone()).await.unwrap();
     assert_eq!(segments(directory.path()).len(), 3);
     ids.iter().skip(1).for_each(|id| store.remove(*id));
-    assert!(store.sync(ids.clone()).await.is_err());
+    assert_error(store.sync(ids.clone()).await, "?19.0");
     assert_eq!(
         segments(directory.path()).len(),
         2,

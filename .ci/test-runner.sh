@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Cargo starts each test program through this, which has it print the duration of each test. That option is unstable, so it is unlocked
+# for the running program, and never for the compiler.
+set -euo pipefail
+[[ "$1" == */deps/* ]] || exec "$@" # an example in a doc comment
+
+status=0
+RUSTC_BOOTSTRAP=1 "$@" -Z unstable-options --report-time || status=$?
+
+program="$(basename "${1%-*}")"
+[ "$SECONDS" -lt 10 ] || echo "stage $SECONDS ${PROOFLINE_STAGE:-} > $program" >>"${PROOFLINE_TIMES:-/dev/null}"
+exit "$status"
