@@ -85,6 +85,8 @@ pub(crate) fn profile() -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn identity(text: &str) -> Result<ProfileIdentity> {

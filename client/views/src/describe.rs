@@ -10,7 +10,6 @@ use proofline_proto::{
 };
 pub use proofline_verifier::describe::verdict_label as verdict;
 use proofline_verifier::{TreeSize, VerifiedCheckpoint};
-use prost::Message as _;
 
 /// Names the ledger's decision on an event. Only history has no verdict.
 pub fn decision(value: v1::Verdict) -> &'static str {

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use proofline_proto::units::DAY_NS;
 use proofline_proto::{content, v1};
-use prost::Message as _;
 use thiserror::Error;
 use v1::entry_core::Body;
 

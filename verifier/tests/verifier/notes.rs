@@ -191,6 +191,7 @@ fn note_has_one_form() {
     ];
     assert!(SignedNote::parse(whole.as_bytes()).is_ok());
     for (how, note) in refused {
+        println!("{how}");
         assert_error(SignedNote::parse(note.as_bytes()), "?92.0");
     }
     assert_eq!(

@@ -164,6 +164,7 @@ fn altered_inclusion_path_fails() {
         let (tree, root) = (&leaves[..size], LOG.root(&leaves[..size]));
         for index in 0..size {
             for (how, path) in bent(&LOG.path(tree, index), root) {
+                println!("{how}");
                 assert_error(
                     includes::<LogHash>(tree[index], index, size, root, &path),
                     "?94.0",
@@ -268,6 +269,7 @@ fn altered_consistency_path_fails() {
             let path = LOG.consistency(&leaves[..newer], older);
             for root in [from, to] {
                 for (how, path) in bent(&path, root) {
+                    println!("{how}");
                     let refused = verify_consistency::<LogHash>(
                         head(older, from),
                         head(newer, to),

@@ -383,6 +383,8 @@ impl Profile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn load(text: &str) -> Result<Profile, ProfileError> {

@@ -3,7 +3,6 @@
 
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
 use proofline_verifier::{EntryIndex, Policy};
-use prost::Message as _;
 use thiserror::Error;
 
 use crate::connection::{

@@ -1,6 +1,8 @@
 #![allow(clippy::unwrap_used)]
 use std::collections::BTreeSet;
 
+use prost::Message as _;
+
 use super::*;
 
 /// Returns the keys of an entry, checking that each hashes the same in pieces as whole.

@@ -143,6 +143,7 @@ async fn incomplete_stream_is_refused_and_cleaned_up() {
         ),
     ];
     for (what, parts, announced) in cases {
+        println!("{what}");
         assert_error(world.receive(parts, announced).await, "?83.0");
     }
     assert_eq!(world.left_behind(), 0);

@@ -116,6 +116,7 @@ fn invalid_plan_is_refused_before_writing() {
         ),
     ];
     for (what, plan) in wrong {
+        println!("{what}");
         assert_error(create_of(&plan), "?1.0");
     }
 }
