@@ -9,6 +9,7 @@ use tonic::Code;
 async fn key_set(world: &World, node: usize) -> Result<(), Code> {
     let request = v1::ListTokenKeysRequest {
         tenant_id: TENANT.to_owned(),
+        ..Default::default()
     };
     let response = world
         .control(node, "auditor")
