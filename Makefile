@@ -50,14 +50,12 @@ test: ## run the quick tests
 
 test-stages:
 	@.ci/stage.sh build $(MAKE) --no-print-directory build-tests
-	.ci/test.sh -- $(call skip,planted:: under_load:: $(SLOW))
+	PROOFLINE_TIER=$(if $(PROOFLINE_FULL_TESTS),,quick) .ci/test.sh -- $(call skip,planted:: under_load::)
 
 skip = $(addprefix --skip ,$(1))
 E2E := --test server --test clusters
-# Tests on the kit that are too slow for `make test`.
-SLOW := audit::
-# Tests that time elections, and so run one at a time.
-SERIAL := cut_off::
+# Tests of elections, which run one at a time.
+SERIAL := cut_off:: membership::
 # Tests that inject faults or load, or need planted bugs.
 FAULTS := catching_up:: crowd:: evil:: flood:: log_changes:: long_log:: planted:: relay::kills:: slow_link:: under_load::
 
@@ -68,12 +66,14 @@ build-all: setup
 	cargo build $(PROGRAMS) --bin proofline-docs --examples --tests $(TIMINGS)
 	cargo build $(PROGRAMS) $(E2E) --test released $(TIMINGS)
 
-e2e: e2e-clusters python-relay python-collector browser ## run the tests with processes, disks and a browser
+e2e: e2e-clusters e2e-slow python-relay python-collector browser ## run the tests with processes, disks and a browser
 
 e2e-clusters: build-e2e
 	.ci/test.sh $(E2E) -- --test-threads 1 $(SERIAL) $(call skip,$(FAULTS))
 	.ci/test.sh $(E2E) -- --test-threads 3 $(call skip,$(SERIAL) $(FAULTS))
-	.ci/test.sh --tests -- --test-threads 3 $(SLOW)
+
+e2e-slow: build-tests
+	PROOFLINE_TIER=slow .ci/test.sh --tests -- --test-threads 3
 
 faults: export RUST_TEST_THREADS = 1
 faults: setup #+ inject faults and load into real clusters, and check that planted bugs are caught; most of it needs root
@@ -134,14 +134,14 @@ go: build #+ build the Go collector, and kill it while it appends to three nodes
 
 fresh-seeds: #+ run every property with its full number of cases, and a new seed (SEED=N)
 	seed="$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '))" && echo "fresh-seeds: SEED=$$seed" && \
-		PROOFLINE_FULL_TESTS=1 PROPTEST_RNG_SEED="$$seed" $(MAKE) --no-print-directory test SLOW=
+		PROOFLINE_FULL_TESTS=1 PROPTEST_RNG_SEED="$$seed" $(MAKE) --no-print-directory test
 
 simulation: setup #+ simulate the replicated core with 100 seeds
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen simulate --twice 5
 
 months: build-tests #+ compare packs, commands and the console with the truth of 200 random months
-	PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months
+	PROOFLINE_FULL_TESTS=1 PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months
 
 keycloak: build #+ sign in to a shared console through Keycloak
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh keycloak

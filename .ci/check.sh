@@ -32,12 +32,10 @@ finish() {
 
 begin fmt deny python typescript lint-outside
 stages build-all wasm clippy rustdoc
-make+=(--assume-old={build,wasm,build-e2e,build-docs})
+make+=(--assume-old={build,wasm,build-e2e,build-tests,build-docs})
 stages docs-check test
 finish
 
 begin python-relay python-collector browser
-stages e2e-clusters
+stages e2e-clusters e2e-slow released
 finish
-
-stages released

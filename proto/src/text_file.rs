@@ -160,7 +160,7 @@ mod tests {
                 .to_string()
                 .contains("save it as UTF-8")
         );
-        assert_error(read_text_from(b"\xFF\xFEa".as_slice()), "?89.0");
+        assert_error(read_text_from(b"\xFF\xFEa".as_slice()), "not Unicode");
         assert_eq!(
             read_text_from(io::repeat(b'a')).unwrap_err().kind(),
             io::ErrorKind::FileTooLarge

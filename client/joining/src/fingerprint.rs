@@ -92,6 +92,6 @@ mod tests {
             assert_eq!(typed.parse::<Fingerprint>().unwrap(), fingerprint);
         }
         assert_ne!(Fingerprint::of(b"other"), fingerprint);
-        assert_error("abcd-efgh".parse::<Fingerprint>(), "?8.0");
+        assert_error("abcd-efgh".parse::<Fingerprint>(), "letters and digits");
     }
 }

@@ -532,13 +532,19 @@ mod tests {
         }
         keeper.renew(91, 90).unwrap();
         let old = keeper.peers.pem().to_owned();
-        assert_error(keeper.replace_peer_root("node-3", 90, None), "?9.0");
+        assert_error(
+            keeper.replace_peer_root("node-3", 90, None),
+            "signed for no node",
+        );
         let new = keeper
             .replace_peer_root("node-1", 90, Some("correct horse"))
             .unwrap()
             .peers_root
             .unwrap();
-        assert_error(RootStore::open(&roots, || bail!("no passphrase")), "?10.0");
+        assert_error(
+            RootStore::open(&roots, || bail!("no passphrase")),
+            "no passphrase",
+        );
         let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
         assert!(new != old && keeper.peers.pem() == new && keeper.renewed().unwrap().is_empty());
         let renewed: Vec<_> = keeper
@@ -557,11 +563,14 @@ mod tests {
         RootStore::create(&roots, "ledger.example", Some("correct horse")).unwrap();
         assert_error(
             RootStore::open(&roots, || Ok("battery".to_owned())),
-            "?11.0",
+            "passphrase is wrong",
         );
         let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
         // Roots are made once.
-        assert_error(RootStore::create(&roots, "ledger.example", None), "?12.0");
+        assert_error(
+            RootStore::create(&roots, "ledger.example", None),
+            "has root keys already",
+        );
 
         let mut asked = request(root.path(), "gateway");
         let fingerprint = asked.fingerprint();
@@ -578,7 +587,10 @@ mod tests {
         let other = root.path().join("other");
         fs::create_dir(&other).unwrap();
         // Another key under the same name.
-        assert_error(keeper.sign(&mut request(&other, "gateway"), 90), "?13.0");
+        assert_error(
+            keeper.sign(&mut request(&other, "gateway"), 90),
+            "for other keys",
+        );
 
         assert!(
             keeper.renew(30, 90).unwrap().is_empty(),
@@ -607,7 +619,7 @@ mod tests {
         // The old certificate is still valid.
         assert_error(
             keeper.sign(&mut request(third.path(), "gateway"), 90),
-            "?14.0",
+            "for other keys",
         );
     }
 }

@@ -178,8 +178,8 @@ mod tests {
         ] {
             assert_eq!(token.values(name).unwrap(), values, "{name}");
         }
-        assert_error(token.values("kubernetes.io"), "?22.0");
-        assert_error(token.subject("groups"), "?23.0");
+        assert_error(token.values("kubernetes.io"), "Form");
+        assert_error(token.subject("groups"), "Missing");
     }
 
     #[test]

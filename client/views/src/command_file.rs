@@ -226,7 +226,7 @@ mod tests {
         assert!(command.is_signed_by_enough());
         assert_eq!(command.signers(), ["alice", "bob"]);
         // A file was overwritten.
-        assert_error(half_signed().create(&path), "?40.0");
+        assert_error(half_signed().create(&path), "File exists");
     }
 
     #[test]
@@ -255,12 +255,12 @@ mod tests {
     fn invalid_signature_is_detected() {
         let mut signed = half_signed().into_signed();
         signed.signatures[0].signature[5] ^= 1;
-        assert_error(CommandFile::new(signed.clone()), "?41.0");
+        assert_error(CommandFile::new(signed.clone()), "does not verify");
         let mut document = half_signed().file_json().unwrap();
         document["signed_command"] = hex::encode(signed.encode_to_vec()).into();
         assert_error(
             CommandFile::parse(&serde_json::to_vec(&document).unwrap()),
-            "?42.0",
+            "does not verify",
         );
     }
 }

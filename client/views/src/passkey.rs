@@ -304,7 +304,7 @@ mod tests {
             Action::Release(v1::Release::default()),
             Action::ResolveApproval(answer),
         ] {
-            assert_error(link(action), "?43.0");
+            assert_error(link(action), "passkey cannot sign|request is missing");
         }
     }
 
@@ -330,8 +330,11 @@ mod tests {
             ))
         };
         assert_eq!(returned(halt("acme"), Vec::new()).unwrap().1, halt("acme"));
-        assert_error(returned(halt("acme"), vec![1; 32]), "?44.0");
-        assert_error(returned(halt("*"), Vec::new()), "?45.0");
-        assert_error(parse_signed("not base64!"), "?46.0");
+        assert_error(
+            returned(halt("acme"), vec![1; 32]),
+            "not signed with a passkey",
+        );
+        assert_error(returned(halt("*"), Vec::new()), "passkey cannot sign");
+        assert_error(parse_signed("not base64!"), "not base64url");
     }
 }

@@ -108,7 +108,7 @@ mod tests {
             "2026-10-01",
             "2026-Q99",
         ] {
-            assert_error(text.parse::<Period>(), "?47.0");
+            assert_error(text.parse::<Period>(), "expected a quarter");
         }
     }
 

@@ -171,6 +171,6 @@ mod tests {
 
     #[test]
     fn unknown_expression_is_an_error() {
-        assert_error(formatted("A_MAX: u64 = OTHER * 2"), "?65.0");
+        assert_error(formatted("A_MAX: u64 = OTHER * 2"), "cannot evaluate");
     }
 }

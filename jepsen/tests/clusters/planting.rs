@@ -60,7 +60,7 @@ fn malformed_patch_is_refused() {
         "--- a.rs\n@@ one\n+a line\n",
         "--- a.rs\n@@ one\n a line\n*another\n",
     ] {
-        assert_error(parse(wrong), "?66.0");
+        assert_error(parse(wrong), "no part of a change|does not say where");
     }
 }
 

@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn older_log_asks_a_second_person() {
         let set = RuleSet::parse(RULES).unwrap();
-        assert_error(RuleSet::parse_under(RULES, 3), "?71.0");
+        assert_error(RuleSet::parse_under(RULES, 3), "UnknownAnnotation");
 
         let older = set.for_version(3).unwrap();
         assert!(set.rules().eq(older.rules()));

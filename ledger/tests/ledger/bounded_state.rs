@@ -3,6 +3,7 @@
 use proofline_ledger::limits::{AGENT_SET_MAX, SESSION_IDLE_DAYS, SESSION_SET_MAX};
 use proofline_ledger::{Direction, KeyRange, Outcome, Replay, Store as _, Table};
 use proofline_proto::{peer::item::Item, v1};
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use prost::Message as _;
 use v1::{command::Action, event::Body};
@@ -190,7 +191,7 @@ fn happening() -> impl Strategy<Value = Option<v1::Event>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(12, 48)))]
 
     #[test]
     fn forgetting_makes_no_fact_milder(story in prop::collection::vec(happening(), 20..70)) {

@@ -157,7 +157,7 @@ fn last_checkpoint_of_a_set_of_nodes_is_kept() {
     world.command(&[ALICE, BOB], retire(3)).unwrap();
     let newest = note(&text(&world, ORIGIN, 2), &[1, 2]);
     assert_eq!(publish(&mut world, newest.clone()), Outcome::Published);
-    assert_error(world.command(&[ALICE, BOB], retire(9)), "?215");
+    assert_error(world.command(&[ALICE, BOB], retire(9)), "UnknownSubject");
 
     let kept = |size| listing::former_checkpoints(&world.store, TreeSize(size)).unwrap();
     assert_eq!(

@@ -245,7 +245,7 @@ fn before_upgrade_only_named_purpose_counts() {
             .rejection(),
         RejectionReason::Unspecified
     );
-    assert_error(guarded.register(true), "?72.0");
+    assert_error(guarded.register(true), "LaterVersion");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proofline_ledger::{Replay, Table, listing};
 use proofline_proto::v1::{self, RejectionReason, command::Action};
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 
 use crate::succession::{change, end, fill, succeed, sweep};
@@ -69,7 +70,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(12, 48)))]
 
     #[test]
     fn each_id_counts_once_and_replays(steps in prop::collection::vec(step(), 1..25)) {

@@ -6,6 +6,7 @@ use proofline_ledger::{
     session_entries, session_path,
 };
 use proofline_proto::v1;
+use proofline_testing::quick_or_full;
 use proofline_verifier::{
     Checkpoint, Completeness, Integrity, KeyName, LogHash, NoteSignature, Policy,
     SESSION_EVIDENCE_FORMAT, SignatureType, SignedNote, Threshold, TreeHash as _, VerifierKey,
@@ -278,7 +279,7 @@ fn dropped_added_or_reordered_entry_fails() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(16, 64)))]
 
     #[test]
     fn no_altered_bit_of_evidence_verifies(at in any::<prop::sample::Index>()) {

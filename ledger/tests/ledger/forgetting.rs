@@ -413,7 +413,10 @@ fn erasures_and_deferrals_replay_identically() {
     world
         .command(&[RESPONDER], hold(v1::TargetKind::Session, TENANT, "s"))
         .unwrap();
-    assert_error(world.command(&[ALICE, BOB], erase("u-1")), "?216");
+    assert_error(
+        world.command(&[ALICE, BOB], erase("u-1")),
+        "ErasureDeferred",
+    );
     world
         .command(&[RESPONDER, SECOND_RESPONDER], release(1))
         .unwrap();
@@ -443,7 +446,7 @@ fn erasures_and_deferrals_replay_identically() {
             core: core.encode_to_vec().into(),
             session_root: Vec::new(),
         };
-        assert_error(replay.push(forged.encode_to_vec().into()), "?217");
+        assert_error(replay.push(forged.encode_to_vec().into()), "UnknownSubject");
         return;
     }
     panic!("there is a deferral");

@@ -6,6 +6,7 @@ use proofline_ledger::{
     session_entries, session_path,
 };
 use proofline_proto::v1;
+use proofline_testing::quick_or_full;
 
 use crate::world::*;
 
@@ -230,7 +231,10 @@ fn log_paths_match_the_definition() {
 fn every_small_tree_is_exact() {
     let world = grown(3, 300);
     let leaves = leaves(&world);
-    for size in 1..=leaves.len() {
+
+    // A tile has 256 leaves.
+    let is_tried = |size: &usize| quick_or_full(matches!(size, ..=66 | 255..=258), true);
+    for size in (1..=leaves.len()).filter(is_tried) {
         let mut tree = LogTree::new(&world.store, TreeSize(size as u64));
         for index in 0..size {
             let path = tree

@@ -59,7 +59,7 @@ fn with(store: &MapStore, table: Table, key: &[u8], value: Option<Vec<u8>>) -> M
 fn true_index_serves_only_once_it_is_accepted() {
     let store = received();
     assert_eq!(indexed_commitment(&store).unwrap(), None);
-    assert_error(KeyIndex::open(&store), "?218");
+    assert_error(KeyIndex::open(&store), "Damaged");
     assert!(is_accepted(store).unwrap());
 }
 

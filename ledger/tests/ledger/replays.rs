@@ -4,6 +4,7 @@ use proofline_ledger::{
     TreeSize,
 };
 use proofline_proto::{peer, v1};
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use prost::Message;
 
@@ -736,7 +737,7 @@ fn replay(world: &World) -> (Ledger, proofline_ledger::MapStore) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(12, 48)))]
 
     #[test]
     fn entries_alone_re_derive_entries_and_state(steps in prop::collection::vec(step(), 1..40)) {

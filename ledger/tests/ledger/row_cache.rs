@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use proofline_ledger::{Direction, KeyRange, PreparedGroup, Row, Store, StoreFault, Table};
 use proofline_proto::{peer, v1};
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use prost::Message as _;
 
@@ -31,7 +32,7 @@ fn digests(steps: &[(Step, bool)], raised_at: usize, evict: bool, asks: bool) ->
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(16, 64)))]
 
     #[test]
     fn inferred_absence_changes_no_digest(

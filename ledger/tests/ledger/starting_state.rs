@@ -6,6 +6,7 @@ use proofline_ledger::{
     Table, check_swept,
 };
 use proofline_proto::{peer::item::Item, v1};
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 
 use crate::bounded_state::{raise, under_version_4};
@@ -82,7 +83,7 @@ fn assert_same_rows(store: MapStore, world: &mut World) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(8, 32)))]
 
     #[test]
     fn last_log_alone_gives_the_same_state(parts in prop::collection::vec(prop::collection::vec(step(), 10..40), 2..4)) {

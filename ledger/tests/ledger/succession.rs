@@ -7,6 +7,7 @@ use proofline_ledger::{
     Sweep, Table, TreeHash as _, WritableStore as _, entry, outlets, payloads,
 };
 use proofline_proto::{logs, peer, peer::item::Item, v1};
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use prost::Message as _;
 use v1::{command::Action, entry_core::Body};
@@ -190,7 +191,7 @@ fn unfinished(world: &World) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(12, 48)))]
 
     #[test]
     fn three_logs_decide_as_one_and_replay(parts in prop::collection::vec(prop::collection::vec(step(), 10..50), 3)) {

@@ -3,6 +3,7 @@
 use proofline_ledger::{Outcome, Refusal, Replay};
 use proofline_proto::{logs, peer::item::Item, v1};
 use proofline_testing::assert_error;
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use v1::{command::Action, event::Body};
 
@@ -75,7 +76,7 @@ fn repair(world: &mut World, wrong_since_unix_ns: u64) -> (v1::MisdatedStretch, 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, rng_seed: proptest::test_runner::RngSeed::Fixed(3), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(6, 24), rng_seed: proptest::test_runner::RngSeed::Fixed(3), ..ProptestConfig::default() })]
 
     #[test]
     fn repair_range_covers_true_times_and_replays(
@@ -112,13 +113,19 @@ fn repair_needs_v4_registrars_and_future_time() {
             at_unix_ns: world.now,
             wrong_since_unix_ns: 0,
         };
-        // Nothing is ahead.
-        assert_error(order_repair(&mut world, &[ALICE, BOB], repair), "?73.0");
+        let reason = |under_4| if version < 4 { "LaterVersion" } else { under_4 };
+        assert_error(
+            order_repair(&mut world, &[ALICE, BOB], repair),
+            reason("nothing to repair"),
+        );
 
         world.now += YEAR_NS;
         collector.append(&mut world, vec![event("s", "a")]).unwrap();
         world.now -= YEAR_NS;
-        assert_error(order_repair(&mut world, &[ALICE], repair), "?74.0");
+        assert_error(
+            order_repair(&mut world, &[ALICE], repair),
+            reason("SecondOperatorNeeded"),
+        );
         assert_error(
             order_repair(
                 &mut world,
@@ -128,7 +135,7 @@ fn repair_needs_v4_registrars_and_future_time() {
                     ..repair
                 },
             ),
-            "?75.0",
+            reason("after it was written"),
         );
 
         let refusal = order_repair(&mut world, &[ALICE, BOB], repair).err();

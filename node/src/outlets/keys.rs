@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn unreadable_key_directory_is_an_error() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert_error(KeyDirectory(file.path()).public(), "?79.0");
+        assert_error(KeyDirectory(file.path()).public(), "NotADirectory");
         assert_eq!(
             KeyDirectory(&file.path().with_extension("absent"))
                 .public()

@@ -388,7 +388,10 @@ async fn append_with_a_gap_is_refused() {
     let world = with_ten_entries().await;
     world
         .run(async |journal| {
-            assert_error(journal.blocking_append([entry(1, 11)]).await, "?221");
+            assert_error(
+                journal.blocking_append([entry(1, 11)]).await,
+                "the next one is",
+            );
             assert_eq!(last(journal).await, Some(log_id(1, 9)));
         })
         .await;

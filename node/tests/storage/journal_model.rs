@@ -6,6 +6,7 @@ use proofline_node::{
     raft::log::RaftLog,
     raft_types::{LogId, Vote},
 };
+use proofline_testing::quick_or_full;
 use proptest::{collection::vec, prelude::*};
 
 use crate::{
@@ -149,7 +150,7 @@ async fn live_through(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 16, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(4, 16), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn crash_at_any_step_rolls_nothing_back(steps in steps()) {

@@ -481,7 +481,7 @@ async fn rule_containment_is_cosigned_only_if_found() {
         .unwrap();
     let blamed = replaced(&entry, b"rule starts", b"rule stares");
     node.put(Table::Entries, 5_u64.to_be_bytes().to_vec(), blamed);
-    assert_error(node.cosign(4, 8).await, "?222");
+    assert_error(node.cosign(4, 8).await, "Groundless");
 }
 
 #[tokio::test]

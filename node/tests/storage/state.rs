@@ -19,6 +19,7 @@ use proofline_node::{
     storage::state::{StateStore, StateWriter, StoreError},
 };
 use proofline_testing::assert_error;
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 
 use crate::world::{ORIGIN, World, log_id};
@@ -182,7 +183,7 @@ fn everything(store: &impl proofline_ledger::Store) -> (Vec<Option<Vec<u8>>>, Ve
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(8))]
+    #![proptest_config(ProptestConfig::with_cases(quick_or_full(3, 8)))]
 
     #[test]
     fn every_way_of_reading_sees_every_commit(steps in prop::collection::vec(step(), 60)) {
@@ -568,7 +569,7 @@ async fn mismatched_snapshot_changes_nothing() {
         follower
             .install_snapshot(&snapshot.meta, snapshot.snapshot)
             .await,
-        "?223",
+        "SnapshotUnlike",
     );
     assert_eq!(store.view().position().unwrap().applied, None);
     assert_eq!(names_in(&to), ["CURRENT", "db-1"]);

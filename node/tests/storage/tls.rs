@@ -143,12 +143,25 @@ impl Listener {
     }
 }
 
+/// Tries again if the connection's end overtakes the TLS alert that says why.
 async fn call(transport: &Transport, member: &Member) -> Result<(), tonic::Status> {
-    let channel = transport.channel(member).unwrap();
-    let check = HealthClient::new(channel)
-        .check(HealthCheckRequest::default())
-        .await;
-    check.map(drop)
+    let attempt = async || {
+        let mut client = HealthClient::new(transport.channel(member).unwrap());
+        client.check(HealthCheckRequest::default()).await.map(drop)
+    };
+    let lacks_reason = |error: &str| {
+        ["Canceled", "Closed", "BrokenPipe", "ConnectionReset"]
+            .iter()
+            .any(|end| error.contains(end))
+    };
+
+    for _ in 0..20 {
+        match attempt().await {
+            Err(status) if lacks_reason(&format!("{status:?}")) => (),
+            result => return result,
+        }
+    }
+    attempt().await
 }
 
 fn node(name: &str) -> String {
@@ -199,7 +212,7 @@ async fn expired_certificate_is_refused() {
         cluster
             .called_by(&cluster.peers.issue(&node("alpha"), EXPIRED))
             .await,
-        "?224",
+        "CertificateExpired",
     );
 }
 
@@ -210,7 +223,7 @@ async fn certificate_under_another_root_is_refused() {
         cluster
             .called_by(&Authority::new("others").issue(&node("alpha"), VALID))
             .await,
-        "?225",
+        "UnknownCA",
     );
 }
 
@@ -221,7 +234,7 @@ async fn certificate_under_same_named_root_is_refused() {
         cluster
             .called_by(&Authority::new("peers").issue(&node("alpha"), VALID))
             .await,
-        "?226",
+        "DecryptError",
     );
 }
 
@@ -230,7 +243,7 @@ async fn self_signed_certificate_is_refused() {
     let cluster = Cluster::new().await;
     assert_error(
         cluster.called_by(&self_signed(&node("alpha"))).await,
-        "?227",
+        "UnknownCA",
     );
 }
 
@@ -239,7 +252,7 @@ async fn caller_without_a_certificate_is_refused() {
     let cluster = Cluster::new().await;
     assert_error(
         call(&Transport::Plaintext, &cluster.listener.member("beta")).await,
-        "?228",
+        "FRAME_SIZE_ERROR",
     );
 }
 
@@ -260,7 +273,10 @@ async fn client_and_peer_certificates_do_not_mix() {
         .await;
         let transport =
             Transport::mutual(CertificateFiles::new(sent, &peers).credentials()).unwrap();
-        assert_error(call(&transport, &listener.member("beta")).await, "?229");
+        assert_error(
+            call(&transport, &listener.member("beta")).await,
+            "UnknownCA",
+        );
     }
 }
 
@@ -274,7 +290,7 @@ async fn server_with_the_wrong_name_is_refused() {
     .unwrap();
     assert_error(
         call(&transport, &cluster.listener.member("gamma")).await,
-        "?230",
+        "NotValidForName",
     );
 }
 
@@ -294,7 +310,10 @@ async fn foreign_or_expired_server_is_refused() {
             CertificateFiles::new(&peers.issue(&node("alpha"), VALID), &peers).credentials(),
         )
         .unwrap();
-        assert_error(call(&transport, &listener.member("beta")).await, "?231");
+        assert_error(
+            call(&transport, &listener.member("beta")).await,
+            "UnknownIssuer|certificate expired",
+        );
     }
 }
 
@@ -308,7 +327,7 @@ async fn new_connection_uses_replaced_certificate() {
     let transport = Transport::mutual(caller.credentials()).unwrap();
     assert_error(
         call(&transport, &cluster.listener.member("beta")).await,
-        "?232",
+        "CertificateExpired",
     );
 
     caller.write(&cluster.peers.issue(&node("renamed-alpha"), VALID));
@@ -382,7 +401,7 @@ async fn non_node_certificate_cannot_call_nodes() {
     };
     assert_error(
         Transport::mutual(CertificateFiles::new(&nameless, &peers).credentials()),
-        "?233",
+        "Nameless",
     );
 }
 

@@ -25,19 +25,7 @@ pub fn assert_error<T, E: Debug>(result: Result<T, E>, reason: &str) {
     };
 
     let error = format!("{error:?}");
-    //HARVEST
-    if reason.starts_with('?') {
-        use std::io::Write;
-        let _ = std::fs::File::options()
-            .append(true)
-            .create(true)
-            .open("/tmp/reasons")
-            .map(|mut f| {
-                f.write_all(format!("{reason} {}\n", error.replace('\n', " ")).as_bytes())
-            });
-        return;
-    }
-    //END
+    let error = error.split("Stack backtrace").next().unwrap_or(&error);
     assert!(
         reason.split('|').any(|reason| error.contains(reason)),
         "it failed, but not with {reason:?}: {error}"

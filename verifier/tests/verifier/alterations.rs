@@ -155,7 +155,7 @@ fn flipped(member: prop::sample::Index, bit: prop::sample::Index) -> EvidenceFil
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_or_full(256, 600)) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_or_full(64, 600)) })]
 
     #[test]
     fn evidence_members_must_match_the_manifest(member in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>()) {

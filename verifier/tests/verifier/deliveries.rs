@@ -88,7 +88,10 @@ fn altered_delivery_does_not_verify() {
             "alteration {place}"
         );
     }
-    assert_error(verify_outlet_delivery("another", &dead_letter(12)), "?90.0");
+    assert_error(
+        verify_outlet_delivery("another", &dead_letter(12)),
+        "Forged",
+    );
     let short = v1::OutletDelivery {
         public_key: vec![1; 31],
         ..dead_letter(12)

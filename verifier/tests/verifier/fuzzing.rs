@@ -4,13 +4,11 @@
 use std::{fs, path::Path};
 
 use ed25519_dalek::rand_core::Rng as _;
+use proofline_testing::quick_or_full;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
 #[path = "../../fuzz/forms.rs"]
 mod forms;
-
-/// Altered copies of each vector, for each target.
-const COPIES: usize = 24;
 
 #[test]
 fn altered_vectors_are_refused_and_never_panic() {
@@ -27,7 +25,7 @@ fn altered_vectors_are_refused_and_never_panic() {
     assert!(vectors.len() > 200, "the vectors are there");
     for vector in &vectors {
         each(vector);
-        for _ in 0..COPIES {
+        for _ in 0..quick_or_full(4, 24) {
             let other = &vectors[random.next_u64() as usize % vectors.len()];
             each(&altered(vector, other, &mut random));
         }

@@ -142,7 +142,10 @@ fn malformed_keys_are_refused() {
         String::new(),
     ];
     for vkey in refused {
-        assert_error(VerifierKey::parse(&vkey), "?91.0");
+        assert_error(
+            VerifierKey::parse(&vkey),
+            "Base64|Form|Id|Name|UnsupportedType",
+        );
     }
 }
 
@@ -192,7 +195,10 @@ fn note_has_one_form() {
     assert!(SignedNote::parse(whole.as_bytes()).is_ok());
     for (how, note) in refused {
         println!("{how}");
-        assert_error(SignedNote::parse(note.as_bytes()), "?92.0");
+        assert_error(
+            SignedNote::parse(note.as_bytes()),
+            "Form|NotText|SignatureLine|SignerName",
+        );
     }
     assert_eq!(
         SignedNote::parse(&[0xFF, b'\n', b'\n']),
@@ -456,6 +462,6 @@ fn ml_dsa_witness_parses_but_never_counts() {
                 .replace("pq.example+", "other.example+")
                 .as_bytes(),
         ),
-        "?93.0",
+        "Key(Id",
     );
 }

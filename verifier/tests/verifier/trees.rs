@@ -1,6 +1,7 @@
-//! Every tree up to 130 leaves against the recursive definitions, and every way to bend a path.
+//! Every small tree against the recursive definitions, and every way to bend a path.
 
 use proofline_testing::assert_error;
+use proofline_testing::quick_or_full;
 use proofline_verifier::{
     ContentHash, Frontier, LeafIndex, LogHash, TreeError, TreeHash, TreeHead, TreeSize, fold_path,
     parse_path, verify_consistency, verify_inclusion,
@@ -8,7 +9,9 @@ use proofline_verifier::{
 
 use crate::naive::{CONTENT, Hash, LOG, Naive};
 
-const LEAVES: usize = 130;
+fn largest() -> usize {
+    quick_or_full(66, 130)
+}
 
 fn contents(count: usize) -> Vec<Vec<u8>> {
     (0..count)
@@ -44,8 +47,8 @@ fn head<H: TreeHash>(size: usize, root: Hash) -> TreeHead<H> {
 }
 
 fn every_inclusion_proof_verifies<H: TreeHash>(naive: Naive) {
-    let leaves = naive.leaves(&contents(LEAVES));
-    for size in 1..=LEAVES {
+    let leaves = naive.leaves(&contents(largest()));
+    for size in 1..=largest() {
         let (tree, root) = (&leaves[..size], naive.root(&leaves[..size]));
         for index in 0..size {
             let path = naive.path(tree, index);
@@ -84,19 +87,19 @@ fn every_inclusion_proof_verifies<H: TreeHash>(naive: Naive) {
 }
 
 #[test]
-fn log_inclusion_proofs_verify_to_130_leaves() {
+fn log_inclusion_proofs_verify_in_every_small_tree() {
     every_inclusion_proof_verifies::<LogHash>(LOG);
 }
 
 #[test]
-fn content_inclusion_proofs_verify_to_130_leaves() {
+fn content_inclusion_proofs_verify_in_every_small_tree() {
     every_inclusion_proof_verifies::<ContentHash>(CONTENT);
 }
 
 #[test]
 fn hashes_and_roots_match_the_definitions() {
     fn compare<H: TreeHash>(naive: Naive) {
-        let contents = contents(LEAVES);
+        let contents = contents(largest());
         let leaves = naive.leaves(&contents);
         let mut frontier = Frontier::<H>::default();
         assert_eq!(frontier.root().as_bytes(), &naive.root(&[]));
@@ -117,9 +120,9 @@ fn hashes_and_roots_match_the_definitions() {
 }
 
 #[test]
-fn consistency_proofs_verify_to_130_leaves() {
-    let leaves = LOG.leaves(&contents(LEAVES));
-    for newer in 0..=LEAVES {
+fn consistency_proofs_verify_in_every_small_tree() {
+    let leaves = LOG.leaves(&contents(largest()));
+    for newer in 0..=largest() {
         for older in 0..=newer {
             let (from, to) = (LOG.root(&leaves[..older]), LOG.root(&leaves[..newer]));
             let path = typed::<LogHash>(&LOG.consistency(&leaves[..newer], older));
@@ -167,7 +170,7 @@ fn altered_inclusion_path_fails() {
                 println!("{how}");
                 assert_error(
                     includes::<LogHash>(tree[index], index, size, root, &path),
-                    "?94.0",
+                    "PathTooLong|PathTooShort|RootMismatch",
                 );
             }
         }
@@ -184,10 +187,13 @@ fn no_leaf_verifies_at_the_index_of_another() {
             for other in (0..size + 3).filter(|other| *other != index) {
                 assert_error(
                     includes::<LogHash>(tree[index], other, size, root, &path),
-                    "?95.0",
+                    "IndexBeyondSize|PathTooLong|PathTooShort|RootMismatch",
                 );
                 let fake = tree.get(other).copied().unwrap_or_default();
-                assert_error(includes::<LogHash>(fake, index, size, root, &path), "?96.0");
+                assert_error(
+                    includes::<LogHash>(fake, index, size, root, &path),
+                    "RootMismatch",
+                );
             }
         }
     }
@@ -225,7 +231,7 @@ fn inner_node_is_not_a_leaf() {
     let as_content = [leaves[0], leaves[1]].concat();
     assert_error(
         includes::<LogHash>((LOG.leaf)(&as_content), 0, 2, root, &[right]),
-        "?97.0",
+        "RootMismatch",
     );
     assert_ne!((LOG.leaf)(&as_content), left);
     assert_ne!(
@@ -241,7 +247,7 @@ fn largest_sizes_neither_overflow_nor_verify() {
         for index in [0, 1, u64::MAX / 2, u64::MAX - 1] {
             assert_error(
                 verify_inclusion(hash, LeafIndex(index), TreeSize(u64::MAX), hash, &path),
-                "?98.0",
+                "PathTooLong|PathTooShort|RootMismatch",
             );
         }
         for older in [1, u64::MAX / 2, u64::MAX / 2 + 1, u64::MAX - 1] {
@@ -255,7 +261,10 @@ fn largest_sizes_neither_overflow_nor_verify() {
                     root: hash,
                 },
             );
-            assert_error(verify_consistency(older, newer, &path), "?99.0");
+            assert_error(
+                verify_consistency(older, newer, &path),
+                "PathTooLong|PathTooShort|RootMismatch",
+            );
         }
     }
 }
@@ -275,7 +284,7 @@ fn altered_consistency_path_fails() {
                         head(newer, to),
                         &typed(&path),
                     );
-                    assert_error(refused, "?100.0");
+                    assert_error(refused, "PathTooLong|PathTooShort|RootMismatch");
                 }
             }
         }
@@ -292,11 +301,11 @@ fn wrong_root_or_reversed_sizes_fail() {
             let other = LOG.root(&leaves[1..]);
             assert_error(
                 verify_consistency(head(older, other), head(newer, to), &path),
-                "?101.0",
+                "RootMismatch",
             );
             assert_error(
                 verify_consistency(head(older, from), head(newer, other), &path),
-                "?102.0",
+                "RootMismatch",
             );
             let reversed = verify_consistency(head(newer, to), head(older, from), &path);
             assert!(matches!(reversed, Err(TreeError::SizesReversed { .. })));
@@ -318,15 +327,15 @@ fn empty_tree_consistency_needs_the_empty_root() {
     );
     assert_error(
         verify_consistency::<LogHash>(head(0, full), head(5, full), &[]),
-        "?103.0",
+        "RootMismatch",
     );
     assert_error(
         verify_consistency::<LogHash>(head(0, empty), head(5, full), &typed(&[full])),
-        "?104.0",
+        "PathTooLong",
     );
     assert_error(
         verify_consistency::<LogHash>(head(5, full), head(5, empty), &[]),
-        "?105.0",
+        "RootMismatch",
     );
 }
 

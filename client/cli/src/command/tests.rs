@@ -61,7 +61,7 @@ fn signer_is_an_operator_with_a_file() {
             parse(&format!(
                 "proofline role grant spiffe://a/b auditor --tenant acme --signer {wrong}"
             )),
-            "?6.0",
+            "expected OPERATOR=KEYFILE",
         );
     }
 }
@@ -97,7 +97,10 @@ fn invalid_argument_combinations_fail() {
         "proofline blast-radius --tenant t",
         "proofline blast-radius s --session s --tenant t",
     ] {
-        assert_error(parse(wrong), "?7.0");
+        assert_error(
+            parse(wrong),
+            "invalid value|cannot be used with|were not provided",
+        );
     }
     parse("proofline prove --session s --tenant t --position 2 --out f").unwrap();
 }

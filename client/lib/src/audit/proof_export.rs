@@ -15,7 +15,6 @@ use proofline_verifier::{
     Checkpoint, EntryIndex, LogHash, SESSION_EVIDENCE_FORMAT, SessionPosition, SignedNote,
     TlogProof, TreeError, TreeSize, parse_path,
 };
-use prost::Message as _;
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -550,6 +549,7 @@ fn origin(genesis: &[u8]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use prost::Message as _;
 
     fn event_entry() -> Vec<u8> {
         let body = v1::entry_core::Body::Event(v1::RecordedEvent::default());

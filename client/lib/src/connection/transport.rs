@@ -299,7 +299,7 @@ mod tests {
             [CONNECT_TIMEOUT_MIN, shares[1], CONNECT_TIMEOUT_INITIAL]
         );
         // A refusal says nothing about how long it takes.
-        assert_error(refused, "?16.0");
+        assert_error(refused, "Host");
         assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_MAX);
     }
 }

@@ -3,7 +3,6 @@
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use proofline_proto::v1::{self, TokenAlgorithm, command::Action};
 use proofline_verifier::{EntryIndex, Policy};
-use prost::Message as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;

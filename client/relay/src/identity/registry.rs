@@ -430,7 +430,7 @@ mod tests {
                 "{:?}",
                 callers.faults()
             );
-            assert_error(callers.find(None, RequestOrigin::User(7)), "?24.0");
+            assert_error(callers.find(None, RequestOrigin::User(7)), "UnknownCaller");
             assert!(
                 matches!(&callers.faults()[..], [fault] if !fault.contains("secret")),
                 "{:?}",
@@ -502,7 +502,7 @@ mod tests {
             (None, RequestOrigin::Network),
             (None, RequestOrigin::User(7)),
         ] {
-            assert_error(callers.find(header, origin), "?25.0");
+            assert_error(callers.find(header, origin), "UnknownCaller");
         }
     }
 
@@ -511,9 +511,9 @@ mod tests {
         let caller = |agents: &[&str]| Caller::new(configured(None, agents));
         assert_eq!(caller(&["a", "b"]).agent(None).unwrap().agent_id, "a");
         assert_eq!(caller(&["a", "b"]).agent(Some("b")).unwrap().agent_id, "b");
-        assert_error(caller(&["a"]).agent(Some("b")), "?26.0");
+        assert_error(caller(&["a"]).agent(Some("b")), "NotYours");
         assert!(caller(&["*"]).agent(Some("b")).is_ok());
-        assert_error(caller(&["*"]).agent(None), "?27.1");
-        assert_error(caller(&["a"]).initiator(Some("00u2")), "?28.0");
+        assert_error(caller(&["*"]).agent(None), "agent is missing");
+        assert_error(caller(&["a"]).initiator(Some("00u2")), "NotYours");
     }
 }

@@ -353,8 +353,8 @@ mod tests {
             "tenant"
         );
         assert_eq!(wrong("nothing"), "body");
-        assert_error(id(Some("a/b")), "?37.0");
-        assert_error(id(Some("")), "?37.1");
+        assert_error(id(Some("a/b")), "letters, digits");
+        assert_error(id(Some("")), "letters, digits");
         assert!(id(None).is_ok());
     }
 }

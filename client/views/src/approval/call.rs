@@ -288,7 +288,7 @@ mod tests {
                 .starts_with("refund (nobody can see")
         );
         of.intent.as_mut().unwrap().amount_minor = 7;
-        assert_error(PendingCall::named(&of), "?39.0");
+        assert_error(PendingCall::named(&of), "another action");
     }
 
     #[test]

@@ -43,7 +43,6 @@ mod slow_link;
 mod standstill;
 mod stopping;
 mod succession;
-mod timestamps;
 mod tour;
 mod under_load;
 mod upgrading;

@@ -379,6 +379,9 @@ async fn cluster_reports_status_until_stopped() {
     place.expect(&["up"], 0, &["3 nodes are ready"]).await;
     assert_eq!(processes_of(&place.cluster()).len(), 4);
 
+    // A node counts a peer that started after it from its next probe on.
+    let has_a_spare = async || place.run(&["status"]).await.1.contains("may lose 1 more");
+    proofline_kit::eventually("all nodes reach each other", has_a_spare).await;
     place
         .expect(
             &["status"],
@@ -425,7 +428,7 @@ async fn cluster_reports_status_until_stopped() {
     place
         .expect(&["up"], 0, &["again", "3 nodes are ready"])
         .await;
-    place.expect(&["status"], 0, &["may lose 1 more"]).await;
+    proofline_kit::eventually("all nodes reach each other", has_a_spare).await;
     place
         .expect(&["down", "--remove"], 0, &["3 nodes stopped", "removed"])
         .await;

@@ -5,5 +5,4 @@ mod backup_keys;
 mod loss;
 mod nodes;
 mod reading;
-mod serving;
 mod writing;

@@ -66,7 +66,7 @@ async fn oversize_header_is_refused() {
         .insert("x-filler", "a".repeat(64 << 10).parse().unwrap());
     assert_error(
         kit.control(0, "admin").cluster_status(request).await,
-        "?53.0",
+        "transport::Error(Transport",
     );
     kit.control(0, "admin")
         .cluster_status(v1::ClusterStatusRequest {})

@@ -91,6 +91,7 @@ async fn credential_is_an_authority_and_its_other_users_are_not() {
         "--session=stranger",
         "--direction=up",
         "--tenant=acme",
+        "--output=json",
     ]);
 
     assert_eq!(sessions_in(&lineage, ""), ["stranger"], "{lineage}");

@@ -155,9 +155,11 @@ async fn health_and_reflection_need_a_certificate() {
     let request = HealthCheckRequest {
         service: String::new(),
     };
+
+    // The node ends the connection, which may overtake its TLS alert.
     assert_error(
         HealthClient::new(stranger.clone()).check(request).await,
-        "?54.0",
+        "transport::Error(Transport",
     );
     let request = ServerReflectionRequest {
         host: String::new(),
@@ -167,6 +169,6 @@ async fn health_and_reflection_need_a_certificate() {
         ServerReflectionClient::new(stranger)
             .server_reflection_info(tokio_stream::iter([request]))
             .await,
-        "?55.0",
+        "transport::Error(Transport",
     );
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use proofline_cluster::RelaySettings;
 use proofline_kit::{Kit, Relay, inputs::model_call, model_names, prelude::*};
+use proofline_testing::quick_or_full;
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 
@@ -98,7 +99,7 @@ async fn check(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8, max_shrink_iters: 32, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(3, 8), max_shrink_iters: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn events_are_logged_once_and_containment_holds(steps in vec(step(), 1..30)) {

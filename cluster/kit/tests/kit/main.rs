@@ -39,5 +39,6 @@ mod smoke;
 mod succession;
 mod time;
 mod time_repair;
+mod timestamps;
 mod verifying;
 mod witness;

@@ -84,7 +84,7 @@ fn added_maps_may_share_files_with_those_in_force() {
 fn observing_never_costs_enforcement() {
     let kit = guarded();
     let line = format!("rules activate mine.cedar --observe --reason x {REGISTRARS}");
-    expect(&kit.typed("admin", &line), 1, "no-drop, refunds, payroll");
+    expect(&kit.typed("admin", &line), 1, "no-drop, payroll, refunds");
     assert!(!is_in_force(&kit, "mine"));
 
     let changes = changes(&kit, &[&kit.path("mine.cedar"), "--add", "--observe"]);

@@ -43,7 +43,7 @@ fn node_reads_utf_16_and_refuses_latin_1() {
 
     fs::write(&path, [b"# donn\xe9es\n", text.as_bytes()].concat()).unwrap();
     let refused = kit.output(program("proofline-node").args(["init", "--config", &path]));
-    expect(&refused, 2, "UTF-8");
+    expect(&refused, 1, "UTF-8");
 
     fs::write(&path, &saved_forms(&text)[0]).unwrap();
     kit.start_node();

@@ -5,4 +5,5 @@ mod backup;
 mod payload_backup;
 mod reading;
 mod segments;
+mod serving;
 mod writing;

@@ -268,7 +268,10 @@ async fn witness_handles_extensions_and_empty_tree() {
         .verify_extended(&SignedNote::parse(cosigned.as_bytes()).unwrap())
         .unwrap();
     // Evidence has no extension lines.
-    assert_error(policy.verify_checkpoint(cosigned.as_bytes()), "?63.0");
+    assert_error(
+        policy.verify_checkpoint(cosigned.as_bytes()),
+        "Checkpoint(Form)",
+    );
     assert_eq!(
         post(at, &request(1, &[leaf(1)], &log.note(2, two())))
             .await

@@ -342,7 +342,7 @@ mod tests {
         for (record, content) in keys.records().zip(["one", "two", "three"]) {
             assert_error(
                 record.seal_into(&mut repaired, &payload(record.index, "other")),
-                "?64.0",
+                "does not match its digest",
             );
             record
                 .seal_into(&mut repaired, &payload(record.index, content))

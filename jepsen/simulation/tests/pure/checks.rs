@@ -14,6 +14,7 @@ use proofline_simulation::{
         Run, TimedMark,
     },
 };
+use proofline_testing::quick_or_full;
 use proofline_verifier::{LogHash, TreeHash as _};
 use proptest::prelude::*;
 
@@ -24,7 +25,7 @@ fn made_up(seed: u64) -> SyntheticRun {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(3, 12), ..ProptestConfig::default() })]
 
     #[test]
     fn valid_runs_pass_for_any_seed(seed: u64) {

@@ -464,6 +464,6 @@ mod tests {
                 value: Some(row),
             }],
         });
-        assert_error(KeyList::open(&without, of).unwrap().index(3), "?214");
+        assert_error(KeyList::open(&without, of).unwrap().index(3), "Damaged");
     }
 }

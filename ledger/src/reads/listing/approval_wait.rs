@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
-use prost::Message as _;
 use v1::{entry_core, event};
 
 use super::decisions::recorded_at;

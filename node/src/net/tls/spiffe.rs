@@ -206,7 +206,7 @@ mod tests {
             "spiffe://example.org/a?b",
             "spiffe://example.org/a%20b",
         ] {
-            assert_error(SpiffeId::parse(wrong), "?77.0");
+            assert_error(SpiffeId::parse(wrong), "Malformed");
         }
     }
 
@@ -217,6 +217,6 @@ mod tests {
             own.node("beta").unwrap().as_str(),
             "spiffe://example.org/node/beta"
         );
-        assert_error(own.node("beta/../alpha"), "?78.0");
+        assert_error(own.node("beta/../alpha"), "Malformed");
     }
 }

@@ -134,7 +134,7 @@ fn verification_is_about_the_stream_itself() {
         &change(),
         Initiator::Admin,
     );
-    assert_error(as_change, "?80.0");
+    assert_error(as_change, "not sent to streams");
 }
 
 #[test]

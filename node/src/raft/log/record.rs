@@ -189,7 +189,7 @@ mod tests {
     fn shortened_record_is_damaged() {
         let (record, _) = encode(&entry(7, b"group"), ChainHash::START).unwrap();
         for length in 0..record.len() {
-            assert_error(link(7, &record[..length]), "?81.0");
+            assert_error(link(7, &record[..length]), "Checksum|Short");
         }
     }
 

@@ -334,7 +334,7 @@ mod tests {
 
         let sent_at = Instant::now();
         link.append([entry(8, 1)]).await;
-        assert_error(link.answers.recv().await.unwrap(), "?82.0");
+        assert_error(link.answers.recv().await.unwrap(), "no answer in time");
         assert_eq!(sent_at.elapsed(), TIMEOUT);
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::{self, event::Body};
+use proofline_testing::quick_or_full;
 use proofline_tools::{Call, CallClassifier};
 use proptest::prelude::*;
 use serde_json::json;
@@ -122,7 +123,7 @@ fn events(taken: &FlushOutput) -> impl Iterator<Item = v1::Event> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(25, 100), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn calls_are_recorded_once_under_their_agent(

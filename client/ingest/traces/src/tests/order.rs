@@ -2,6 +2,7 @@
 //! documents.
 
 use proofline_proto::v1;
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -68,7 +69,7 @@ fn events(spans: &[Value], cuts: &[bool]) -> Vec<(v1::Event, bool)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_or_full(50, 200), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn any_order_and_any_split_give_the_same_events(

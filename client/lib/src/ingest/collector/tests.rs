@@ -180,7 +180,7 @@ async fn rereading_a_source_flushes_pending_batches() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
-    assert_error(collector.append(events(&["a"])).await, "?201");
+    assert_error(collector.append(events(&["a"])).await, "GaveUp");
     drop(collector);
     let appended = world.collector().append(events(&["a"])).await.unwrap();
     assert_eq!((appended.known, appended.earlier.len()), (1, 1));
@@ -192,7 +192,7 @@ async fn lost_response_does_not_cause_re_signing() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::AnswerLost)]);
-    assert_error(collector.append(events(&["a"])).await, "?202");
+    assert_error(collector.append(events(&["a"])).await, "GaveUp");
     drop(collector);
     world.ledger.take_over();
     let mut collector = world.collector();
@@ -206,7 +206,7 @@ async fn fenced_unaccepted_batch_is_signed_again() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
-    assert_error(collector.append(events(&["a"])).await, "?203");
+    assert_error(collector.append(events(&["a"])).await, "GaveUp");
     drop(collector);
     world.ledger.take_over();
     let mut collector = world.collector();
@@ -220,7 +220,7 @@ async fn receipts_before_a_failure_are_returned_once() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
-    assert_error(collector.append(events(&["a"])).await, "?204");
+    assert_error(collector.append(events(&["a"])).await, "GaveUp");
     assert_eq!(
         (collector.take_untold(), collector.waiting_events()),
         (AppendReport::default(), 1)
@@ -231,7 +231,7 @@ async fn receipts_before_a_failure_are_returned_once() {
     world
         .ledger
         .plan([None, None, None, Some(InjectedFault::NoLeader)]);
-    assert_error(collector.append(events(&["b", "c"])).await, "?205");
+    assert_error(collector.append(events(&["b", "c"])).await, "GaveUp");
     let untold = collector.take_untold();
     assert_eq!(
         (untold.earlier.len(), untold.receipts.len()),
@@ -277,7 +277,7 @@ async fn journal_behind_its_lane_is_detected() {
             .success()
     );
     world.ledger.plan([Some(InjectedFault::AnswerLost)]);
-    assert_error(collector.append(events(&["b"])).await, "?206");
+    assert_error(collector.append(events(&["b"])).await, "GaveUp");
     assert!(
         !collector.is_behind_its_lane().await.unwrap(),
         "what has no answer was written down before it was sent"
@@ -304,7 +304,7 @@ async fn failed_call_is_retried_before_next_batch() {
     let mut collector = world.hasty_collector();
     collector.append(events(&["a"])).await.unwrap();
     world.ledger.plan([Some(InjectedFault::AnswerLost)]);
-    assert_error(collector.append(events(&["b"])).await, "?207");
+    assert_error(collector.append(events(&["b"])).await, "GaveUp");
     collector.append(events(&["c"])).await.unwrap();
     assert_eq!(world.ledger.events(), ["a", "b", "c"]);
     assert_eq!(
@@ -515,8 +515,8 @@ async fn new_key_re_signs_undelivered_batches() {
         None,
         Some(InjectedFault::NoLeader),
     ]);
-    assert_error(collector.append(events(&["a"])).await, "?208");
-    assert_error(collector.append(events(&["b"])).await, "?209");
+    assert_error(collector.append(events(&["a"])).await, "GaveUp");
+    assert_error(collector.append(events(&["b"])).await, "GaveUp");
     drop(collector);
     world.ledger.register(
         SigningKey::from_bytes(&[6; 32])

@@ -625,7 +625,7 @@ fn sources_past_head_or_end_are_forgotten() {
                 )
                 .unwrap();
             // A batch still waits for the old log.
-            assert_error(journal.moved(Some("next"), head, vec![end]), "?20.0");
+            assert_error(journal.moved(Some("next"), head, vec![end]), "not settled");
             journal
                 .acknowledged(Submission(number), receipt(number + 1))
                 .unwrap();

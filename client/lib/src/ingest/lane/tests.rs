@@ -61,7 +61,7 @@ fn batch_is_bound_to_its_origin() {
     let batch = lane().sign(vec![Bytes::from_static(b"event")]).unwrap();
     assert_error(
         verify_statement("other.example/agents", &statement(&batch)),
-        "?21.0",
+        "Forged",
     );
 }
 

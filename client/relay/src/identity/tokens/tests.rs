@@ -139,15 +139,18 @@ async fn invalid_token_is_refused() {
     }
     let forged = signed(&key(2), "first", &json!({}));
     // Signed by another key.
-    assert_error(identities.workload(&forged).await, "?29.0");
+    assert_error(identities.workload(&forged).await, "signature is wrong");
     let shared = encode(
         &Header::new(Algorithm::HS256),
         &json!({ "iss": IDP, "exp": now_s() + 600.0 }),
         &EncodingKey::from_secret(&[1; 32]).unwrap(),
     );
     // Signed with a secret.
-    assert_error(identities.workload(&shared.unwrap()).await, "?30.0");
-    assert_error(identities.workload("no token").await, "?31.0");
+    assert_error(
+        identities.workload(&shared.unwrap()).await,
+        "does not sign with",
+    );
+    assert_error(identities.workload("no token").await, "three parts");
 }
 
 #[tokio::test]
@@ -167,7 +170,7 @@ async fn sign_in_needs_a_fresh_token() {
             identities
                 .person(&provider.token(&json!({ "auth_time": auth_time })))
                 .await,
-            "?32.0",
+            "the person signed in",
         );
     }
 }
@@ -184,7 +187,7 @@ async fn key_refresh_is_rate_limited() {
     provider.publish(&[("first", &provider.key), ("next", &next)]);
     let token = signed(&next, "next", &json!({}));
     // It was asked for a moment ago.
-    assert_error(identities.workload(&token).await, "?33.0");
+    assert_error(identities.workload(&token).await, "has no key");
     tokio::time::advance(Duration::from_secs(11)).await;
     identities.workload(&token).await.unwrap();
     fs::remove_file(provider.directory.path().join("jwks.json")).unwrap();
@@ -255,7 +258,7 @@ async fn es512_verifies_only_with_a_signing_key() {
                 .identities()
                 .workload(&token("another message"))
                 .await,
-            "?34.0",
+            "has no key|signature is wrong",
         );
     }
 }

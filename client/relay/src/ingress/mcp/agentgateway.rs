@@ -264,7 +264,7 @@ mod tests {
         ]
         .concat();
         // It is cut off.
-        assert_error(McpRequest::decode(request.as_slice()), "?35.0");
+        assert_error(McpRequest::decode(request.as_slice()), "InvalidVarint");
         let request = b"\x0a\x03crm\x12\x0atools/call\x1a\x0a\x0a\x08\x0a\x01k\x12\x03\x1a\x01v\x22\x02{}\x2a\x06\x0a\x01h\x12\x01x";
         let request = McpRequest::decode(request.as_slice()).unwrap();
         assert_eq!(

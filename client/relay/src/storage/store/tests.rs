@@ -102,7 +102,7 @@ async fn damaged_record_is_an_error_not_absent() {
         .await
         .unwrap();
     assert_eq!(store.json_record::<Vec<u64>>("absent").unwrap(), None);
-    assert_error(store.json_record::<Vec<u64>>("damaged"), "?38.0");
+    assert_error(store.json_record::<Vec<u64>>("damaged"), "is damaged");
 }
 
 #[tokio::test]

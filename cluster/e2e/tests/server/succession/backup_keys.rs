@@ -59,7 +59,7 @@ async fn restore(world: &mut World, source: &str) {
         "",
     );
     fs::copy(world.path("all.policy"), world.plan().policy()).unwrap();
-    let confirm = "log confirm --reason checked --signer rita=keys/rita.key.pem --signer sam=keys/sam.key.pem";
+    let confirm = "log confirm --yes --reason checked --signer rita=keys/rita.key.pem --signer sam=keys/sam.key.pem";
     expect(&world.typed("admin", confirm), 0, "");
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use proofline_kit::{AuditFile, Console, between, expect};
 use proofline_proto::clock::now_unix_ns;
+use proofline_testing::quick_or_full;
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -16,8 +17,6 @@ use self::{
     truth::{DAY_NS, Fate, Month, STAGES, Truth},
 };
 use super::stage::Stage;
-
-const MONTHS: u32 = 4;
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1, max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
@@ -30,7 +29,7 @@ proptest! {
 
 async fn play_and_compare(seed: u64) {
     let mut play = Play::begin(seed).await;
-    for number in 0..MONTHS {
+    for number in 0..quick_or_full(2, 4) {
         let month = Month::after(play.stage.first_day, number);
         play.until(month.end_ns).await;
 

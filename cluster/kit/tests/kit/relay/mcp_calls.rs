@@ -238,7 +238,7 @@ async fn stateless_calls_group_by_trace_or_activity() {
                     DONE,
                 )
                 .await,
-            "?56.0",
+            "denied by read-then-send",
         );
     }
 }
@@ -290,7 +290,7 @@ async fn multi_round_call_needs_one_approval() {
     ] {
         assert_error(
             proxied.call(server, session, params.clone(), DONE).await,
-            "?57.0",
+            "requires an approval",
         );
     }
     proxied
@@ -300,7 +300,7 @@ async fn multi_round_call_needs_one_approval() {
     // The state is used.
     assert_error(
         proxied.call("one", session, round(1, "first"), DONE).await,
-        "?58.0",
+        "requires an approval",
     );
     proxied
         .call("one", session, round(1, "second"), DONE)
@@ -309,7 +309,7 @@ async fn multi_round_call_needs_one_approval() {
     // A further call needs a new approval.
     assert_error(
         proxied.call("one", session, round(1, ""), DONE).await,
-        "?59.0",
+        "requires an approval",
     );
 
     approve(3).await;
@@ -320,7 +320,7 @@ async fn multi_round_call_needs_one_approval() {
     // A contained agent gets no further round.
     assert_error(
         proxied.call("one", session, round(3, "first"), DONE).await,
-        "?60.0",
+        "built-in/contained",
     );
     for case in outside_cases("contained") {
         let send = async |headers| {
@@ -334,7 +334,7 @@ async fn multi_round_call_needs_one_approval() {
                 )
                 .await
         };
-        assert_error(send("").await, "?61.0");
+        assert_error(send("").await, "built-in/contained");
         assert!(send("Proofline-Agent: other\r\n").await.is_ok());
     }
     assert!(format!("{:?}", proxied.relayed.kit.events()).contains("uri: \"crm://customers/7\""));

@@ -314,7 +314,7 @@ async fn no_log_and_no_continuation_can_be_left_out() {
     );
     for left_out in 0..pages.len() - 1 {
         let others = [&pages[..left_out], &pages[left_out + 1..]].concat();
-        assert_error(check(&policy, &asked, &others), "?62.0");
+        assert_error(check(&policy, &asked, &others), "LogMissing");
         assert_ne!(
             check(&policy, &asked, &pages[..=left_out]).unwrap().extent,
             AnswerExtent::Complete,

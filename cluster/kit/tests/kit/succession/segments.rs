@@ -307,7 +307,10 @@ async fn rewritten_log_does_not_get_into_the_backup() {
     append_batch(&kit, "second", 60).await;
 
     let before = contents(&root(&kit));
-    assert_error(update(&kit, &unsteady(&kit, 9, false)).await, "?213");
+    assert_error(
+        update(&kit, &unsteady(&kit, 9, false)).await,
+        "Backup(Wrong",
+    );
     assert!(contents(&root(&kit)) == before);
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use proofline_proto::v1;
-use prost::{Message as _, bytes::Bytes};
+use prost::bytes::Bytes;
 use v1::EntryKind;
 use v1::command::Action;
 use v1::entry_core::Body;

@@ -144,7 +144,10 @@ async fn incomplete_stream_is_refused_and_cleaned_up() {
     ];
     for (what, parts, announced) in cases {
         println!("{what}");
-        assert_error(world.receive(parts, announced).await, "?83.0");
+        assert_error(
+            world.receive(parts, announced).await,
+            "Broken|Content|Count|Name|Unexpected",
+        );
     }
     assert_eq!(world.left_behind(), 0);
 }
@@ -152,7 +155,7 @@ async fn incomplete_stream_is_refused_and_cleaned_up() {
 #[tokio::test]
 async fn stream_begins_with_its_header() {
     let mut without = stream::iter(vec![bytes(b"table")]);
-    assert_error(header(&mut without).await, "?84.0");
+    assert_error(header(&mut without).await, "header is missing");
     let mut with = stream::iter(vec![part(Part::Header(SnapshotHeader {
         files: 3,
         ..SnapshotHeader::default()
@@ -169,7 +172,7 @@ async fn resumed_transfer_skips_complete_files() {
         header_of("000002.sst", b"two"),
         bytes(b"t"),
     ];
-    assert_error(world.receive(broken, 2).await, "?219");
+    assert_error(world.receive(broken, 2).await, "Content");
     let coming = ["000001.sst", "000002.sst"].map(|name| FileHeader {
         name: name.to_owned(),
         size_bytes: 3,
@@ -204,7 +207,7 @@ async fn resumed_transfer_skips_complete_files() {
         world.store.arrivals().retain_and_list(&coming[1..]).len(),
         1
     );
-    assert_error(world.receive(vec![known()], 1).await, "?220");
+    assert_error(world.receive(vec![known()], 1).await, "NotFound");
 }
 
 #[tokio::test(start_paused = true)]

@@ -254,7 +254,13 @@ mod tests {
         ] {
             assert_eq!(names(&form).unwrap(), "a b", "{form}");
         }
-        assert_error(names(&json!([{ "name": "a" }, { "title": "b" }])), "?0.0");
-        assert_error(names(&json!([{ "name": "a", "parameters": {} }])), "?0.1");
+        assert_error(
+            names(&json!([{ "name": "a" }, { "title": "b" }])),
+            "has no `name`",
+        );
+        assert_error(
+            names(&json!([{ "name": "a", "parameters": {} }])),
+            "inputSchema",
+        );
     }
 }

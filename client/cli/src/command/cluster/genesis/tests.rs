@@ -117,7 +117,10 @@ fn invalid_plan_is_refused_before_writing() {
     ];
     for (what, plan) in wrong {
         println!("{what}");
-        assert_error(create_of(&plan), "?1.0");
+        assert_error(
+            create_of(&plan),
+            "unknown field|unknown variant|name of a node|no grant|32 bytes|another name|two registrars",
+        );
     }
 }
 
@@ -130,5 +133,5 @@ fn genesis_is_never_overwritten() {
     );
     fs::write(&from, plan()).unwrap();
     create(&from, &out, None).unwrap();
-    assert_error(create(&from, &out, None), "?2.0");
+    assert_error(create(&from, &out, None), "File exists");
 }

@@ -146,8 +146,8 @@ mod tests {
             (marks(Some("36h")), marks(Some("2w")), marks(Some("never"))),
             ([true; 3], [false; 3], [false; 3])
         );
-        assert_error("7".parse::<HistoryAge>(), "?3.0");
-        assert_error("-1d".parse::<HistoryAge>(), "?3.1");
+        assert_error("7".parse::<HistoryAge>(), "expected an age");
+        assert_error("-1d".parse::<HistoryAge>(), "expected an age");
     }
 
     #[test]
@@ -169,10 +169,10 @@ mod tests {
         assert!(
             matches!(admit(HistorySupport::NeedsUpgrade), Ok((false, 0, note)) if note.contains("apply version 3"))
         );
-        assert_error(admit(HistorySupport::Forbidden), "?4.0");
+        assert_error(admit(HistorySupport::Forbidden), "may not mark");
         assert_error(
             HistoryMarker::new("1d".parse().ok(), HistorySupport::NeedsUpgrade),
-            "?5.0",
+            "needs apply version",
         );
     }
 }

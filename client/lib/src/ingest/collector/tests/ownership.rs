@@ -47,7 +47,7 @@ async fn diverged_clone_does_not_re_sign_events() {
     let mut clone = world.copy_of(&original);
     clone.chain = original.chain.clone();
     original.append(events(&["b"])).await.unwrap();
-    assert_error(clone.append(events(&["b", "c"])).await, "?210");
+    assert_error(clone.append(events(&["b", "c"])).await, "Equivocation");
     assert!(matches!(
         clone.flush().await,
         Err(AppendError::TakenOver { .. })

@@ -153,7 +153,7 @@ async fn timed_out_proposal_is_never_resent() {
         collector
             .propose(&proposal().within(Duration::from_millis(100)))
             .await,
-        "?211",
+        "GaveUp",
     );
     collector.flush().await.unwrap();
     assert_eq!((world.ledger.acts().len(), collector.waiting()), (0, 0));
@@ -210,7 +210,7 @@ async fn outcome_is_durable_while_nodes_are_down() {
         collector
             .report(permit, outcome(OutcomeStatus::Succeeded))
             .await,
-        "?212",
+        "GaveUp",
     );
     drop(collector);
     world.collector().recover().await.unwrap();

@@ -161,7 +161,7 @@ async fn segment_is_deleted_with_its_last_record() {
     store.sync(ids.clone()).await.unwrap();
     assert_eq!(segments(directory.path()).len(), 3);
     ids.iter().skip(1).for_each(|id| store.remove(*id));
-    assert_error(store.sync(ids.clone()).await, "?19.0");
+    assert_error(store.sync(ids.clone()).await, "could not be written");
     assert_eq!(
         segments(directory.path()).len(),
         2,

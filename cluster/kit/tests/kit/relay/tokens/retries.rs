@@ -7,12 +7,12 @@ use std::{
 };
 
 use proofline_kit::prelude::*;
+use proofline_testing::quick_or_full;
 use proptest::{collection::vec, prelude::*, strategy::ValueTree as _, test_runner::TestRunner};
 use serde_json::{Value, json};
 
 use super::{Site, assert_no_token};
 
-const HISTORIES: usize = 24;
 /// Two of these pass the lifetime, and one leaves time for a slow machine.
 const PAUSE_S: u64 = 31;
 
@@ -138,7 +138,8 @@ async fn retries_extend_nothing_and_get_nothing_after_a_containment() {
     let mut runner = TestRunner::deterministic();
     let (mut seen, mut repeated, mut refused) = (BTreeSet::new(), 0, 0);
 
-    for number in 0..HISTORIES {
+    let histories = quick_or_full(8, 24);
+    for number in 0..histories {
         let steps = vec(step(), 6..16).new_tree(&mut runner).unwrap().current();
         println!("{steps:?}");
         let truth = play(&mut site, &format!("s{number}"), &steps).await;
@@ -151,7 +152,7 @@ async fn retries_extend_nothing_and_get_nothing_after_a_containment() {
 
     assert_eq!(seen, site.granted().into_iter().collect());
     assert!(
-        repeated > 40 && refused > 10,
+        repeated > histories * 40 / 24 && refused > histories * 10 / 24,
         "{repeated} and {refused} show too little"
     );
 }

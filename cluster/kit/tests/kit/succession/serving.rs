@@ -2,16 +2,16 @@
 
 use std::{fs, process::Stdio};
 
-use proofline_cluster::{Binaries, TENANT, Tls};
-use proofline_kit::{REGISTRARS, TIMEOUT, World, eventually, expect, prelude::*};
+use proofline_cluster::{Binaries, TENANT};
+use proofline_kit::{Kit, REGISTRARS, TIMEOUT, eventually, expect, prelude::*};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     process::{Child, Command},
 };
 
 /// Starts a server, and returns it with its address. Returns its last line if it ends instead.
-async fn start(world: &World, log: u32, source: &str) -> Result<(Child, String), String> {
-    let (root, node) = (&world.plan().root, world.node(0).client);
+async fn start(kit: &Kit, log: u32, source: &str) -> Result<(Child, String), String> {
+    let (root, node) = (&kit.plan().root, kit.node(0).client);
     let config = format!(
         "log = {log}\n\
          {source}\n\
@@ -29,6 +29,7 @@ async fn start(world: &World, log: u32, source: &str) -> Result<(Child, String),
         .args(["serve-log", "--config", "shelf.toml"])
         .stderr(Stdio::piped())
         .kill_on_drop(true);
+    let _publishing = kit.keep_publishing();
     let mut server = command.spawn().unwrap();
     let (mut lines, mut last) = (
         BufReader::new(server.stderr.as_mut().unwrap()).lines(),
@@ -45,9 +46,9 @@ async fn start(world: &World, log: u32, source: &str) -> Result<(Child, String),
 }
 
 /// Starts a server, and names it in the profiles.
-async fn serve(world: &World, log: u32, source: &str) -> Result<Child, String> {
-    let (server, address) = start(world, log, source).await?;
-    for profile in ["auditor", "tenant", "gateway"].map(|identity| world.plan().profile(identity)) {
+async fn serve(kit: &Kit, log: u32, source: &str) -> Result<Child, String> {
+    let (server, address) = start(kit, log, source).await?;
+    for profile in ["auditor", "tenant", "gateway"].map(|identity| kit.plan().profile(identity)) {
         let logs = format!("\n[[logs]]\nnumber = {log}\nendpoints = ['https://{address}']\n");
         fs::write(&profile, fs::read_to_string(&profile).unwrap() + &logs).unwrap();
     }
@@ -56,41 +57,36 @@ async fn serve(world: &World, log: u32, source: &str) -> Result<Child, String> {
 
 /// A ledger with a session in log 0, and with two further logs. Both ended logs have moved to
 /// `cold`.
-async fn with_moved_logs() -> World {
-    let world = World::start(1, Tls::Mutual).await;
-    let mut gateway = world.collector("gateway").await;
-    world.append_through(&mut gateway, &[0]).await;
+async fn with_moved_logs() -> Kit {
+    let kit = Kit::start();
+    let mut gateway = kit.collector("gateway").await;
+    kit.append_through(&mut gateway, &[0]).await;
     for (identity, tenant) in [("shelf", "*"), ("tenant", TENANT)] {
-        world.plan().add_client(identity).unwrap();
-        world
-            .grant(identity, proofline_proto::v1::Role::Auditor, tenant)
+        kit.plan().add_client(identity).unwrap();
+        kit.grant(identity, proofline_proto::v1::Role::Auditor, tenant)
             .await;
     }
-    world.end_log();
-    world.end_log();
-    expect(&world.typed("auditor", "archive archive"), 0, "");
-    expect(&world.typed("auditor", "backup backup"), 0, "");
-    expect(
-        &world.typed("auditor", "node policy --out all.policy"),
-        0,
-        "",
-    );
+    kit.end_log();
+    kit.end_log();
+    expect(&kit.typed("auditor", "archive archive"), 0, "");
+    expect(&kit.typed("auditor", "backup backup"), 0, "");
+    expect(&kit.typed("auditor", "node policy --out all.policy"), 0, "");
     fs::rename(
-        world.plan().root.join("node-1/logs"),
-        world.plan().root.join("cold"),
+        kit.plan().root.join("node-1/logs"),
+        kit.plan().root.join("cold"),
     )
     .unwrap();
-    world
+    kit
 }
 
 #[tokio::test]
 async fn collector_proves_its_entry_until_it_is_revoked() {
-    let world = with_moved_logs().await;
+    let kit = with_moved_logs().await;
     let _servers = [
-        serve(&world, 0, "directory = 'cold/0'").await.unwrap(),
-        serve(&world, 1, "directory = 'cold/1'").await.unwrap(),
+        serve(&kit, 0, "directory = 'cold/0'").await.unwrap(),
+        serve(&kit, 1, "directory = 'cold/1'").await.unwrap(),
     ];
-    let session = world.typed(
+    let session = kit.typed(
         "auditor",
         &format!("session list --tenant {TENANT} --log 0 --output json"),
     );
@@ -98,7 +94,7 @@ async fn collector_proves_its_entry_until_it_is_revoked() {
     let index = listed["sessions"][0]["first_index"].as_str().unwrap();
 
     let prove = |index: &str| {
-        world.typed(
+        kit.typed(
             "gateway",
             &format!("evidence prove --index {index} --out own.tlog-proof --force"),
         )
@@ -107,7 +103,7 @@ async fn collector_proves_its_entry_until_it_is_revoked() {
     expect(&prove("0"), 6, "LACKS_ROLE");
 
     expect(
-        &world.typed(
+        &kit.typed(
             "admin",
             &format!("access collector revoke gateway --reason stolen {REGISTRARS}"),
         ),
@@ -119,59 +115,59 @@ async fn collector_proves_its_entry_until_it_is_revoked() {
 
 #[tokio::test]
 async fn archive_readers_are_authorized_and_logged() {
-    let world = with_moved_logs().await;
+    let kit = with_moved_logs().await;
     assert!(
-        serve(&world, 0, "directory = 'node-1'")
+        serve(&kit, 0, "directory = 'node-1'")
             .await
             .unwrap_err()
             .contains("no erasure would reach it")
     );
     assert!(
-        serve(&world, 0, "directory = 'cold/1'")
+        serve(&kit, 0, "directory = 'cold/1'")
             .await
             .unwrap_err()
             .contains("it is not the log")
     );
     assert!(
-        serve(&world, 2, "directory = 'cold/1'")
+        serve(&kit, 2, "directory = 'cold/1'")
             .await
             .unwrap_err()
             .contains("log 2 has not ended")
     );
     let _servers = [
-        serve(&world, 0, "directory = 'cold/0'").await.unwrap(),
-        serve(&world, 1, "directory = 'cold/1'").await.unwrap(),
+        serve(&kit, 0, "directory = 'cold/0'").await.unwrap(),
+        serve(&kit, 1, "directory = 'cold/1'").await.unwrap(),
     ];
 
     let export =
         format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
-    expect(&world.typed("tenant", &export), 0, "");
+    expect(&kit.typed("tenant", &export), 0, "");
     expect(
-        &world.typed("tenant", "verify s.zip --policy all.policy"),
+        &kit.typed("tenant", "verify s.zip --policy all.policy"),
         0,
         "VERIFIED",
     );
     expect(
-        &world.typed("auditor", "tail --from 0 --once --output json"),
+        &kit.typed("auditor", "tail --from 0 --once --output json"),
         0,
         &format!("log 0 at {}: case-7", proofline_cluster::spiffe("shelf")),
     );
 
-    expect(&world.typed("tenant", "entry 0"), 0, "");
+    expect(&kit.typed("tenant", "entry 0"), 0, "");
     let revoke = format!(
         "role revoke {} auditor --tenant {TENANT} {REGISTRARS}",
         proofline_cluster::spiffe("tenant")
     );
-    expect(&world.typed("admin", &revoke), 0, "");
-    expect(&world.typed("tenant", "entry 0"), 6, "AUDITOR");
+    expect(&kit.typed("admin", &revoke), 0, "");
+    expect(&kit.typed("tenant", "entry 0"), 6, "AUDITOR");
 }
 
 #[tokio::test]
 async fn tile_evidence_reports_missing_signatures() {
-    let world = with_moved_logs().await;
+    let kit = with_moved_logs().await;
     let from_tiles = async |log, archive| {
         serve(
-            &world,
+            &kit,
             log,
             &format!("directory = 'rebuilt/{log}'\narchive = '{archive}'"),
         )
@@ -182,12 +178,12 @@ async fn tile_evidence_reports_missing_signatures() {
         from_tiles(0, "archive").await,
         from_tiles(1, "backup/archive").await,
     ];
-    world.typed(
+    kit.typed(
         "tenant",
         &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
     );
     expect(
-        &world.typed("tenant", "verify s.zip --policy all.policy"),
+        &kit.typed("tenant", "verify s.zip --policy all.policy"),
         0,
         "signatures",
     );
@@ -195,15 +191,15 @@ async fn tile_evidence_reports_missing_signatures() {
 
 #[tokio::test]
 async fn readers_get_signatures_from_backup_server() {
-    let world = with_moved_logs().await;
+    let kit = with_moved_logs().await;
     expect(
-        &world.typed("auditor", "cluster status"),
+        &kit.typed("auditor", "cluster status"),
         0,
         "log 0: NO COPY responds",
     );
     let from_backup = async |log| {
         start(
-            &world,
+            &kit,
             log,
             &format!("directory = 'rebuilt/{log}'\nbackup = 'backup'"),
         )
@@ -212,26 +208,22 @@ async fn readers_get_signatures_from_backup_server() {
     };
     let servers = [from_backup(0).await, from_backup(1).await];
     let is_listed = || {
-        let status = String::from_utf8(world.typed("auditor", "cluster status").stdout).unwrap();
+        let status = String::from_utf8(kit.typed("auditor", "cluster status").stdout).unwrap();
         servers
             .iter()
             .all(|(_, address)| status.contains(&format!("ONE COPY, on {address}")))
     };
     eventually("both servers are listed", async || is_listed()).await;
     expect(
-        &world.typed(
+        &kit.typed(
             "tenant",
             &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
         ),
         0,
         "",
     );
-    let verified = world.typed("tenant", "verify s.zip --policy all.policy --output json");
+    let verified = kit.typed("tenant", "verify s.zip --policy all.policy --output json");
     expect(&verified, 0, "batch-signatures");
     assert!(!String::from_utf8_lossy(&verified.stdout).contains("signatures-missing"));
-    expect(
-        &world.typed("auditor", "backup second-backup"),
-        0,
-        "verified",
-    );
+    expect(&kit.typed("auditor", "backup second-backup"), 0, "verified");
 }

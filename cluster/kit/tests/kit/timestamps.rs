@@ -313,9 +313,9 @@ fn tokens_of_each_algorithm_verify_and_show_any_change() {
                 ..request
             }
             .accept(&response, &roots),
-            "?51.0",
+            "OtherData",
         );
-        assert_error(TimestampToken::verify(&token, b"another"), "?52.0");
+        assert_error(TimestampToken::verify(&token, b"another"), "OtherData");
 
         // What no signature covers may change, but never the time or the authority.
         let read = |token: &[u8]| {
