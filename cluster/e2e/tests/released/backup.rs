@@ -86,7 +86,14 @@ fn offline_check_finds_bit_flip_in_every_file(version: Version) {
             .current_dir(release.path("backup")),
     )
     .out;
-    assert_eq!(check()["files"], listed.lines().count().to_string());
+
+    // A backup in segments counts neither its manifest nor its genesis file.
+    let uncounted = if version >= Version::V0_4 { 2 } else { 0 };
+    assert_eq!(
+        check()["files"],
+        (listed.lines().count() - uncounted).to_string()
+    );
+
     for file in listed.lines().map(|line| line.trim_start_matches("./")) {
         let path = release.path("backup").join(file);
         flip_a_bit(&path);
@@ -174,7 +181,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     );
 
     let damaged: &[&str] = if version >= Version::V0_4 {
-        &["genesis.bin", "segments/0/000000000000-afc922f89cf28f18"]
+        &["segments/0/000000000000-afc922f89cf28f18", "genesis.bin"]
     } else {
         &[
             "archive/tile/entries/001",
@@ -223,7 +230,8 @@ async fn released_keys_survive_a_restore_of_the_last_log(version: Version) {
     let stored = StoredCluster::unpack(version, &["backup", "backup-keys"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     stored.keep_content();
-    stored.answer("backup backup");
+    let back_up = "backup backup --payloads --keys backup-keys";
+    succeed(&mut stored.command(&version.program("proofline"), back_up));
     restore(&stored, &mut cluster, "../backup --last-log").await;
 
     let mut keys = proofline_kit::files(&stored.release.path("backup-keys"));
@@ -231,7 +239,7 @@ async fn released_keys_survive_a_restore_of_the_last_log(version: Version) {
     let read_keys = || Vec::from_iter(keys.iter().map(|file| fs::read(file).unwrap()));
     let before = read_keys();
 
-    let report = stored.answer("backup backup --payloads --keys backup-keys");
+    let report = stored.answer(back_up);
     assert_eq!(report["payloads"]["destroyed"], "0", "{report}");
     assert_ne!(report["payloads"]["missing"].as_str().unwrap(), "0");
     assert!(!before.is_empty() && read_keys() == before);

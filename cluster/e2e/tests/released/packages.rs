@@ -129,10 +129,10 @@ from test_kills import Run
 cluster = Cluster(pathlib.Path(sys.argv[1]))
 try:
     cluster.start(1)
-    old = Run(cluster, 0, "work", "after-store_signed-2")
+    old = Run(cluster, 0, "work", "after-store_signed-3")
     assert old.reaches_its_step()
     old.kill()
-    assert len(cluster.entries("--session", "lane-0")) == 1
+    assert len(cluster.entries("--session", "lane-0")) == 2
     os.environ["PYTHONPATH"] = sys.argv[2]
     assert not Run(cluster, 0, "recover", "never").reaches_its_step()
     print(cluster.entries("--session", "lane-0"))
@@ -152,7 +152,11 @@ fn python_collector_continues_a_released_journal(version: Version) {
             .current_dir(release.path("client/python/tests/cluster")),
     );
 
-    for kind in ["'intent_declared':", "'action_intent':"] {
+    for kind in [
+        "'intent_declared':",
+        "'action_intent':",
+        "'action_outcome':",
+    ] {
         assert_eq!(entries.out.matches(kind).count(), 1, "{entries:?}");
     }
 }

@@ -9,7 +9,16 @@ use serde_json::{Value, json};
 use crate::{Version, lacks, packages, stored::StoredCluster, succeed, today};
 
 /// What differs when the same is asked again in another session. Each must still be there.
-const MAY_DIFFER: [&str; 6] = ["id", "index", "message", "wait", "contained", "token"];
+const MAY_DIFFER: [&str; 8] = [
+    "approval",
+    "grant",
+    "id",
+    "index",
+    "message",
+    "wait",
+    "contained",
+    "token",
+];
 
 /// Killed when dropped.
 pub(crate) struct Relay {
@@ -108,25 +117,14 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
             "was {old}, is {new}"
         );
         assert!(
-            MAY_DIFFER
-                .iter()
-                .all(|field| old[field].is_string() == new[field].is_string()),
+            MAY_DIFFER.iter().all(|field| {
+                // Releases before 0.4.0 lacked these.
+                let may_be_new = ["approval", "grant"].contains(field) && old.get(field).is_none();
+                may_be_new || old[field].is_string() == new[field].is_string()
+            }),
             "was {old}, is {new}"
         );
     }
-}
-
-async fn assert_open_call_gets_one_outcome(relay: &Relay, stored: &StoredCluster) {
-    relay
-        .post(
-            "/v1/ask/q-9/outcome?wait=1",
-            &json!({ "status": "succeeded" }),
-        )
-        .await;
-    assert_eq!(
-        stored.answer("session show run-46")["session"]["entries"],
-        "2"
-    );
 }
 
 for_each_release!(async new_relay_drains_old_queue_serves_old_callers, since 0.2);
@@ -151,7 +149,10 @@ async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
     assert_eq!(relay.queued_entries(&stored).await, "3");
     assert_answers_as_recorded(&relay, &stored).await;
     if version >= Version::V0_4 {
-        assert_open_call_gets_one_outcome(&relay, &stored).await;
+        proofline_kit::eventually("the call that was left open has one outcome", async || {
+            stored.answer("session show run-46")["session"]["entries"] == "2"
+        })
+        .await;
     }
     for session in packages.run_agents(&relay.planned) {
         // An allowed call with its outcome, a denied call, and a recorded event.
