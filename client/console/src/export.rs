@@ -64,7 +64,7 @@ pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
     } else {
         let (mut query, purpose) = trace::parse_query(&at.tenant, &params)?;
         if params.get("direction").is_none() {
-            query.set_direction(proofline_views::lineage::export_direction(&query.starts));
+            proofline_views::lineage::default_export_scope(&mut query);
         }
         let name = match query.starts.as_slice() {
             [one] => one.value.chars().take(80).collect(),

@@ -28,7 +28,7 @@ use self::bystanders::CredentialLeaves;
 pub(crate) use self::bystanders::InstanceFilter;
 pub use self::{
     blocked::Attempts,
-    bystanders::{export_direction, for_export},
+    bystanders::{default_export_scope, for_export},
     live::{KeyUsage, LiveLineage, ProofStatus, SessionNode},
     query::{Window, WindowBound, key, principal_key, target_key},
     result::{Completeness, LineageLine, QueryResult, QuerySummary},

@@ -5,7 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
-    time::SystemTime,
+    time::{Duration, Instant, SystemTime},
 };
 
 use proofline_proto::text_file::read_lines;
@@ -102,8 +102,18 @@ impl LoadedCertificate {
 #[derive(Debug)]
 pub struct Reloading<T> {
     files: Vec<PathBuf>,
-    loaded: Mutex<(FileStamps, Arc<T>)>,
+    loaded: Mutex<Loaded<T>>,
 }
+
+#[derive(Debug)]
+struct Loaded<T> {
+    value: Arc<T>,
+    seen: FileStamps,
+    failed_at: Option<Instant>,
+}
+
+/// A failure can pass without a new stamp, as when a file gets its right owner.
+const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 /// Modification time and size of each file that has them: enough to notice a replaced one.
 type FileStamps = Vec<Option<(SystemTime, u64)>>;
@@ -115,26 +125,36 @@ impl<T> Reloading<T> {
         let files: Vec<_> = files.iter().map(PathBuf::from).collect();
         let seen = stamps(&files);
         Ok(Self {
-            loaded: Mutex::new((seen, Arc::new(load()?))),
+            loaded: Mutex::new(Loaded {
+                value: Arc::new(load()?),
+                seen,
+                failed_at: None,
+            }),
             files,
         })
     }
 
-    /// Returns the value. Files are replaced one by one, so after a failed load the old value stays
-    /// until they change again.
+    /// Returns the value. Files are replaced one by one, so after a failed load the old value stays.
     pub fn current<E>(&self, load: impl FnOnce() -> Result<T, E>, warn: impl FnOnce(E)) -> Arc<T> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let (seen, value) = &mut *loaded;
 
         let now = stamps(&self.files);
-        if now != *seen {
-            *seen = now;
+        if now != loaded.seen
+            || loaded
+                .failed_at
+                .is_some_and(|at| at.elapsed() >= RETRY_AFTER)
+        {
+            loaded.seen = now;
+            loaded.failed_at = None;
             match load() {
-                Ok(fresh) => *value = Arc::new(fresh),
-                Err(error) => warn(error),
+                Ok(fresh) => loaded.value = Arc::new(fresh),
+                Err(error) => {
+                    loaded.failed_at = Some(Instant::now());
+                    warn(error);
+                }
             }
         }
-        Arc::clone(value)
+        Arc::clone(&loaded.value)
     }
 }
 

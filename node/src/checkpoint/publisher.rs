@@ -115,7 +115,8 @@ impl Publisher {
                 (*seen, seen.has_changed())
             };
             if has_changed {
-                history.target.release();
+                // Under another leader, this node may have cosigned more than the kept size.
+                history.target = CheckpointTarget::default();
             }
             if leadership != Leadership::Here {
                 continue;

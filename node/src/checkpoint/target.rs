@@ -58,7 +58,7 @@ impl CheckpointTarget {
         self.pace = Pace::Retry;
     }
 
-    /// Lets the size grow again: it is cosigned, or another leader may have asked for more.
+    /// Lets the size grow again, because it is cosigned.
     pub(super) fn release(&mut self) {
         if self.pace == Pace::Retry {
             self.pace = Pace::Majority;

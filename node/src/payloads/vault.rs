@@ -269,6 +269,12 @@ impl Vault {
         Ok(self.locate(&mut KeyCache::default(), payload)?.is_some())
     }
 
+    /// Like [`Self::has`] for many payloads, for a warning: one whose key cannot be read is lacking too.
+    pub(crate) fn presence_check(&self) -> impl FnMut(&CommittedPayload) -> bool {
+        let mut keys = KeyCache::default();
+        move |payload| matches!(self.locate(&mut keys, payload), Ok(Some(_)))
+    }
+
     /// Finds a payload's location and key. The payload counts as missing if its key is gone, or was
     /// regenerated after a loss.
     pub(super) fn locate<'k>(

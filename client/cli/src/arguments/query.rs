@@ -52,15 +52,15 @@ pub(crate) struct KeyArguments {
 /// Direction, depth and window of a query.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScopeArguments {
-    /// On whose authority it acted (up), what it touched (down), or both [default: both; down for an
-    /// export of sessions]
+    /// On whose authority it acted (up), what it touched (down), or both [default: both; an export of
+    /// sessions goes down, but through no credential]
     #[arg(long, value_enum, help_heading = SCOPE)]
     pub(crate) direction: Option<DirectionName>,
     /// Steps to follow from key to key, at most 32; 0 shows only the entries of the keys themselves
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(0..=32), help_heading = SCOPE)]
     pub(crate) depth: u32,
-    /// Follow only keys of this kind, repeatable [default: all; upwards and in an export of sessions,
-    /// no credential to its other users]
+    /// Follow only keys of this kind, repeatable [default: all; upwards, and both ways in an export of
+    /// sessions, no credential to its other users]
     #[arg(long, value_enum, value_name = "KIND", help_heading = SCOPE)]
     pub(crate) kind: Vec<KindName>,
     /// Start at this entry index, or at this time of commit (RFC 3339, a date, yesterday, 24h)

@@ -209,6 +209,12 @@ impl Screen for IncidentScreen {
                 }
                 @if lineage_query.is_some() {
                     (self.lineage.problems())
+                    @if self.subjects.iter().any(|it| it.kind() == TargetKind::AgentInstance) {
+                        (html::note(Tone::Open, html! {
+                            "The figures below and the export cover all instances of the agent. "
+                            code { "proofline incident scope" } " has the contained one alone."
+                        }))
+                    }
                     (self.below(at))
                 }
             }

@@ -67,6 +67,11 @@ impl Screen for LineageScreen {
             many => format!("Lineage of {} keys", many.len()),
         };
 
+        // The form always sends its default direction, which would export a session's siblings.
+        let is_narrowed = starts.iter().all(|(kind, _)| kind == "session")
+            && ["", "both"].contains(&at.query.text("direction"));
+        let omitted: &[&str] = if is_narrowed { &["direction"] } else { &[] };
+
         let body = html! {
             form.fields.filter action="/lineage" {
                 (html::hidden(&QueryParams(starts).and("tenant", &at.tenant)))
@@ -87,12 +92,14 @@ impl Screen for LineageScreen {
             @if let Some(params) = &params {
                 (lineage.problems())
                 div.actions {
-                    (export::button(at, params, "Export evidence"))
+                    (export::button(at, &params.without(omitted), "Export evidence"))
                     span {
                         strong { (lineage.total(lineage.entries.len(), "entry")) }
                         " · " (lineage.total(lineage.nodes.len(), "key"))
                     }
-                    @if params.text("direction") != "none" {
+                    @if is_narrowed {
+                        span.muted { "The export has only this session and those below it." }
+                    } @else if params.text("direction") != "none" {
                         span.muted {
                             "The export has every entry below, including those about other people."
                         }

@@ -16,19 +16,22 @@ const KINDS_WITHOUT_CREDENTIALS: [Dimension; 7] = [
     Dimension::System,
 ];
 
-/// Returns the direction of an export that names none. Upwards, sessions lead to their siblings.
-pub fn export_direction(starts: &[v1::Key]) -> LineageDirection {
-    if are_sessions(starts) {
-        LineageDirection::Down
-    } else {
-        LineageDirection::Both
+/// Narrows an export that names no direction to its sessions and those below them. Upwards, sessions
+/// lead to their siblings, and a credential that one hands on may have other users.
+pub fn default_export_scope(query: &mut v1::LineageQuestion) {
+    if are_sessions(&query.starts) {
+        query.set_direction(LineageDirection::Down);
+        stop_at_credentials(query);
     }
 }
 
-/// Returns the query for a file of evidence. That of sessions, and one that goes up, follow no
-/// credential unless the caller chose the kinds.
+/// Returns the query for a file of evidence. It does not go up from a session through a credential,
+/// unless the caller chose the kinds.
 pub fn for_export(mut query: v1::LineageQuestion) -> v1::LineageQuestion {
-    if are_sessions(&query.starts) || query.direction() == LineageDirection::Up {
+    let direction = query.direction();
+    if direction == LineageDirection::Up
+        || (direction == LineageDirection::Both && are_sessions(&query.starts))
+    {
         stop_at_credentials(&mut query);
     }
     query

@@ -18,17 +18,14 @@ async fn key_set(world: &World, node: usize) -> Result<(), Code> {
     response.map(drop).map_err(|status| status.code())
 }
 
-/// The first heartbeat of a watch says that no containment was missed.
-async fn heartbeat(world: &World, node: usize) -> Result<(), Code> {
-    let watching = async {
-        let request = v1::WatchContainmentRequest::default();
-        let response = world
-            .control(node, "auditor")
-            .watch_containment(request)
-            .await?;
-        response.into_inner().message().await
-    };
-    watching.await.map(drop).map_err(|status| status.code())
+/// It must fail to open, because only then does a client ask another node.
+async fn watch(world: &World, node: usize) -> Result<(), Code> {
+    let request = v1::WatchContainmentRequest::default();
+    let response = world
+        .control(node, "auditor")
+        .watch_containment(request)
+        .await;
+    response.map(drop).map_err(|status| status.code())
 }
 
 async fn readiness(world: &World, node: usize) -> u16 {
@@ -39,7 +36,7 @@ async fn readiness(world: &World, node: usize) -> u16 {
 async fn wait_until_current(world: &World, node: usize) {
     eventually("the node is current", async || {
         key_set(world, node).await.is_ok()
-            && heartbeat(world, node).await.is_ok()
+            && watch(world, node).await.is_ok()
             && readiness(world, node).await == 200
     })
     .await;
@@ -54,16 +51,31 @@ async fn leader_and_follower_of_five_serve_only_the_past() {
         wait_until_current(&world, node).await;
     }
 
+    let request = v1::WatchContainmentRequest::default();
+    let mut control = world.control(minority[0], "auditor");
+    let mut open_watch = control
+        .watch_containment(request)
+        .await
+        .unwrap()
+        .into_inner();
+
     for node in (0..5).filter(|node| !minority.contains(node)) {
         world.cluster.kill(node).unwrap();
     }
     let answers = tokio::join!(
         key_set(&world, minority[0]),
         key_set(&world, minority[1]),
-        heartbeat(&world, minority[0]),
-        heartbeat(&world, minority[1]),
+        watch(&world, minority[0]),
+        watch(&world, minority[1]),
     );
     assert_eq!(<[_; 4]>::from(answers), [Err(Code::Unavailable); 4]);
+    eventually("the open watch ends", async || {
+        open_watch
+            .message()
+            .await
+            .is_err_and(|status| status.code() == Code::Unavailable)
+    })
+    .await;
 
     for node in minority {
         eventually("the node is not ready", async || {

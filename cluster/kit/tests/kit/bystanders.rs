@@ -6,9 +6,11 @@ use std::path::Path;
 use proofline_kit::{
     AuditFile, Kit,
     batches::{append_drafts, call, upload},
+    inputs::run_started,
     prelude::*,
 };
 use proofline_proto::v1;
+use prost::Message as _;
 
 /// Each session, its parent, and its agent's instance. All use one credential.
 const SESSIONS: [(&str, &str, &str); 5] = [
@@ -48,18 +50,22 @@ fn sessions_in(text: &str, prefix: &str) -> Vec<&'static str> {
 }
 
 /// Returns the sessions whose content a verified export has.
-fn exported(kit: &Kit, start: [&str; 2]) -> Vec<&'static str> {
+fn exported(kit: &Kit, scope: &[&str]) -> Vec<&'static str> {
     let file = kit.path("evidence.zip");
-    kit.of_tenant(&[
-        "evidence",
-        "export",
-        start[0],
-        start[1],
-        "--payloads",
-        "--force",
-        "--out",
-        &file,
-    ]);
+    kit.of_tenant(
+        &[
+            &[
+                "evidence",
+                "export",
+                "--payloads",
+                "--force",
+                "--out",
+                &file,
+            ],
+            scope,
+        ]
+        .concat(),
+    );
     kit.text(&["verify", &file]);
 
     let members = AuditFile::read(Path::new(&file)).members;
@@ -71,14 +77,14 @@ fn exported(kit: &Kit, start: [&str; 2]) -> Vec<&'static str> {
 async fn export_of_a_session_has_only_its_own_content_and_its_children() {
     let kit = with_shared_credential().await;
     assert_eq!(
-        exported(&kit, ["--session", "suspect"]),
+        exported(&kit, &["--session", "suspect"]),
         ["suspect", "helper"]
     );
-    assert_eq!(exported(&kit, ["--credential", "team-key"]).len(), 5);
+    assert_eq!(exported(&kit, &["--credential", "team-key"]).len(), 5);
 
     kit.end_log();
     assert_eq!(
-        exported(&kit, ["--session", "suspect"]),
+        exported(&kit, &["--session", "suspect"]),
         ["suspect", "helper"]
     );
 }
@@ -118,4 +124,31 @@ async fn scope_of_an_instance_lacks_the_other_instances() {
 
     let scope = kit.of_tenant(&["incident", "scope", "pod"]).to_string();
     assert_eq!(sessions_in(&scope, ""), ["suspect", "helper"], "{scope}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_of_an_issued_credential_are_exported_only_on_request() {
+    let kit = with_shared_credential().await;
+    let issued = v1::CredentialIssued {
+        credential: Some(v1::Credential {
+            credential_id: "team-key".to_owned(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let event = v1::Event {
+        body: Some(v1::event::Body::CredentialIssued(issued)),
+        ..run_started("issuer")
+    };
+    let batch = kit
+        .collector("vault")
+        .await
+        .sign(vec![event.encode_to_vec()]);
+    kit.repeat_through("vault", batch, &[0]).await;
+
+    assert_eq!(exported(&kit, &["--session=issuer"]), [""; 0]);
+    assert_eq!(
+        exported(&kit, &["--session=issuer", "--direction=down"]).len(),
+        5
+    );
 }

@@ -85,6 +85,11 @@ fn observing_never_costs_enforcement() {
     let kit = guarded();
     let line = format!("rules activate mine.cedar --observe --reason x {REGISTRARS}");
     expect(&kit.typed("admin", &line), 1, "no-drop, payroll, refunds");
+    expect(
+        &kit.typed("admin", &format!("{line} --add --no-tools")),
+        1,
+        "removed: shop",
+    );
     assert!(!is_in_force(&kit, "mine"));
 
     let changes = changes(&kit, &[&kit.path("mine.cedar"), "--add", "--observe"]);

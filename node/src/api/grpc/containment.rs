@@ -128,6 +128,9 @@ impl NodeContext {
             sent: None,
         };
         watcher.check()?;
+
+        // A client moves on to another node only if the stream does not open.
+        self.read_barrier().await?;
         wait_for_index(self.progress.clone(), request.from_index).await?;
 
         let steps = stream::try_unfold(
@@ -191,7 +194,8 @@ impl ContainmentWatcher {
 
     /// Reads new changes. If there are none, waits for one or for the next heartbeat.
     async fn step(mut self) -> Result<(Vec<WatchContainmentResponse>, Self), Status> {
-        let mut is_current = false;
+        // The stream opened with a barrier.
+        let mut is_current = self.sent.is_none();
         loop {
             let seen = *self.api.progress.borrow();
             let next = self.next;

@@ -343,8 +343,8 @@ async fn update_payloads(
 
     if missing > 0 {
         errln!(
-            "warning: {missing} payloads are kept that no node has. This backup may be their only \
-             copy: a restore of all logs brings them back"
+            "warning: {missing} payloads are kept that the answering node lacks. This backup may \
+             be their only copy: a restore of all logs with --payload-keys brings them back"
         );
     }
     if unconfirmed > 0 {

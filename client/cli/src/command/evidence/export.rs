@@ -12,7 +12,7 @@ use proofline_verifier::{
 };
 use proofline_views::{
     Connection,
-    lineage::{QueryResult, Window, export_direction, for_export},
+    lineage::{QueryResult, Window, default_export_scope, for_export},
     period::Period,
     report::evidence::{EvidenceExport, FileVerification},
 };
@@ -129,7 +129,7 @@ pub(crate) async fn run(
         (None, _) => {
             let mut question = query::of_keys(&keys, &reach)?;
             if reach.direction.is_none() {
-                question.set_direction(export_direction(&question.starts));
+                default_export_scope(&mut question);
             }
             question
         }

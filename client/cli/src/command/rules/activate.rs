@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use proofline_ledger::ENGINE;
+use proofline_ledger::{ENGINE, Mode};
 use proofline_proto::{
     feature::Feature,
     v1::{self, command::Action},
@@ -88,6 +88,16 @@ pub(super) async fn run(
             "these rules are enforced now, and would be removed or weakened: {}. Keep them with \
              --add, observe only the new pack with --observe=PACK, or give --demote",
             changes.weakened.join(", ")
+        );
+
+        let is_enforcing = set
+            .rules()
+            .any(|rule| rule.stops() && rule.mode == Mode::Enforce);
+        ensure!(
+            !is_enforcing || changes.tool_maps.removed.is_empty(),
+            "enforced rules may need these tool maps, which would be removed: {}. Keep them with \
+             --add, or give --demote",
+            changes.tool_maps.removed.join(", ")
         );
     }
 

@@ -168,6 +168,7 @@ impl PayloadReader {
             status,
             salt,
             content,
+            ..
         } = result;
         let state = match status.and_then(refusal_of) {
             None => {

@@ -105,14 +105,16 @@ class ReadPayloadsResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[PayloadResult, _Mapping]]] = ...) -> None: ...
 
 class PayloadResult(_message.Message):
-    __slots__ = ("status", "salt", "content")
+    __slots__ = ("status", "salt", "content", "missing_here")
     STATUS_FIELD_NUMBER: _ClassVar[int]
     SALT_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
+    MISSING_HERE_FIELD_NUMBER: _ClassVar[int]
     status: PayloadStatus
     salt: bytes
     content: bytes
-    def __init__(self, status: _Optional[_Union[PayloadStatus, _Mapping]] = ..., salt: _Optional[bytes] = ..., content: _Optional[bytes] = ...) -> None: ...
+    missing_here: bool
+    def __init__(self, status: _Optional[_Union[PayloadStatus, _Mapping]] = ..., salt: _Optional[bytes] = ..., content: _Optional[bytes] = ..., missing_here: bool = ...) -> None: ...
 
 class SearchPayloadsRequest(_message.Message):
     __slots__ = ("scope", "text", "case_sensitive", "limit", "purpose")

@@ -106,3 +106,15 @@ async fn payloads_of_lost_entries_go_only_on_request() {
     assert_eq!(nightly(&world, " --destroy-lost-payloads"), [3, 0, 0]);
     assert_restorable(&world, 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_without_payloads_is_reported_by_the_next_run() {
+    let mut world = World::start(1, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    store_three(&world, &mut gateway, "ann").await;
+    assert_eq!(nightly(&world, ""), [0, 0, 0]);
+
+    restore(&mut world, "backup").await;
+    assert_eq!(nightly(&world, ""), [0, 3, 0]);
+    assert_restorable(&world, 3);
+}

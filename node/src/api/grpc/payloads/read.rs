@@ -460,18 +460,26 @@ impl BatchRead {
         if self.status_only && !self.found.is_empty() {
             let found = std::mem::take(&mut self.found);
             let statuses = self.node.read_vault(move |vault, store| {
-                let status = |found: Result<CommittedPayload, Status>| match found {
-                    Ok(payload) => withheld(vault, &store.view(), &payload),
-                    Err(status) => Ok(Some(status)),
+                let mut is_at_hand = vault.presence_check();
+                let result = |found: Result<CommittedPayload, Status>| {
+                    let status = match &found {
+                        Ok(payload) => withheld(vault, &store.view(), payload)?,
+                        Err(status) => Some(status.clone()),
+                    };
+                    Ok(v1::PayloadResult {
+                        missing_here: status.is_none()
+                            && found.is_ok_and(|payload| !is_at_hand(&payload)),
+                        status: status.as_ref().map(encode_status),
+                        ..Default::default()
+                    })
                 };
-                found.into_iter().map(status).collect::<Result<Vec<_>, _>>()
+                found
+                    .into_iter()
+                    .map(result)
+                    .collect::<Result<Vec<_>, VaultError>>()
             });
 
-            let result = |status: Option<Status>| v1::PayloadResult {
-                status: status.as_ref().map(encode_status),
-                ..Default::default()
-            };
-            let results = statuses.await?.into_iter().map(result).collect();
+            let results = statuses.await?;
             return Ok(Some((v1::ReadPayloadsResponse { results }, self)));
         }
 
@@ -642,6 +650,7 @@ pub(super) fn read_response(
             status: None,
             salt,
             content: content.to_vec(),
+            missing_here: false,
         },
         Err(status) => v1::PayloadResult {
             status: Some(encode_status(&status)),

@@ -23,7 +23,7 @@ pub(super) enum NodeClaim {
 pub(super) enum Fate {
     Kept,
     Destroyed,
-    /// Kept, although the nodes do not know it.
+    /// Kept, although the node lacks it.
     Missing,
     /// Kept, although the nodes call it erased or expired.
     Unconfirmed,
@@ -59,7 +59,9 @@ impl PayloadRun<'_> {
             let results = self.read_statuses(&tenant, wanted).await?;
 
             for ((payload, fate), result) in batch.iter_mut().zip(results) {
+                let is_missing = result.missing_here;
                 **fate = match claim_in(result)? {
+                    None if is_missing => Fate::Missing,
                     None => Fate::Kept,
                     Some(claim) => match self.entries.find(payload, &mut cache)? {
                         Some(payload) => self.judge(payload, claim).await?,
