@@ -233,7 +233,7 @@ fn every_small_tree_is_exact() {
     let leaves = leaves(&world);
 
     // A tile has 256 leaves.
-    let is_tried = |size: &usize| quick_or_full(matches!(size, ..=66 | 255..=258), true);
+    let is_tried = |size: &usize| quick_or_full(matches!(size, 1..=66 | 255..=258), true);
     for size in (1..=leaves.len()).filter(is_tried) {
         let mut tree = LogTree::new(&world.store, TreeSize(size as u64));
         for index in 0..size {
