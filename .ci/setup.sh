@@ -24,7 +24,7 @@ here="$(cd "$(dirname "$0")/.." && pwd)"
 
 packages=(clang libclang-dev g++ make pkg-config)
 if [ "${1:-}" != build ] && [ "${1:-}" != wasm ]; then
-  packages+=(curl faketime git procps python3-venv util-linux zsh zstd)
+  packages+=(curl faketime git openssl procps python3-venv util-linux zsh zstd)
   [ "$(id -u)" -ne 0 ] || packages+=(e2fsprogs iproute2 mount xfsprogs)
 fi
 case "${1:-}" in

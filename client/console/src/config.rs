@@ -25,7 +25,7 @@ pub struct SharedConfig {
     pub(crate) signing_page: Option<Url>,
     /// A CSV file of display names.
     pub people: Option<PathBuf>,
-    /// The files are read again every minute.
+    /// The files are read again when they change.
     pub(crate) tls: TlsFiles,
     /// The OpenID Connect provider.
     pub(crate) sign_in: SignIn,

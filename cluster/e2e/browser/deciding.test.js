@@ -331,6 +331,20 @@ test("a release is a file that a second person reads, signs and submits", async 
   await sam.close();
 });
 
+test("a second signer sees the rules that an activation removes", async () => {
+  await world.sh(`: >none.cedar
+    proofline rules activate none.cedar --reason tidy --signer alice=keys/alice.key.pem --sign-to none.command`);
+
+  await page.show("/command");
+  await page
+    .getByLabel("Command file")
+    .setInputFiles(`${world.root}/none.command`);
+  await page.getByRole("button", { name: "Review file" }).click();
+  await shows(page, "this activation removes or weakens");
+  await shows(page, "rules removed");
+  await inspect(page, "rule-changes");
+});
+
 test("an approver reads the call, and answers with the keyboard alone", async () => {
   const index = await world.transfer("pay-1", { isKept: true });
   await page.show(

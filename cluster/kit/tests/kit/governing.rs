@@ -123,3 +123,18 @@ fn written(genesis: &v1::Genesis) -> String {
 fn short(name: &str, prefix: &str) -> String {
     name.trim_start_matches(prefix).to_ascii_lowercase()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containment_says_what_it_could_not_check() {
+    let kit = Kit::start();
+    kit.plan().add_client("courier").unwrap();
+    kit.grant("courier", v1::Role::Operator, "*").await;
+
+    // That role submits commands, and reads no session.
+    let line = "contain suspend typo --tenant acme --reason x --signer rita=keys/rita.key.pem";
+    expect(
+        &kit.typed("courier", line),
+        0,
+        "could not check whether this id stops what you mean",
+    );
+}

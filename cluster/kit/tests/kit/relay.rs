@@ -13,6 +13,7 @@ mod devices;
 mod editors;
 mod judging;
 mod limits;
+mod listener;
 mod mcp_calls;
 mod mcp_http;
 mod observing;
