@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 log="$(mktemp)"
 job=
-trap 'rm -f "$log"; [ -z "$job" ] || kill -- "-$job" 2>/dev/null || true' EXIT
+trap '[ -z "$job" ] || { kill -- "-$job" 2>/dev/null || true; tail -n 100 "$log"; }; rm -f "$log"' EXIT
 make=(make --no-print-directory --assume-old=setup)
 
 stages() { # TARGET...

@@ -3,11 +3,12 @@
 use std::{fs, path::Path, process::Command};
 
 use proofline_cluster::{Binaries, Cluster};
+use proofline_testing::quick_or_full;
 use serde_json::{Value, json};
 
 use crate::{
     Version, lacks, say,
-    stored::{SIGNERS, StoredCluster},
+    stored::{SIGNERS, StoredCluster, append},
     succeed, today,
 };
 
@@ -230,6 +231,18 @@ async fn released_keys_survive_a_restore_of_the_last_log(version: Version) {
     let stored = StoredCluster::unpack(version, &["backup", "backup-keys"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     stored.keep_content();
+
+    // After so many entries, the restored node lacks even the entries of the payloads.
+    let events = quick_or_full(1, 20_001);
+    append(
+        &today("proofline"),
+        &stored.release,
+        &stored.plan,
+        "filler",
+        events,
+    );
+    stored.answer(&format!("log end --reason planned {SIGNERS}"));
+
     let back_up = "backup backup --payloads --keys backup-keys";
     succeed(&mut stored.command(&version.program("proofline"), back_up));
     restore(&stored, &mut cluster, "../backup --last-log").await;

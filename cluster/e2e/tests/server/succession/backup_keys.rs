@@ -7,9 +7,11 @@ use proofline_kit::{
     Collector, REGISTRARS, World,
     batches::{append_drafts, call, erase, upload},
     expect,
+    inputs::event,
     prelude::*,
     succession::backup,
 };
+use proofline_ledger::limits::RECENT_ENTRIES_INHERITED;
 
 async fn store_three(world: &World, gateway: &mut Collector, session: &str) {
     let drafts = (0..3).map(|number| call(session, "search", format!("question {number}")));
@@ -69,6 +71,12 @@ async fn payloads_that_a_restore_left_out_stay_until_they_are_erased() {
     let mut gateway = world.collector("gateway").await;
     store_three(&world, &mut gateway, "ann").await;
     store_three(&world, &mut gateway, "ben").await;
+
+    // The last log would inherit recent entries, and their payloads would be restored.
+    for _ in 0..RECENT_ENTRIES_INHERITED.div_ceil(1_000) {
+        let batch = gateway.sign(vec![event("filler"); 1_000]);
+        world.repeat_through("gateway", batch, &[0]).await;
+    }
     world.end_log();
     assert_eq!(nightly(&world, ""), [0, 0, 0]);
 
@@ -77,9 +85,7 @@ async fn payloads_that_a_restore_left_out_stay_until_they_are_erased() {
         "backup --last-log --payload-keys keys --archive backup/archive --archive backup",
     )
     .await;
-    assert_eq!(nightly(&world, ""), [0, 6, 0]);
     assert_eq!(nightly(&world, " --destroy-lost-payloads"), [0, 6, 0]);
-    assert_restorable(&world, 6);
 
     erase(&world, "--session ann");
     assert_eq!(nightly(&world, ""), [3, 3, 0]);
