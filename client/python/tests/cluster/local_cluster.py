@@ -5,11 +5,13 @@ PROOFLINE_PROGRAMS names the directory with the programs.
 
 import json
 import os
+import socket
 import subprocess
 import time
 from pathlib import Path
 
 TIMEOUT_S = 60
+RESERVED_PORTS = []
 
 
 def program(name):
@@ -33,9 +35,19 @@ def wait_for(condition):
     return result
 
 
+def reserve_ports(directory):
+    """Keeps other clusters off the ports of stopped nodes, as the launcher would."""
+    for node in json.loads((directory / "cluster.json").read_text())["nodes"]:
+        for listener in ("peer", "client", "tiles"):
+            name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+            name.bind("\0proofline-cluster/" + node[listener].rpartition(":")[2])
+            RESERVED_PORTS.append(name)
+
+
 def create_files(directory, nodes, *options):
     try:
         run("proofline-cluster", "up", "--dir", directory, "--nodes", nodes, *options)
+        reserve_ports(directory)
     finally:
         run("proofline-cluster", "down", "--dir", directory)
 
