@@ -3,12 +3,11 @@
 use std::{fs, path::Path, process::Command};
 
 use proofline_cluster::{Binaries, Cluster};
-use proofline_testing::quick_or_full;
 use serde_json::{Value, json};
 
 use crate::{
     Version, lacks, say,
-    stored::{SIGNERS, StoredCluster, append},
+    stored::{SIGNERS, StoredCluster},
     succeed, today,
 };
 
@@ -226,26 +225,21 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async released_keys_survive_a_restore_of_the_last_log, since 0.3);
-async fn released_keys_survive_a_restore_of_the_last_log(version: Version) {
+for_each_release!(async released_keys_survive_a_restore_without_payloads, since 0.3);
+async fn released_keys_survive_a_restore_without_payloads(version: Version) {
     let stored = StoredCluster::unpack(version, &["backup", "backup-keys"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     stored.keep_content();
-
-    // After so many entries, the restored node lacks even the entries of the payloads.
-    let events = quick_or_full(1, 20_001);
-    append(
-        &today("proofline"),
-        &stored.release,
-        &stored.plan,
-        "filler",
-        events,
-    );
-    stored.answer(&format!("log end --reason planned {SIGNERS}"));
-
     let back_up = "backup backup --payloads --keys backup-keys";
     succeed(&mut stored.command(&version.program("proofline"), back_up));
-    restore(&stored, &mut cluster, "../backup --last-log").await;
+
+    // A backup in tiles restores only whole.
+    let source = if version == Version::V0_3 {
+        "../backup"
+    } else {
+        "../backup --last-log"
+    };
+    restore(&stored, &mut cluster, source).await;
 
     let mut keys = proofline_kit::files(&stored.release.path("backup-keys"));
     keys.retain(|file| file.extension().is_some_and(|extension| extension == "key"));

@@ -188,20 +188,14 @@ fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<S
 }
 
 /// Writes an event file, and returns what the collector of the release was told about it.
-pub(crate) fn append(
-    program: &Path,
-    release: &Release,
-    plan: &Plan,
-    session: &str,
-    events: usize,
-) -> Value {
+fn append(program: &Path, release: &Release, plan: &Plan, session: &str) -> Value {
     let file = release.path("event.jsonl");
     let event = serde_json::json!({
         "session": { "session_id": session },
         "attribution": { "initiator": { "kind": "human", "subject": "00u1" }, "agent": { "agent_id": "billing-01" } },
         "action_intent": { "verb": "tool_call", "tool": { "name": "refund" } },
     });
-    fs::write(&file, format!("{event}\n").repeat(events)).unwrap();
+    fs::write(&file, event.to_string()).unwrap();
     let mut command = Command::new(program);
     command.arg("append").arg(&file).args([
         "--collector",
@@ -323,7 +317,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
 
     // The journals are beside the profile, so both programs continue in the existing lane.
     for (program, session) in [(today("proofline"), "run-new"), (old, "run-old")] {
-        let told = append(&program, &stored.release, &stored.plan, session, 1);
+        let told = append(&program, &stored.release, &stored.plan, session);
         assert_eq!(
             (
                 &told["summary"]["appended"],

@@ -5,16 +5,19 @@ use std::{fs, process::Command};
 use proofline_cluster::Tls;
 use proofline_kit::{
     Collector, REGISTRARS, World,
-    batches::{append_drafts, call, erase, upload},
+    batches::{append_drafts, draft, erase, upload},
     expect,
     inputs::event,
     prelude::*,
     succession::backup,
 };
 use proofline_ledger::limits::RECENT_ENTRIES_INHERITED;
+use proofline_proto::v1;
 
 async fn store_three(world: &World, gateway: &mut Collector, session: &str) {
-    let drafts = (0..3).map(|number| call(session, "search", format!("question {number}")));
+    // Unlike a call that awaits its outcome, such an event is not carried into later logs.
+    let body = || v1::event::Body::ModelCall(v1::ModelCall::default());
+    let drafts = (0..3).map(|number| draft(session, body(), "prompt", &[number]));
     let uploads = append_drafts(world, gateway, drafts.collect(), &[0]).await;
     assert_eq!(upload(world, 0, &uploads).await, [None; 3]);
 }

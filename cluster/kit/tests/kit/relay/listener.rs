@@ -30,6 +30,9 @@ fn renewed_certificate_is_served_once_its_key_is_there() {
         "[listen]\nhosts = ['127.0.0.1']\ntls = {{ certificate = '{certificate}', key = '{key}' }}"
     );
     let config = fs::read_to_string(&planned.config).unwrap();
+
+    // On loopback alone, a relay serves no TLS.
+    let config = config.replace("127.0.0.1:", "0.0.0.0:");
     fs::write(&planned.config, config.replace("[listen]", &listen)).unwrap();
     let relay = Relay::start(planned);
 
