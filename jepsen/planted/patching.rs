@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Edit<'a> {
     /// Names of the bugs that need it, as the table has them.
     pub(crate) bugs: &'a str,
-    file: &'a str,
+    pub(crate) file: &'a str,
     found: Vec<&'a str>,
     becomes: Vec<&'a str>,
 }

@@ -1,6 +1,9 @@
 //! Patching bugs into the copy of the shipped sources: every patch must apply, or the build fails.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+};
 
 use proofline_jepsen::{
     planted::{BUGS, EVIL},
@@ -110,4 +113,21 @@ fn every_bug_and_every_lie_changes_something() {
         .chain(of_succession)
         .collect();
     assert_eq!(planted, known);
+}
+
+/// CI does not build the copies. A test runs in its package's directory.
+#[test]
+fn every_patch_applies_to_the_shipped_sources() {
+    for package in ["ledger", "node"] {
+        let table = fs::read_to_string(format!("planted/{package}/bugs.diff")).unwrap();
+        let mut sources = BTreeMap::new();
+
+        for edit in parse(&table).unwrap() {
+            let shipped = fs::read_to_string(format!("../{package}/src/{}", edit.file)).unwrap();
+            sources
+                .entry(edit.file.to_owned())
+                .or_insert_with(|| without_tests(&shipped).to_owned());
+            edit.apply(&mut sources).unwrap();
+        }
+    }
 }
