@@ -480,6 +480,7 @@ fn indexed(world: &mut CoreFixture) -> KeyIndex {
         map_root,
         state_digest,
         clock_unix_ns: 0,
+        links_from: None,
     }));
     world.store.commit(index.take_changes(Some(at)));
     index

@@ -3,5 +3,6 @@
 
 pub(crate) mod entry_keys;
 pub(crate) mod entry_kinds;
+pub(crate) mod link_keys;
 pub(crate) mod postings;
 pub(crate) mod query;

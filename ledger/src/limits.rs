@@ -117,7 +117,7 @@ pub const RULE_BYTES_MAX: usize = 4_096;
 /// Deepest nesting of the conditions of a rule.
 pub const RULE_DEPTH_MAX: usize = 32;
 /// The highest apply version that this build supports. It supports all earlier ones.
-pub const APPLY_VERSION: u32 = 4;
+pub const APPLY_VERSION: u32 = 5;
 /// The highest frozen apply version. Later ones are drafts, for development clusters only.
 pub const APPLY_VERSION_FINAL: u32 = 4;
 /// Longest URL of an outlet, in bytes.
@@ -189,6 +189,8 @@ pub const SUCCESSOR_KEYS_BYTES_MAX: usize = 32 * 1024;
 /// The last entries of a log that its successor inherits even if nothing refers to them, so that
 /// late reports still find their intents.
 pub const RECENT_ENTRIES_INHERITED: u64 = 20_000;
+/// How long the ledger remembers a denied or held call beyond the end of its log, from the call on.
+pub const BLOCKED_CALL_KEPT_NS: u64 = 30 * 24 * 3_600 * 1_000_000_000;
 /// The newest events whose facts a node keeps, for a simulation of rules without a replay.
 pub const RECENT_EVENTS_MAX: usize = 20_000;
 

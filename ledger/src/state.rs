@@ -1,6 +1,7 @@
 //! The state machine's in-memory state between applies.
 
 pub(crate) mod approval_scope;
+pub(crate) mod blocked_calls;
 pub(crate) mod idle_sessions;
 pub(crate) mod log;
 pub(crate) mod session;

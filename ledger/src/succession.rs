@@ -324,6 +324,7 @@ pub fn close_log(
             map_root: keys.root().0.to_vec(),
             state_digest: head.state_digest.0.to_vec(),
             clock_unix_ns: 0,
+            links_from: None,
         };
         changes.rows.push(Change {
             table: Table::StateCommitments,

@@ -345,6 +345,7 @@ impl Indexer {
             map_root: root.0.to_vec(),
             state_digest: newest.digest.0.to_vec(),
             clock_unix_ns: 0,
+            links_from: None,
         };
         match poll::poll_voters(&*self.voters, &commitment).await {
             PollResult::Shared => (),

@@ -10,6 +10,10 @@ pub const CONFIRMED_IN_AGENT: &str = "built-in/confirmed-in-agent";
 pub const CONFIRMED_WITH_PASSKEY: &str = "built-in/confirmed-with-passkey";
 /// On an intent: another collector of the tenant has used other keys.
 pub const OTHER_TENANT_KEYS: &str = "built-in/other-tenant-keys";
+/// On an outcome: it paid more than its intent named, or in another currency.
+pub const PAID_ABOVE_AUTHORIZATION: &str = "built-in/paid-above-authorization";
+/// On an outcome: the ledger does not know its intent, or no longer does.
+pub const UNMATCHED_OUTCOME: &str = "built-in/unmatched-outcome";
 /// On a self-test. It is critical if nothing else stops the call.
 pub const SELF_TEST: &str = "built-in/self-test";
 

@@ -149,6 +149,14 @@ features! {
         /// An intent can be marked as a self-test.
         SelfTests,
     }
+    5 => {
+        /// A session keeps its newest identities, an inherited credential is always checked, and
+        /// the hold of an identity covers the sessions that used it.
+        EffectiveIdentities,
+        /// A decision states how its event relates to earlier ones, and links have keys of their
+        /// own. A successor log inherits blocked calls by their age.
+        Relations,
+    }
 }
 
 impl Feature {

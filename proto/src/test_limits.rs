@@ -12,7 +12,7 @@ thread_local! {
     static SMALL_LIMITS: Cell<SmallLimits> = const { Cell::new(&[]) };
 }
 
-/// A limit, named after its constant in the ledger.
+/// A limit, named after its constant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     AgentSet,
@@ -28,6 +28,7 @@ pub enum Limit {
     SessionsAbove,
     Spawners,
     SubjectTies,
+    WalkEntries,
 }
 
 impl Limit {

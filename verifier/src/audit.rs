@@ -2,13 +2,15 @@
 //! tables, figures and a report.
 //!
 //! Invariant: the tables depend on the file alone, and not on the policy or the clock. They are
-//! layout 2 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
+//! layouts 2 and 3 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
 //! Figures and the report are in no file, and may change freely.
 
 mod builder;
 mod concerns;
 mod extent;
 mod figures;
+mod layout3;
+mod relations;
 mod report;
 mod sample;
 mod tables;
@@ -24,12 +26,12 @@ use self::tables::{CallRows, ChangeRows, time};
 use crate::control::{Control, Topic};
 use crate::layout1::period;
 use crate::model::{
-    Agents, Approvals, Containments, Gap, Grants, Incident, Incidents, Reach, ReachTally,
-    RuleHistory,
+    Agents, Approvals, Containments, Gap, Grants, Incident, Incidents, Quantities, Reach,
+    ReachTally, RuleHistory,
 };
 
 /// The version of the tables that an export writes.
-pub const AUDIT_LAYOUT: u32 = 2;
+pub const AUDIT_LAYOUT: u32 = 3;
 
 /// The tables and figures of an audit pack, or of the evidence for one control, rebuilt from the
 /// verified entries of its file.
@@ -48,7 +50,10 @@ pub struct Audit {
     approvals: Approvals,
     containments: Containments,
     incidents: Incidents,
+    /// Only in layout 2.
     reach: ReachTally,
+    /// Only in layout 3.
+    relations: relations::Relations,
     gaps: Vec<Gap>,
     calls: CallRows,
     changes: ChangeRows,
@@ -152,14 +157,15 @@ impl Audit {
                 .all(|table| table.rows.is_empty())
     }
 
-    /// Returns the name and the content of each table, as they are in a file of [`AUDIT_LAYOUT`].
+    /// Returns the name and the content of each table, in the layout of the file. One of layout 1
+    /// gets those of layout 2.
     pub fn members(&self) -> impl Iterator<Item = (String, String)> {
         let of_topics = self.topics.iter().flat_map(|topic| self.tables_of(*topic));
         let sample = self
             .scope
             .sample
             .iter()
-            .map(|_| sample::table(&self.sample));
+            .map(|_| self.amended(sample::table(&self.sample)));
         of_topics
             .chain(sample)
             .map(|table| (table.path(), table.csv()))
@@ -205,6 +211,33 @@ impl Audit {
     }
 
     fn reach_of(&self, incident: &Incident) -> Option<Reach> {
-        self.reach.of(self.subjects_of(incident))
+        self.reach_of_subjects(self.subjects_of(incident))
+    }
+
+    fn reach_of_subjects<'a>(
+        &self,
+        subjects: impl IntoIterator<Item = &'a v1::Target>,
+    ) -> Option<Reach> {
+        if self.has_released_layout() {
+            self.reach.of(subjects)
+        } else {
+            self.relations
+                .reach_of(subjects)
+                .map(|walked| walked.reach.clone())
+        }
+    }
+
+    /// Returns whether the file is one of release 0.4.0 or earlier, whose tables are frozen.
+    pub(crate) fn has_released_layout(&self) -> bool {
+        matches!(self.scope.layout, 1 | 2)
+    }
+
+    /// Returns how the layout counts what an event reports.
+    fn quantities(&self) -> fn(&v1::event::Body) -> Quantities {
+        if self.has_released_layout() {
+            Quantities::in_layout_2
+        } else {
+            Quantities::of
+        }
     }
 }

@@ -117,7 +117,8 @@ impl HtmlReport {
             verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
 
         let name = file_name(name);
-        let payloads = DisclosedPayloads::open(file);
+        let payloads =
+            DisclosedPayloads::open(proofline_proofs::internal::DatedProof::proof_in(file));
         self.articles
             .push(match (report.integrity(), &contents.audit) {
                 (Integrity::Verified, Some(audit)) => {

@@ -75,6 +75,9 @@ pub use report::{Fact, Report};
 pub use reports::{FileReport, FileReports};
 pub use rfc3339::of_nanoseconds as rfc3339_of_nanoseconds;
 pub use verify::{
-    verify, verify_audit, verify_cose_receipt, verify_evidence, verify_session_evidence,
-    verify_session_proof, verify_tlog_proof,
+    entry_span, verify, verify_audit, verify_cose_receipt, verify_evidence,
+    verify_session_evidence, verify_session_proof, verify_tlog_proof,
 };
+
+#[doc(hidden)]
+pub use proofline_proofs::internal;

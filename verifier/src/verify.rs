@@ -7,10 +7,12 @@ pub(crate) mod facts;
 mod record;
 
 use proofline_proofs::{
-    Attestation, BundleContents, Checked, Completeness, EvidenceKind, HeldCheckpoint, LineageQuery,
-    LogEntry, Policy, ProvenEntry, ProvenRows, ProvenSession, VerifiedPage, check_bundle,
-    check_cose_receipt, check_inherited_rows, check_session_evidence, check_session_proof,
-    check_tlog_proof, check_unrecognised, recognise,
+    Attestation, Attestations, BundleContents, Checked, Completeness, EventRun, EvidenceKind,
+    HeldCheckpoint, LineageQuery, LogEntry, Moment, Policy, ProvenEntry, ProvenRows, ProvenSession,
+    VerifiedPage, check_bundle, check_cose_receipt, check_inherited_rows, check_session_evidence,
+    check_session_proof, check_tlog_proof, check_unrecognised,
+    internal::{DatedProof, ProvenDates},
+    recognise,
 };
 use proofline_proto::logs;
 
@@ -19,7 +21,7 @@ pub(crate) use self::basis::{POLICY, TIME, TIME_DOUBT};
 use self::facts::fact;
 use crate::audit::Audit;
 use crate::model::{RuleHistory, SECOND_NS, WatchCoverage};
-use crate::report::Report;
+use crate::report::{Fact, Report};
 
 /// Rows of an `.inherited-rows` file that its report names.
 const ROWS_NAMED_MAX: usize = 100;
@@ -34,6 +36,42 @@ pub(crate) struct Contents {
     pub(crate) attestations: Vec<Attestation>,
 }
 
+/// What the reader trusts, and what a container around the file has shown.
+#[derive(Clone, Copy)]
+struct Trust<'a> {
+    policy: &'a Policy,
+    dates: Option<&'a ProvenDates>,
+}
+
+impl<'a> Trust<'a> {
+    fn of(policy: &'a Policy) -> Self {
+        Self {
+            policy,
+            dates: None,
+        }
+    }
+
+    /// Returns the policy for the file's checks. Its report names the reader's own.
+    fn for_checks(self) -> &'a Policy {
+        self.dates.map_or(self.policy, |dates| &dates.policy)
+    }
+
+    /// Says who dates some entries, by the file's own attestations and those of its container.
+    fn time_facts(self, entries: Vec<EventRun>, mut attestations: Attestations) -> Vec<Fact> {
+        if let Some(dates) = self.dates {
+            attestations
+                .trusted
+                .extend_from_slice(&dates.attestations.trusted);
+            attestations.untrusted_timestamps += dates.attestations.untrusted_timestamps;
+        }
+        basis::of_time(entries, &attestations)
+    }
+}
+
+fn single(entry: &LogEntry) -> EventRun {
+    EventRun::single(Moment::of(entry))
+}
+
 /// Verifies a file of evidence, whose format it tells by its content. With `held`, the file's
 /// checkpoint must also continue that one.
 #[must_use]
@@ -41,16 +79,35 @@ pub fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Re
     verify_with_entries(file, policy, held, &mut |_| ()).0
 }
 
+/// Returns the first and the last entry of a file, if it is verified and has any.
+#[doc(hidden)]
+#[must_use]
+pub fn entry_span(file: &[u8], policy: &Policy) -> Option<std::ops::RangeInclusive<u64>> {
+    let (mut first, mut last) = (u64::MAX, 0);
+    verify_with_entries(file, policy, None, &mut |entry| {
+        (first, last) = (first.min(entry.index.0), last.max(entry.index.0))
+    });
+    (first <= last).then_some(first..=last)
+}
+
 /// Verifies a `.tlog-proof` file.
 #[must_use]
 pub fn verify_tlog_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    of_entry(check_tlog_proof(file, policy, held), &mut |_| ())
+    of_entry(
+        check_tlog_proof(file, policy, held),
+        Trust::of(policy),
+        &mut |_| (),
+    )
 }
 
 /// Verifies a `.session-proof` file.
 #[must_use]
 pub fn verify_session_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    of_entry(check_session_proof(file, policy, held), &mut |_| ())
+    of_entry(
+        check_session_proof(file, policy, held),
+        Trust::of(policy),
+        &mut |_| (),
+    )
 }
 
 /// Verifies a `.session-evidence` file.
@@ -62,7 +119,7 @@ pub fn verify_session_evidence(
 ) -> Report {
     of_session(
         check_session_evidence(file, policy, held),
-        policy,
+        Trust::of(policy),
         &mut |_| (),
     )
 }
@@ -85,6 +142,10 @@ pub fn verify_cose_receipt(
                 .facts
                 .extend([fact("origin", receipt.origin), fact("root", receipt.root)]);
             report.facts.extend(facts::of_entry(&receipt.entry));
+            report.facts.extend(basis::of_time(
+                vec![single(&receipt.entry)],
+                &Attestations::default(),
+            ));
         },
     )
 }
@@ -98,7 +159,7 @@ pub fn verify_evidence(
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> Report {
-    verify_bundle(file, policy, held, on_page).0
+    verify_bundle(file, Trust::of(policy), held, on_page).0
 }
 
 /// Like [`verify_evidence`], but also returns the tables and figures if the file is a verified
@@ -109,7 +170,7 @@ pub fn verify_audit(
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
 ) -> (Report, Option<Audit>) {
-    let (report, contents) = verify_bundle(file, policy, held, &mut |_| ());
+    let (report, contents) = verify_bundle(file, Trust::of(policy), held, &mut |_| ());
     (report, contents.audit)
 }
 
@@ -121,13 +182,43 @@ pub(crate) fn verify_with_entries(
     held: Option<&HeldCheckpoint>,
     on_entry: &mut dyn FnMut(&LogEntry),
 ) -> (Report, Contents) {
+    let dates = match DatedProof::split(file)
+        .map(|dated| dated.check(policy))
+        .transpose()
+    {
+        Ok(dates) => dates,
+        Err(checklist) => return (Report::from(checklist), Contents::default()),
+    };
+
+    let trust = Trust {
+        policy,
+        dates: dates.as_ref(),
+    };
+    let (report, mut contents) = verify_proof(DatedProof::proof_in(file), trust, held, on_entry);
+    contents.attestations.extend(
+        dates
+            .into_iter()
+            .flat_map(|dates| dates.attestations.trusted),
+    );
+    (report, contents)
+}
+
+fn verify_proof(
+    file: &[u8],
+    trust: Trust<'_>,
+    held: Option<&HeldCheckpoint>,
+    on_entry: &mut dyn FnMut(&LogEntry),
+) -> (Report, Contents) {
+    let policy = trust.for_checks();
     let report = match recognise(file) {
-        Some(EvidenceKind::TlogProof) => of_entry(check_tlog_proof(file, policy, held), on_entry),
+        Some(EvidenceKind::TlogProof) => {
+            of_entry(check_tlog_proof(file, policy, held), trust, on_entry)
+        }
         Some(EvidenceKind::SessionProof) => {
-            of_entry(check_session_proof(file, policy, held), on_entry)
+            of_entry(check_session_proof(file, policy, held), trust, on_entry)
         }
         Some(EvidenceKind::SessionEvidence) => {
-            of_session(check_session_evidence(file, policy, held), policy, on_entry)
+            of_session(check_session_evidence(file, policy, held), trust, on_entry)
         }
         Some(EvidenceKind::CoseReceipt) => verify_cose_receipt(file, None, policy, held),
         Some(EvidenceKind::InheritedRows) => {
@@ -136,7 +227,7 @@ pub(crate) fn verify_with_entries(
         Some(EvidenceKind::Evidence) => {
             let mut on_page =
                 |page: &VerifiedPage| page.found.iter().for_each(|found| on_entry(&found.entry));
-            return verify_bundle(file, policy, held, &mut on_page);
+            return verify_bundle(file, trust, held, &mut on_page);
         }
         None => Report::from(check_unrecognised()),
     };
@@ -145,10 +236,11 @@ pub(crate) fn verify_with_entries(
 
 fn verify_bundle(
     file: &[u8],
-    policy: &Policy,
+    trust: Trust<'_>,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> (Report, Contents) {
+    let policy = trust.for_checks();
     let mut tally = AnswerTally::default();
     let (checklist, bundle) = check_bundle(file, policy, held, &mut |page| {
         tally.add(page);
@@ -185,8 +277,10 @@ fn verify_bundle(
     let registries: Vec<_> = bundle.logs.iter().map(|log| &log.registry).collect();
     report
         .facts
-        .extend(basis::of_time(entries, &bundle.attestations));
-    report.facts.push(basis::of_policy(policy, &registries));
+        .extend(trust.time_facts(entries, bundle.attestations.clone()));
+    report
+        .facts
+        .push(basis::of_policy(trust.policy, &registries));
 
     for command in bundle.logs.iter().flat_map(|log| &log.commands) {
         contents.rules.add(command);
@@ -195,21 +289,31 @@ fn verify_bundle(
     (report, contents)
 }
 
-fn of_entry(checked: Checked<ProvenEntry>, on_entry: &mut dyn FnMut(&LogEntry)) -> Report {
+fn of_entry(
+    checked: Checked<ProvenEntry>,
+    trust: Trust<'_>,
+    on_entry: &mut dyn FnMut(&LogEntry),
+) -> Report {
     Report::of(checked, |report, proven| {
         report
             .facts
             .extend(facts::of_checkpoint(&proven.checkpoint));
         report.facts.extend(facts::of_entry(&proven.entry));
+
+        let witnesses = basis::witnesses(&proven.checkpoint, trust.policy, &[]);
+        report
+            .facts
+            .extend(trust.time_facts(vec![single(&proven.entry)], witnesses));
         on_entry(&proven.entry);
     })
 }
 
 fn of_session(
     checked: Checked<ProvenSession>,
-    policy: &Policy,
+    trust: Trust<'_>,
     on_entry: &mut dyn FnMut(&LogEntry),
 ) -> Report {
+    let policy = trust.policy;
     Report::of(checked, |report, session| {
         let checkpoint = &session.checkpoint;
         report.warnings.extend(
@@ -233,7 +337,15 @@ fn of_session(
         report.facts.extend(facts::of_watch(&watched, true));
 
         add_session_extent(report, &session, policy);
-        report.facts.extend(basis::of_session(&session, policy));
+
+        let witnesses = basis::witnesses(checkpoint, policy, &session.registries);
+        report
+            .facts
+            .extend(trust.time_facts(session.members.iter().map(single).collect(), witnesses));
+        report.facts.push(basis::of_policy(
+            policy,
+            &Vec::from_iter(&session.registries),
+        ));
     })
 }
 

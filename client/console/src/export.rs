@@ -64,9 +64,12 @@ pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
     } else {
         let (mut query, purpose) = trace::parse_query(&at.tenant, &params)?;
         if params.get("direction").is_none() {
-            proofline_views::lineage::default_export_scope(&mut query);
+            proofline_views::lineage::default_export_scope(query.question.get_or_insert_default());
         }
-        let name = match query.starts.as_slice() {
+        if params.get("data").is_none() {
+            query.set_data(proofline_proto::v1::DataLinks::Unspecified);
+        }
+        let name = match query.question.get_or_insert_default().starts.as_slice() {
             [one] => one.value.chars().take(80).collect(),
             _ => "selection".to_owned(),
         };

@@ -56,7 +56,7 @@ pub trait Operations: Send + Sync {
     fn export_evidence(
         &self,
         connection: Connection,
-        query: v1::LineageQuestion,
+        query: v1::WalkQuery,
         purpose: String,
         out: PathBuf,
     ) -> BoxFuture<'_, Result<ExportStatus>>;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use maud::{Markup, html};
-use proofline_client::{ErrorKind, TracedPage};
+use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, LineageDirection};
 use proofline_verifier::{DEPTH_MAX, LogEntry, describe::Quantities, rfc3339_of_nanoseconds};
 use proofline_views::{
@@ -53,11 +53,14 @@ const DIRECTIONS: [(&str, LineageDirection); 4] = [
     ("none", LineageDirection::Unspecified),
 ];
 
+const DATA: [(&str, v1::DataLinks); 3] = [
+    ("none", v1::DataLinks::Unspecified),
+    ("memory", v1::DataLinks::Memory),
+    ("all", v1::DataLinks::All),
+];
+
 /// Parses a lineage query and its purpose, with the defaults of the command line.
-pub(crate) fn parse_query(
-    tenant: &str,
-    params: &QueryParams,
-) -> Result<(v1::LineageQuestion, String)> {
+pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::WalkQuery, String)> {
     let dimensions: Vec<_> = KEYS.into_iter().zip(DIMENSIONS).collect();
     let keys = |(name, dimension): (&str, Dimension)| {
         params
@@ -66,9 +69,13 @@ pub(crate) fn parse_query(
             .map(move |value| views::lineage::key(tenant, dimension, &value))
     };
     let starts: Vec<_> = dimensions.iter().copied().flat_map(keys).collect();
-    ensure!(!starts.is_empty(), "the query has no start key");
+    let instances: Vec<_> = keys(("instance", Dimension::Agent)).collect();
+    ensure!(
+        starts.len() + instances.len() > 0,
+        "the query has no start key"
+    );
 
-    let depth = params.number("depth")?.unwrap_or(8);
+    let depth = params.number("depth")?.unwrap_or(DEPTH_MAX.into());
     ensure!(
         depth <= DEPTH_MAX.into(),
         "the depth of a query is at most {DEPTH_MAX}"
@@ -92,12 +99,23 @@ pub(crate) fn parse_query(
         kinds,
         ..window.query(starts, direction, u32::try_from(depth)?)
     };
-    Ok((query, window.purpose))
+    let data = params
+        .choice("data", &DATA)?
+        .unwrap_or(v1::DataLinks::Memory);
+    let walk = v1::WalkQuery {
+        question: Some(query),
+        data: data.into(),
+        instances,
+        horizon: 0,
+    };
+    Ok((walk, window.purpose))
 }
 
 /// The query for all descendants of some keys.
 pub(crate) fn below(keys: QueryParams) -> QueryParams {
-    keys.and("direction", "down").and("depth", DEPTH_MAX)
+    keys.and("direction", "down")
+        .and("depth", DEPTH_MAX)
+        .and("data", "none")
 }
 
 pub(crate) fn time_option(query: &QueryParams, name: &str) -> String {
@@ -113,7 +131,7 @@ pub(crate) fn time_option(query: &QueryParams, name: &str) -> String {
 pub(crate) fn line(command: CommandLine, query: &QueryParams) -> CommandLine {
     let line = command
         .options(&KEYS, query)
-        .options(&["direction", "depth", "kind"], query);
+        .options(&["instance", "direction", "depth", "kind", "data"], query);
     line.option("from", time_option(query, "from"))
         .option("to", time_option(query, "to"))
 }
@@ -137,16 +155,18 @@ impl<S: Screen> View<S> {
         part: fn(&mut S) -> &mut LineageTrace,
         params: &QueryParams,
     ) -> Result<()> {
-        let (query, purpose) = parse_query(&self.tenant, params)?;
-        let query = views::names::query(query, self.connection()).await?;
+        let (mut walk, purpose) = parse_query(&self.tenant, params)?;
+        let query =
+            views::names::query(walk.question.unwrap_or_default(), self.connection()).await?;
         self.update(|screen| part(screen).0 = LiveLineage::new(&query));
 
-        let add_page = |page: &TracedPage, _: &str| {
-            self.update(|screen| part(screen).0.add_page(&page.verified))?;
+        walk.question = Some(query);
+        let add_page = |page: &views::lineage::ResultPage<'_>| {
+            self.update(|screen| part(screen).0.add_page(page.verified))?;
             self.count_entries(self.update(|screen| part(screen).entries.len()));
             Ok(())
         };
-        let proof = match views::lineage::trace(query, purpose, self.connection(), add_page).await {
+        let proof = match views::lineage::trace(walk, purpose, self.connection(), add_page).await {
             Ok(result) => ProofStatus::from(&result),
             Err(error) => {
                 let PageError { kind, text } = self.error(&error);

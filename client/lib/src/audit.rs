@@ -9,6 +9,7 @@ pub(crate) mod entries;
 pub(crate) mod evidence_export;
 pub(crate) mod evidence_file;
 pub(crate) mod lineage;
+mod list_fetcher;
 mod loss_reports;
 pub(crate) mod multi_proof;
 pub(crate) mod node_policy;
@@ -21,6 +22,7 @@ pub(crate) mod tile_archive;
 mod verified_append;
 pub(crate) mod verified_entry;
 pub(crate) mod verified_reader;
+mod walk;
 
 pub use audit_export::{AuditExport, AuditRequest};
 pub use backup::{
@@ -44,3 +46,4 @@ pub use tile_archive::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveEr
 pub use verified_append::{VerifiedAppend, VerifiedAppendError};
 pub use verified_entry::{ProofError, ProvenEntry};
 pub use verified_reader::ProvenReader;
+pub use walk::{Walk, WalkPage, WalkSummary};

@@ -19,7 +19,7 @@
 //! - To govern: [`sign_command`], [`Signatory::sign`] and [`Client::submit`];
 //!   [`Client::prove_command`] proves that what was acknowledged is in the log;
 //!   [`Client::change_membership`].
-//! - To query: [`Client::trace`] verifies a lineage result as it streams in, and
+//! - To query: [`Client::walk`] verifies a lineage result as it streams in, and
 //!   [`Client::export_evidence`] writes it to a file. [`Client::export_audit`] builds an audit
 //!   pack.
 //! - To verify: [`HeldCheckpoints::compare`], [`EntryReader`], [`Client::session_evidence`],

@@ -1,10 +1,8 @@
 //! Incidents: their stages, deadlines and scope.
 
-use std::collections::BTreeSet;
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use proofline_client::Link;
-use proofline_proto::v1::{self, Dimension, IncidentStage, LineageDirection, command::Action};
+use proofline_proto::v1::{self, IncidentStage, command::Action};
 use proofline_verifier::{LogEntry, model};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -16,7 +14,7 @@ use crate::{
     containment::{self, Containment},
     entry::command_of,
     json::{Proto, deref_to_message, nonzero},
-    lineage::{self, BlastRadius, InstanceFilter, Window},
+    lineage::{self, BlastRadius, Window},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -94,72 +92,27 @@ pub async fn scope(
 ) -> Result<WithBasis<IncidentScope>> {
     let incidents = list(tenant, Listing::All, connection).await?;
     let all = containment::list(tenant, Listing::All, connection).await?;
-    let starts = start_keys(incidents.containments_of(id, &all.containments));
-    ensure!(
-        !starts.is_empty(),
-        "incident {id:?} of this tenant has no containment of a session, agent, credential or \
-         server (`proofline contain list`)"
-    );
-
-    // A server has no descendants: the sessions that used it are found upwards.
-    let has_server = starts
-        .iter()
-        .any(|(dimension, _)| *dimension == Dimension::Server);
-    let direction = if has_server {
-        LineageDirection::Both
-    } else {
-        LineageDirection::Down
+    let subjects = incidents
+        .containments_of(id, &all.containments)
+        .filter_map(Containment::subject);
+    let Some(mut query) = proofline_verifier::internal::walk_of_subjects(subjects) else {
+        anyhow::bail!(
+            "incident {id:?} of this tenant has no containment of a session, agent, credential or \
+             server (`proofline contain list`)"
+        );
     };
-    let starts = starts
-        .into_iter()
-        .map(|(dimension, value)| lineage::key(tenant, dimension, value))
-        .collect();
-    let filter = instance_filter(tenant, incidents.containments_of(id, &all.containments));
-    let radius = lineage::narrowed_blast_radius(starts, &filter, direction, window, connection)
+
+    query.question = query
+        .question
+        .map(|it| window.query(it.starts.clone(), it.direction(), it.depth));
+    let radius = lineage::blast_radius_of(query, &window.purpose, connection)
         .await?
         .value;
-
     let not_proven = vec![
         "the incident's list of containments, which the node reported. The lineage below them is \
          verified as far as the summary says",
     ];
     Ok(all.map(|_| IncidentScope { radius, not_proven }))
-}
-
-/// Returns the lineage keys of the containments' subjects. Their other targets were only seen with
-/// the subject, and lead to unrelated sessions.
-fn start_keys<'a>(
-    containments: impl Iterator<Item = &'a Containment>,
-) -> BTreeSet<(Dimension, &'a str)> {
-    let mut keys = BTreeSet::new();
-    for subject in containments.filter_map(Containment::subject) {
-        keys.extend(lineage::target_key(subject));
-
-        // The id of an instance's agent may itself have slashes.
-        if subject.kind() == v1::TargetKind::AgentInstance {
-            let agents = subject
-                .id
-                .match_indices('/')
-                .filter_map(|(at, _)| subject.id.get(..at));
-            keys.extend(agents.map(|agent| (Dimension::Agent, agent)));
-        }
-    }
-    keys
-}
-
-fn instance_filter<'a>(
-    tenant: &str,
-    containments: impl Iterator<Item = &'a Containment>,
-) -> InstanceFilter {
-    let mut filter = InstanceFilter::default();
-    for subject in containments.filter_map(Containment::subject) {
-        if subject.kind() == v1::TargetKind::AgentInstance {
-            filter.instances.insert(subject.id.clone());
-        } else if let Some((dimension, value)) = lineage::target_key(subject) {
-            filter.whole.push(lineage::key(tenant, dimension, value));
-        }
-    }
-    filter
 }
 
 /// Returns whether an entry requires the incident list to be refetched: only the node computes

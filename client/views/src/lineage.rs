@@ -2,7 +2,6 @@
 //! left out.
 
 mod blocked;
-mod bystanders;
 mod live;
 mod query;
 mod result;
@@ -10,70 +9,86 @@ mod result;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
-use proofline_client::{CallError, TracedPage};
+use proofline_client::{CallError, WalkPage, WalkSummary};
 use proofline_proto::{
     cut, logs,
     v1::{self, Dimension, LineageDirection},
 };
 use proofline_verifier::{
-    Checkpoint, CutResources, DEPTH_MAX, EntryIndex, EntryKeys, LogEnd, LogEntry, LogSegment,
+    Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEnd, LogEntry, LogSegment,
     VerifiedPage,
     describe::{QuantityTally, reported_loss},
     dimension_name,
 };
+use prost::bytes::Bytes;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
-use self::bystanders::CredentialLeaves;
-pub(crate) use self::bystanders::InstanceFilter;
 pub use self::{
     blocked::Attempts,
-    bystanders::{default_export_scope, for_export},
     live::{KeyUsage, LiveLineage, ProofStatus, SessionNode},
-    query::{Window, WindowBound, key, principal_key, target_key},
+    query::{Window, WindowBound, default_export_scope, key, principal_key, target_key},
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
 };
-use crate::{basis::WithBasis, connection::Connection, entry::session_of, json::Decimal, names};
+use crate::{basis::WithBasis, connection::Connection, json::Decimal, names};
 
 const PAGE_ENTRIES: u32 = 500;
 
-/// Passes the verified entries of any number of keys to `each`.
+/// Verified entries of a result.
+pub struct ResultPage<'a> {
+    pub verified: &'a VerifiedPage,
+    /// The exact bytes of each.
+    pub exact: &'a [Bytes],
+    /// The origin of each log.
+    pub origins: &'a BTreeMap<u32, String>,
+}
+
+/// Passes the verified entries of any number of keys to `each`, with the outcomes of their calls.
 pub(crate) async fn each_entry(
     keys: &[v1::Key],
     window: &Window,
     connection: &Connection,
-    mut each: impl FnMut(&proofline_verifier::LogEntry),
+    mut each: impl FnMut(&LogEntry),
 ) -> Result<Vec<QueryResult>> {
-    let mut results = Vec::new();
-    for starts in keys.chunks(proofline_verifier::STARTS_MAX) {
-        let result = trace(
-            window.entries_of(starts.to_vec()),
-            window.purpose.clone(),
-            connection,
-            |page, _| {
-                page.verified
-                    .found
-                    .iter()
-                    .for_each(|found| each(&found.entry));
-                Ok(())
-            },
-        );
-        results.push(result.await?);
+    if keys.is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(results)
+
+    let result = trace(
+        walk_of(window.entries_of(keys.to_vec())),
+        window.purpose.clone(),
+        connection,
+        |page| {
+            page.verified
+                .found
+                .iter()
+                .for_each(|found| each(&found.entry));
+            Ok(())
+        },
+    );
+    Ok(vec![result.await?])
 }
 
-/// Runs a query. Each page goes to `each`, with the origin of its log, once it is verified and its
-/// checkpoint is consistent with the stored one. The log records the query and its purpose.
+/// Returns the walk that follows a query through everything but stored data.
+#[must_use]
+pub fn walk_of(question: v1::LineageQuestion) -> v1::WalkQuery {
+    v1::WalkQuery {
+        question: Some(question),
+        ..Default::default()
+    }
+}
+
+/// Runs a walk. Each page goes to `each` once it is verified and its checkpoint is consistent with
+/// the stored one. The log records its queries and their purpose.
 pub async fn trace(
-    query: v1::LineageQuestion,
+    mut walk: v1::WalkQuery,
     purpose: String,
     connection: &Connection,
-    mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
+    mut each: impl FnMut(&ResultPage<'_>) -> Result<()>,
 ) -> Result<QueryResult> {
+    let query = walk.question.take().context("the walk has no query")?;
     let purpose = names::query_purpose(&query, &purpose, connection)?;
     let query = names::query(query, connection).await?;
-
     let mut people = BTreeMap::<_, Vec<_>>::new();
     for start in query
         .starts
@@ -96,19 +111,20 @@ pub async fn trace(
         ..query.clone()
     };
     let mut cut = CutResources::default();
-    let mut count = |traced: &TracedPage| {
+    let mut count = |traced: &ResultPage<'_>| {
         for found in &traced.verified.found {
             cut.add(&found.entry);
         }
     };
 
-    let result = read_pages(query, purpose.clone(), connection, |traced, origin| {
+    walk.question = Some(query);
+    let result = read_pages(walk, purpose.clone(), connection, |traced| {
         count(traced);
-        each(traced, origin)
+        each(traced)
     })
     .await?;
     if !cut_query.starts.is_empty() {
-        read_pages(cut_query, purpose, connection, |traced, _| {
+        read_pages(walk_of(cut_query), purpose, connection, |traced| {
             count(traced);
             Ok(())
         })
@@ -122,7 +138,7 @@ pub async fn trace(
     }
 
     Ok(QueryResult {
-        resource_gap: cut.gap(&result.summary.question),
+        gap: result.gap.or_else(|| cut.gap(&result.summary.question)),
         other_issuers,
         ..result
     })
@@ -168,56 +184,63 @@ fn cannot_count(error: &CallError) -> bool {
 }
 
 async fn read_pages(
-    mut query: v1::LineageQuestion,
+    query: v1::WalkQuery,
     purpose: String,
     connection: &Connection,
-    mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
+    mut each: impl FnMut(&ResultPage<'_>) -> Result<()>,
 ) -> Result<QueryResult> {
-    let mut leaves = CredentialLeaves::split_from(&mut query);
-    let request = v1::TraceLineageRequest {
-        question: Some(query),
+    let access = v1::TraceLineageRequest {
+        question: None,
         kind: v1::AccessKind::Lineage.into(),
         purpose,
         page_entries: PAGE_ENTRIES,
     };
     let held_before = connection.held_sizes()?;
-    let mut pages = connection
+    let mut walk = connection
         .client
-        .trace(connection.policy()?, request)
+        .walk(connection.policy()?, query, access)
         .await?;
 
-    let mut seen_logs = BTreeSet::new();
-    let mut origin = connection.profile.origin.clone();
-    while let Some(mut traced) = pages.next().await? {
-        let log = logs::note_size(&traced.page.checkpoint).map_or(0, logs::log_of);
+    let mut origins = BTreeMap::new();
+    let mut compared = Vec::new();
+    while let Some(page) = walk.next().await? {
+        let note = match page {
+            WalkPage::Opening(traced) | WalkPage::Lists(traced) => traced.page.checkpoint,
+            WalkPage::Result(verified, exact) => {
+                each(&ResultPage {
+                    verified: &verified,
+                    exact: &exact,
+                    origins: &origins,
+                })?;
+                continue;
+            }
+        };
+        if note == compared {
+            continue;
+        }
+
         // The first part of each log fixes its window: only that one must be under the newest
         // checkpoint.
-        if seen_logs.insert(log) {
-            connection
-                .compare_newest(&traced.page.checkpoint, &held_before)
-                .await?;
-        } else if traced.page.number == 0 {
-            connection.compare(&traced.page.checkpoint).await?;
+        let Checkpoint { origin, size, .. } = Checkpoint::parse_note(&note)?;
+        if origins
+            .insert(logs::log_of(size.0), origin.to_string())
+            .is_none()
+        {
+            connection.compare_newest(&note, &held_before).await?;
+        } else {
+            connection.compare(&note).await?;
         }
-
-        if traced.page.number == 0 {
-            origin = Checkpoint::parse_note(&traced.page.checkpoint)?
-                .origin
-                .to_string();
-        }
-        if let Some(leaves) = &mut leaves {
-            leaves.add_to(&mut traced.verified);
-        }
-        each(&traced, &origin)?;
+        compared = note;
     }
 
-    let segments: Vec<_> = pages
-        .stretches()
-        .iter()
-        .filter(|segment| segment.is_one_of_several())
-        .cloned()
-        .collect();
-    let summary = pages.finish().context("the ledger's answer has no page")?;
+    let WalkSummary {
+        summary,
+        mut segments,
+        gap,
+        depth_note,
+        ..
+    } = walk.finish().context("the ledger's answer has no page")?;
+    segments.retain(LogSegment::is_one_of_several);
 
     let ends = segments
         .iter()
@@ -241,7 +264,8 @@ async fn read_pages(
     Ok(QueryResult {
         summary,
         segments,
-        resource_gap: None,
+        gap,
+        depth_note,
         reported_losses,
         other_issuers: Vec::new(),
     })
@@ -264,20 +288,24 @@ pub async fn entries_of_query(
     connection: &Connection,
 ) -> Result<(Vec<LogEntry>, QueryResult)> {
     let mut entries = Vec::new();
-    let result = trace(query, window.purpose.clone(), connection, |traced, _| {
-        entries.extend(
-            traced
-                .verified
-                .found
-                .iter()
-                .map(|found| found.entry.clone()),
-        );
-        Ok(())
-    })
+    let result = trace(
+        walk_of(query),
+        window.purpose.clone(),
+        connection,
+        |traced| {
+            entries.extend(
+                traced
+                    .verified
+                    .found
+                    .iter()
+                    .map(|found| found.entry.clone()),
+            );
+            Ok(())
+        },
+    )
     .await?;
 
     entries.sort_by_key(|entry| entry.index);
-    entries.dedup_by_key(|entry| entry.index);
     Ok((entries, result))
 }
 
@@ -324,50 +352,21 @@ pub async fn blast_radius(
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<BlastRadius>> {
-    narrowed_blast_radius(
-        starts,
-        &InstanceFilter::default(),
-        direction,
-        window,
-        connection,
-    )
-    .await
+    let query = walk_of(window.query(starts, direction, DEPTH_MAX));
+    blast_radius_of(query, &window.purpose, connection).await
 }
 
-/// Like [`blast_radius`], where some of the starts are agents that stand for their instances.
-pub(crate) async fn narrowed_blast_radius(
-    starts: Vec<v1::Key>,
-    filter: &InstanceFilter,
-    direction: LineageDirection,
-    window: &Window,
+pub(crate) async fn blast_radius_of(
+    query: v1::WalkQuery,
+    purpose: &str,
     connection: &Connection,
 ) -> Result<WithBasis<BlastRadius>> {
-    let start_session = match (starts.as_slice(), direction) {
-        ([start], LineageDirection::Down) if start.dimension() == Dimension::Session => {
-            Some(start.value.clone())
-        }
-        _ => None,
-    };
-    let mut builder = BlastRadiusBuilder {
-        start_session,
-        ..BlastRadiusBuilder::default()
-    };
-
-    // What belongs to an instance is known only after the last page.
-    let mut deferred = Vec::new();
-    let query = window.query(starts, direction, DEPTH_MAX);
-    let summary = trace(query, window.purpose.clone(), connection, |traced, _| {
-        if filter.instances.is_empty() {
-            builder.add_page(&traced.verified);
-        } else {
-            deferred.push(traced.verified.clone());
-        }
+    let mut builder = BlastRadiusBuilder::default();
+    let summary = trace(query, purpose.to_owned(), connection, |page| {
+        builder.add_page(page.verified);
         Ok(())
     })
     .await?;
-
-    filter.narrow(&mut deferred, window);
-    deferred.iter().for_each(|page| builder.add_page(page));
 
     Ok(WithBasis {
         basis: summary.basis(),
@@ -375,20 +374,11 @@ pub(crate) async fn narrowed_blast_radius(
     })
 }
 
-/// Accumulates a [`BlastRadius`] from the pages of a query.
-///
-/// A credential also leads to the runs that used it earlier, which a session cannot have reached.
-/// So if the query goes down from one session, keys that only earlier entries name are left out.
+/// Accumulates a [`BlastRadius`] from the pages of a walk.
 #[derive(Default)]
 struct BlastRadiusBuilder {
-    start_session: Option<String>,
-    /// The first entry of `start_session`. A start key's entries come first in the result.
-    session_began: Option<EntryIndex>,
-    /// The keys that entries before `session_began` name.
-    early_keys: BTreeSet<(Dimension, String)>,
-    /// The keys that all other entries name.
-    late_keys: BTreeSet<(Dimension, String)>,
-    counted: BTreeSet<EntryIndex>,
+    /// The keys that the entries name. The walk also passes through those of other times.
+    named: BTreeSet<EntryKey>,
     reached: BTreeMap<Dimension, BTreeSet<String>>,
     tally: QuantityTally,
     attempts: Attempts,
@@ -396,22 +386,15 @@ struct BlastRadiusBuilder {
 
 impl BlastRadiusBuilder {
     fn add_page(&mut self, page: &VerifiedPage) {
-        let entries: Vec<_> = page
-            .found
-            .iter()
-            .map(|found| &found.entry)
-            .filter(|entry| self.counted.insert(entry.index))
-            .collect();
-
-        let own = entries
-            .iter()
-            .filter(|entry| Some(session_of(entry)) == self.start_session.as_deref());
-        self.session_began = own.map(|entry| entry.index).chain(self.session_began).min();
-
-        for entry in entries {
-            self.add_entry(entry);
+        for found in &page.found {
+            self.add_entry(&found.entry);
         }
-        for node in &page.nodes {
+
+        for node in page
+            .nodes
+            .iter()
+            .filter(|it| it.distance == 0 || self.named.contains(&it.key))
+        {
             self.reached
                 .entry(node.key.dimension)
                 .or_default()
@@ -421,17 +404,7 @@ impl BlastRadiusBuilder {
 
     fn add_entry(&mut self, entry: &LogEntry) {
         let keys = EntryKeys::of(entry);
-        let named = keys
-            .carried
-            .iter()
-            .chain(&keys.down)
-            .map(|key| (key.dimension, key.value.clone()));
-        if self.session_began.is_some_and(|began| entry.index < began) {
-            self.early_keys.extend(named);
-            return;
-        }
-
-        self.late_keys.extend(named);
+        self.named.extend(keys.carried.iter().cloned());
         self.tally.add(entry);
         self.attempts.add(entry, &keys);
 
@@ -449,10 +422,6 @@ impl BlastRadiusBuilder {
 
     fn finish(self, summary: QueryResult) -> BlastRadius {
         let mut reached = self.reached;
-        for (dimension, value) in self.early_keys.difference(&self.late_keys) {
-            reached.entry(*dimension).or_default().remove(value);
-        }
-
         let blocked = self.attempts.blocked();
         for (dimension, values) in &blocked {
             for value in values {

@@ -205,10 +205,17 @@ pub async fn action(
     let decided = entries
         .into_iter()
         .find(|entry| Some(entry.index.into()) == decision_index);
-    let approvals = decided
+    let mut approvals: Vec<_> = decided
         .iter()
         .flat_map(|intent| ApprovalAnswer::all(intent, &commands))
         .collect();
+    if let Some(scope) = decided
+        .as_ref()
+        .and_then(model::call::relations)
+        .filter(|it| it.by_scope)
+    {
+        approvals = answers_to(scope.approval_index, &window.purpose, connection).await?;
+    }
 
     let decision = decided.and_then(|entry| entry.decision);
     let containment_ids: Vec<_> = decision
@@ -231,6 +238,31 @@ pub async fn action(
             decision,
         },
     })
+}
+
+/// Returns the answers to a request, which may be of another session.
+async fn answers_to(
+    request: u64,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<Vec<ApprovalAnswer>> {
+    let intent = crate::entry::verified(request, connection)
+        .await?
+        .value
+        .entry;
+    let session = intent
+        .session
+        .as_ref()
+        .context("the approval's request has no session")?;
+    let key = lineage::key(&session.tenant_id, Dimension::Session, &session.session_id);
+
+    let window = Window {
+        from: Some(lineage::WindowBound::Index(request)),
+        to: None,
+        purpose: purpose.to_owned(),
+    };
+    let (entries, _) = lineage::entries(vec![key], &window, connection).await?;
+    Ok(ApprovalAnswer::all(&intent, &entries))
 }
 
 /// Returns the entries of a chain's action and outcome.

@@ -7,6 +7,7 @@ use crate::commands::owner::Owner::NoTenant;
 use crate::commands::spec::commands;
 use crate::crypto::hash::Hash;
 use crate::ids::EntryIndex;
+use crate::index::link_keys;
 use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX, REASON_BYTES_MAX};
 use crate::model::apply_error::ApplyError;
 use crate::model::bundle::{tool_maps_digest, unpack_bundle};
@@ -204,6 +205,9 @@ fn raise_version<S: Store>(
 
     if !Feature::EntryKinds.is_in(ledger.log.version) && Feature::EntryKinds.is_in(request.to) {
         erasure::note_upgrade(writes, index);
+    }
+    if !Feature::Relations.is_in(ledger.log.version) && Feature::Relations.is_in(request.to) {
+        link_keys::note_upgrade(writes, index);
     }
     ledger.log.version = request.to;
     Ok(())

@@ -139,10 +139,15 @@ impl ApprovalRequest {
         }
     }
 
-    /// Consumes the approval on behalf of the next entry.
-    pub(crate) fn consume<S: Store>(mut self, writes: &mut WriteSet<'_, S>, index: EntryIndex) {
+    /// Consumes the approval on behalf of the next entry, and returns the entry of its request.
+    pub(crate) fn consume<S: Store>(
+        mut self,
+        writes: &mut WriteSet<'_, S>,
+        index: EntryIndex,
+    ) -> u64 {
         self.row.used_by = Some(index.0);
         writes.put(Table::Approvals, self.key, &self.row);
+        self.row.intent_index
     }
 
     /// Requests an approval on behalf of the next entry.

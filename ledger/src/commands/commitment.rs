@@ -2,14 +2,17 @@
 //!
 //! It is only a claim. Each node verifies it independently before cosigning a tree that covers it.
 
+use proofline_proto::feature::Feature;
 use proofline_proto::v1::entry_core::Body;
 use prost::Message;
 
 use crate::ids::EntryIndex;
+use crate::index::link_keys;
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommitment;
 use crate::state::Ledger;
+use crate::state::blocked_calls;
 use crate::state::idle_sessions;
 use crate::state::log::{EntryDraft, Log};
 use crate::storage::key;
@@ -36,8 +39,13 @@ pub(crate) fn commit<S: Store>(
 
     ledger.log.committed = commitment.size;
     commitment.clock_unix_ns = end_misdated_stretch(&mut ledger.log, commitment.clock_unix_ns);
+    commitment.links_from = Feature::Relations
+        .is_in(ledger.log.version)
+        .then(|| link_keys::links_from(writes))
+        .transpose()?;
     if ledger.log.end.is_none() {
         idle_sessions::advance(writes)?;
+        blocked_calls::expire(writes, ledger.log.now())?;
     }
 
     writes.put_bytes(

@@ -125,6 +125,16 @@ pub(crate) fn note<S: Store>(
         return Ok(());
     }
 
+    if Feature::EffectiveIdentities.is_in(ledger.log.version)
+        && let Some(session) = ledger
+            .sessions
+            .find(writes, &key::scoped(claim.tenant, claim.id))?
+    {
+        session.make_room(writes, event, &shown, |writes, kind, id| {
+            Ok(!cases(writes, &target(kind, claim.tenant, id))?.is_empty())
+        })?;
+    }
+
     if is_self_reported {
         if let Some(session) = ledger
             .sessions

@@ -62,7 +62,7 @@ fn erase<S: Store>(
     }
 
     // A deferral is an entry too, so it uses up the command's nonce.
-    if let Some(hold) = holds::on_subject(writes, &subject)? {
+    if let Some(hold) = holds::on_subject(writes, &subject, ledger.log.version)? {
         nonces::remember(writes, &command.signed, index, now)?;
         return Err(defer(ledger, writes, command, hold).into());
     }
@@ -107,7 +107,8 @@ fn erase_payloads<S: Store>(
     let mut hold = match request.entry_index {
         0 => None,
         entry if logs::log_of(entry) >= logs::log_of(index.0) => {
-            holds::on_event(writes, &named_event(ledger, writes, request)?)?
+            let (event, decision) = named_event(ledger, writes, request)?;
+            holds::on_event(writes, &event, &decision.credential_id, ledger.log.version)?
         }
         // No decision may read an entry of an ended log, so what it was linked to is unknown.
         _ if request.session_ids.is_empty() => holds::first_in_tenant(writes, tenant)?,
@@ -121,7 +122,13 @@ fn erase_payloads<S: Store>(
             }
             .into());
         }
-        let session_hold = holds::on_session(writes, tenant, session, upgraded_at(writes)?)?;
+        let session_hold = holds::on_session(
+            writes,
+            tenant,
+            session,
+            upgraded_at(writes)?,
+            ledger.log.version,
+        )?;
         hold = hold.or(session_hold);
     }
 
@@ -212,14 +219,15 @@ fn named_event<S: Store>(
     ledger: &Ledger,
     writes: &WriteSet<'_, S>,
     request: &v1::ErasePayloads,
-) -> Result<v1::Event, ApplyError> {
+) -> Result<(v1::Event, v1::Decision), ApplyError> {
     let index = EntryIndex(request.entry_index);
     let core = if index < ledger.log.next() {
         ledger.log.core(writes, index)?
     } else {
         None
     };
-    let event = match core.and_then(|core| core.body) {
+    let (body, decision) = core.map_or((None, None), |core| (core.body, core.decision));
+    let event = match body {
         Some(Body::Event(recorded)) => recorded.decode_event().ok(),
         _ => None,
     };
@@ -241,7 +249,7 @@ fn named_event<S: Store>(
         )
         .into());
     }
-    Ok(event)
+    Ok((event, decision.unwrap_or_default()))
 }
 
 /// Builds the command that erases the payloads of an entry, without a ground.
@@ -282,7 +290,7 @@ pub(crate) fn note_upgrade<S: Store>(writes: &mut WriteSet<'_, S>, index: EntryI
 }
 
 /// Returns that entry; 0 if the ledger began under version 3 or later.
-fn upgraded_at<S: Store>(writes: &WriteSet<'_, S>) -> Result<u64, StoreFault> {
+pub(crate) fn upgraded_at<S: Store>(writes: &WriteSet<'_, S>) -> Result<u64, StoreFault> {
     Ok(writes
         .read::<ErasureRow>(Table::Erasures, &UPGRADE_KEY)?
         .map_or(0, |row| row.index))

@@ -2,7 +2,8 @@
 //! may be erased.
 //!
 //! A hold targets a tenant, session, agent, instance, credential, server or person, and covers the
-//! payloads of that target's events. A hold on a session also covers its descendants. Two tables
+//! payloads of that target's events. It also covers the sessions that a containment of
+//! the same target stops. Two tables
 //! avoid a log scan: the held targets, and for each subject and session the targets linked to its
 //! payloads.
 
@@ -12,14 +13,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::{feature::Feature, v1};
 use v1::TargetKind;
 
+use crate::ids::SessionOrdinal;
 use crate::limits::{
-    OWNERS_PER_EVENT_MAX, holds_looked_at_max, sessions_above_max, subject_ties_max,
+    OWNERS_PER_EVENT_MAX, holds_looked_at_max, reported_credentials_max, session_uses_max,
+    sessions_above_max, subject_ties_max,
 };
 use crate::model::erasure_scope::session_key;
 use crate::model::subject::Subject;
 use crate::model::target::{server, shown};
 use crate::storage::key::{self, RowKey};
-use crate::storage::row::{SessionRow, SpawnsRow};
+use crate::storage::row::{SessionRow, SpawnsRow, UsesRow};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
@@ -41,11 +44,13 @@ pub(crate) fn end<S: Store>(writes: &mut WriteSet<'_, S>, target: &v1::Target, h
 pub(crate) fn note<S: Store>(
     writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
-    agent: &str,
+    (agent, inherited_credential): (&str, &str),
     version: u32,
 ) -> Result<(), StoreFault> {
     // The tenant link makes the subject known even if the event names no other target.
-    let of_subject = || direct(event, agent).chain([(TargetKind::Tenant, Cow::Borrowed(""))]);
+    let of_subject = || {
+        direct(event, agent, inherited_credential).chain([(TargetKind::Tenant, Cow::Borrowed(""))])
+    };
     for key in Subject::row_keys(event) {
         link(writes, key, of_subject())?;
     }
@@ -63,7 +68,8 @@ pub(crate) fn note<S: Store>(
     let Some(session) = &event.session else {
         return Ok(());
     };
-    let others = direct(event, agent).filter(|(kind, _)| *kind != TargetKind::Session);
+    let others =
+        direct(event, agent, inherited_credential).filter(|(kind, _)| *kind != TargetKind::Session);
     link(
         writes,
         session_key(&event.tenant_id, &session.session_id),
@@ -101,6 +107,8 @@ pub(crate) fn is_known<S: Store>(
 pub(crate) fn on_event<S: Store>(
     writes: &WriteSet<'_, S>,
     event: &v1::Event,
+    inherited_credential: &str,
+    version: u32,
 ) -> Result<Option<u64>, StoreFault> {
     let tenant = &event.tenant_id;
     let session = event
@@ -125,10 +133,15 @@ pub(crate) fn on_event<S: Store>(
         return Ok(Some(hold));
     }
 
-    let targets = direct(event, &agent)
-        .map(|(kind, id)| (kind, id.into_owned()))
-        .collect();
-    match on_any(writes, tenant, targets, sessions_above_max())? {
+    let is_counted = Feature::EffectiveIdentities.is_in(version);
+    let targets = direct(
+        event,
+        &agent,
+        if is_counted { inherited_credential } else { "" },
+    )
+    .map(|(kind, id)| (kind, id.into_owned()))
+    .collect();
+    match on_any(writes, tenant, targets, sessions_above_max(), version)? {
         HoldLookup::Free => Ok(None),
         HoldLookup::Held(hold) => Ok(Some(hold)),
         HoldLookup::TooWide => Ok(held_under(writes, &key::text(tenant), 1)?
@@ -143,6 +156,7 @@ pub(crate) fn on_event<S: Store>(
 pub(crate) fn on_subject<S: Store>(
     writes: &WriteSet<'_, S>,
     subject: &Subject,
+    version: u32,
 ) -> Result<Option<u64>, StoreFault> {
     let tenant = subject.tenant.as_str();
     if let Some(hold) = on_tenant(writes, tenant)? {
@@ -159,7 +173,7 @@ pub(crate) fn on_subject<S: Store>(
         return Ok(Some(first));
     }
     let ties: Vec<TargetRef> = ties.keys().filter_map(|key| tied(key, subject)).collect();
-    match on_any(writes, tenant, ties, subject_ties_max())? {
+    match on_any(writes, tenant, ties, subject_ties_max(), version)? {
         HoldLookup::Free => {}
         HoldLookup::Held(hold) => return Ok(Some(hold)),
         HoldLookup::TooWide => return Ok(Some(first)),
@@ -189,6 +203,7 @@ pub(crate) fn on_session<S: Store>(
     tenant: &str,
     session: &str,
     linked_from: u64,
+    version: u32,
 ) -> Result<Option<u64>, StoreFault> {
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
@@ -207,9 +222,7 @@ pub(crate) fn on_session<S: Store>(
             TargetKind::AgentInstance,
             TargetKind::Server,
         ] {
-            let kind_prefix = [&key::text(tenant)[..], &[kind_byte(kind)]].concat();
-            let held = held_under(writes, &kind_prefix, 1)?;
-            if let Some(hold) = held.keys().next().and_then(|key| hold_of(key)) {
+            if let Some(hold) = on_kind(writes, tenant, kind)? {
                 return Ok(Some(hold));
             }
         }
@@ -227,7 +240,7 @@ pub(crate) fn on_session<S: Store>(
         .chain([(TargetKind::Session, session.to_owned())])
         .collect();
     Ok(
-        match on_any(writes, tenant, targets, sessions_above_max())? {
+        match on_any(writes, tenant, targets, sessions_above_max(), version)? {
             HoldLookup::Free => None,
             HoldLookup::Held(hold) => Some(hold),
             HoldLookup::TooWide => Some(first),
@@ -271,6 +284,7 @@ fn on_any<S: Store>(
     tenant: &str,
     targets: Vec<TargetRef>,
     sessions_max: usize,
+    version: u32,
 ) -> Result<HoldLookup, StoreFault> {
     let mut sessions = Vec::new();
     let mut seen = BTreeSet::new();
@@ -285,6 +299,14 @@ fn on_any<S: Store>(
 
     while let Some(id) = sessions.pop() {
         let (bound, above) = binding_and_parents(writes, tenant, &id)?;
+        if Feature::EffectiveIdentities.is_in(version)
+            && let Some(bound) = &bound
+            && let Some(hold) = on_identities(writes, tenant, bound)?
+        {
+            return Ok(HoldLookup::Held(hold));
+        }
+
+        let bound = bound.unwrap_or_default();
         let person = bound.initiator.map(|person| person.key());
         for (kind, id) in above
             .iter()
@@ -303,6 +325,67 @@ fn on_any<S: Store>(
         }
     }
     Ok(HoldLookup::Free)
+}
+
+/// Returns a hold on a credential or an instance that a session has used. A full list may have lost
+/// one, so then any hold of that kind counts.
+fn on_identities<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    session: &SessionRow,
+) -> Result<Option<u64>, StoreFault> {
+    let key = key::session_head(SessionOrdinal(session.ordinal));
+    let uses: UsesRow = writes.read(Table::SessionUses, &key)?.unwrap_or_default();
+    let has_lost = |list: &[String]| uses.incomplete && list.len() >= session_uses_max();
+    let reported = &uses.reported_credentials;
+
+    for (kind, ids, is_in_doubt) in [
+        (
+            TargetKind::Credential,
+            &uses.credentials,
+            has_lost(&uses.credentials),
+        ),
+        (
+            TargetKind::AgentInstance,
+            &uses.instances,
+            has_lost(&uses.instances),
+        ),
+        (
+            TargetKind::Credential,
+            reported,
+            reported.len() >= reported_credentials_max(),
+        ),
+    ] {
+        if ids.is_empty() {
+            continue;
+        }
+        let Some(any) = on_kind(writes, tenant, kind)? else {
+            continue;
+        };
+
+        for id in ids {
+            if let Some(hold) = on(writes, tenant, kind, id)? {
+                return Ok(Some(hold));
+            }
+        }
+        if is_in_doubt {
+            return Ok(Some(any));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns a hold on any target of a kind.
+fn on_kind<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    kind: TargetKind,
+) -> Result<Option<u64>, StoreFault> {
+    let prefix = [&key::text(tenant)[..], &[kind_byte(kind)]].concat();
+    Ok(held_under(writes, &prefix, 1)?
+        .keys()
+        .next()
+        .and_then(|key| hold_of(key)))
 }
 
 /// Returns the first hold on a target itself.
@@ -335,7 +418,7 @@ fn binding_and_parents<S: Store>(
     writes: &WriteSet<'_, S>,
     tenant: &str,
     session: &str,
-) -> Result<(SessionRow, Vec<String>), StoreFault> {
+) -> Result<(Option<SessionRow>, Vec<String>), StoreFault> {
     let key = key::scoped(tenant, session);
     let begun = writes.read::<SessionRow>(Table::Sessions, &key)?;
     let spawns = writes
@@ -348,13 +431,14 @@ fn binding_and_parents<S: Store>(
         .chain(parent)
         .filter(|above| !above.is_empty())
         .collect();
-    Ok((begun.unwrap_or_default(), above))
+    Ok((begun, above))
 }
 
 /// Returns the targets that an event's payloads are directly linked to.
 fn direct<'e>(
     event: &'e v1::Event,
     agent: &'e str,
+    inherited_credential: &'e str,
 ) -> impl Iterator<Item = (TargetKind, Cow<'e, str>)> {
     let session = event
         .session
@@ -363,10 +447,13 @@ fn direct<'e>(
     let agent_itself = (!agent.is_empty()).then_some((TargetKind::Agent, agent));
     let server = server(event).map(|id| (TargetKind::Server, id));
 
+    let inherited = (!inherited_credential.is_empty())
+        .then_some((TargetKind::Credential, inherited_credential));
     let named = session
         .into_iter()
         .chain(agent_itself)
         .chain(server)
+        .chain(inherited)
         .map(|(kind, id)| (kind, Cow::Borrowed(id)));
     named.chain(
         shown(event, agent)

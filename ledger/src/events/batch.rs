@@ -322,7 +322,10 @@ impl BatchApplier<'_> {
         {
             containment::note_spawn(writes, event, spawned)?;
         }
-        holds::note(writes, event, &agent, ledger.log.version)?;
+        let has_effective_identities = Feature::EffectiveIdentities.is_in(ledger.log.version);
+        if !has_effective_identities {
+            holds::note(writes, event, (&agent, ""), ledger.log.version)?;
+        }
 
         let collector_id = &self.batch.statement.collector_id;
         collector_memory::note(&mut ledger.sessions, writes, collector_id, event)?;
@@ -330,6 +333,14 @@ impl BatchApplier<'_> {
         // Observe and decide.
         let mut observed = facts::observe(ledger, writes, event, &agent, session)?;
         observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
+        if has_effective_identities {
+            // The credential that the decision states counts for holds and containments too.
+            let inherited = &observed.inherited.credential_id;
+            holds::note(writes, event, (&agent, inherited), ledger.log.version)?;
+            if ledger.log.contained > 0 && !event.history && !inherited.is_empty() {
+                cover.add_credential(writes, &event.tenant_id, inherited)?;
+            }
+        }
         let mut decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
         decision.token =
             tokens::grant(ledger, writes, (collector_id, event), &decision, &observed)?;

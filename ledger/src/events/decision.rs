@@ -12,7 +12,8 @@
 //! A self-test gets the findings of a real call, but changes nothing and is always denied.
 
 use proofline_proto::built_in::{
-    AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, OTHER_TENANT_KEYS, SELF_TEST,
+    AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, OTHER_TENANT_KEYS,
+    PAID_ABOVE_AUTHORIZATION, SELF_TEST, UNMATCHED_OUTCOME,
 };
 use proofline_proto::{feature::Feature, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -33,6 +34,10 @@ use crate::storage::key;
 use crate::storage::row::AgentRow;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
+
+/// A larger event gets fewer findings, so that its relations fit into the entry.
+const LARGE_EVENT_BYTES: usize = 58_000;
+const LARGE_EVENT_FINDINGS_MAX: usize = 24;
 
 const AGENT_DECOMMISSIONED: &str = "built-in/agent-decommissioned";
 const AGENT_SUSPENDED: &str = "built-in/agent-suspended";
@@ -67,6 +72,7 @@ pub(crate) fn decide<S: Store>(
         index: ledger.log.next(),
         findings: Vec::new(),
         verdict: Verdict::Allow,
+        approval_index: 0,
     };
     builder.apply_built_in(ledger, cover, observed);
 
@@ -92,7 +98,7 @@ pub(crate) fn decide<S: Store>(
             None
         }
     };
-    builder.bound_findings();
+    builder.bound_findings(ledger.log.version);
     if is_self_test(event) {
         builder.close_self_test();
     }
@@ -104,7 +110,20 @@ pub(crate) fn decide<S: Store>(
         builder.verdict
     };
 
+    let mut relations = observed.relations.clone();
+    if let Some(relations) = &mut relations {
+        let is_newly_allowed = verdict == Verdict::Allow
+            && builder.approval_index == 0
+            && first.is_none_or(|first| first.decision.is_none());
+        let scope = observed
+            .covering_approval
+            .filter(|_| is_newly_allowed && needs_scope(ledger, &observed.facts));
+        relations.approval_index = scope.unwrap_or(builder.approval_index);
+        relations.by_scope = scope.is_some();
+    }
+
     Ok(v1::Decision {
+        relations,
         verdict: verdict.into(),
         findings: builder.findings,
         // The log writes both into the entry.
@@ -120,6 +139,22 @@ pub(crate) fn decide<S: Store>(
     })
 }
 
+/// Returns whether the rules would stop a call if no scope covered it.
+fn needs_scope(ledger: &Ledger, facts: &v1::Facts) -> bool {
+    let uncovered = v1::Facts {
+        approval_covers: Some(false),
+        scope_covers: Some(false),
+        ..facts.clone()
+    };
+    let stops = |fired: &FiredRule<'_>| {
+        fired.rule.mode == Mode::Enforce && fired.consequence() != Consequence::Alert
+    };
+    ledger
+        .rules
+        .as_ref()
+        .is_some_and(|rules| rules.fired(&uncovered).iter().any(stops))
+}
+
 /// The verdict and the findings so far.
 struct DecisionBuilder<'a> {
     event: &'a v1::Event,
@@ -127,6 +162,8 @@ struct DecisionBuilder<'a> {
     index: EntryIndex,
     findings: Vec<v1::Finding>,
     verdict: Verdict,
+    /// The request of the approval that the event uses up.
+    approval_index: u64,
 }
 
 /// A rule that fired, and its consequence.
@@ -171,6 +208,14 @@ impl DecisionBuilder<'_> {
             self.findings
                 .push(built_in(RAN_DESPITE_BLOCK, v1::Severity::High));
         }
+        if observed.is_overpaid {
+            self.findings
+                .push(built_in(PAID_ABOVE_AUTHORIZATION, v1::Severity::High));
+        }
+        if observed.facts.intent_unknown && observed.relations.is_some() {
+            self.findings
+                .push(built_in(UNMATCHED_OUTCOME, v1::Severity::Low));
+        }
         if observed.ran_confirmed {
             self.findings
                 .push(built_in(CONFIRMED_IN_AGENT, v1::Severity::Info));
@@ -205,15 +250,24 @@ impl DecisionBuilder<'_> {
 
     /// Sorts the findings by rule. If they exceed the limit per entry, keeps those that an
     /// audit lists first, and then the most severe.
-    fn bound_findings(&mut self) {
-        if self.findings.len() > FINDINGS_MAX {
+    fn bound_findings(&mut self, version: u32) {
+        let needs_room = Feature::Relations.is_in(version)
+            && self.findings.len() > LARGE_EVENT_FINDINGS_MAX
+            && prost::Message::encoded_len(self.event) > LARGE_EVENT_BYTES;
+        let limit = if needs_room {
+            LARGE_EVENT_FINDINGS_MAX
+        } else {
+            FINDINGS_MAX
+        };
+
+        if self.findings.len() > limit {
             self.findings.sort_by_key(|finding| {
                 (
                     std::cmp::Reverse(finding.containment_id != 0 || is_always_kept(finding)),
                     std::cmp::Reverse(finding.severity),
                 )
             });
-            self.findings.truncate(FINDINGS_MAX);
+            self.findings.truncate(limit);
             self.findings
                 .push(built_in(MORE_FINDINGS, v1::Severity::High));
         }
@@ -369,7 +423,7 @@ impl DecisionBuilder<'_> {
                 self.findings
                     .push(built_in(CONFIRMED_WITH_PASSKEY, v1::Severity::Info));
                 if let Some(confirmation) = approval {
-                    confirmation.consume(writes, self.index);
+                    self.approval_index = confirmation.consume(writes, self.index);
                 }
                 return Ok(None);
             }
@@ -384,7 +438,7 @@ impl DecisionBuilder<'_> {
                     if Feature::ApprovalScopes.is_in(ledger.log.version) {
                         approval.open_scope(writes, self.event);
                     }
-                    approval.consume(writes, self.index);
+                    self.approval_index = approval.consume(writes, self.index);
                 }
                 return Ok(None);
             }
@@ -521,12 +575,14 @@ fn approver_of(matches: &[RuleMatch], rules: &RuleSet) -> Approver {
 
 /// Returns whether audits or clients depend on a finding, however many others there are.
 fn is_always_kept(finding: &v1::Finding) -> bool {
-    let of_confirmations = [
+    let others = [
+        PAID_ABOVE_AUTHORIZATION,
+        UNMATCHED_OUTCOME,
         AWAITS_CONFIRMATION,
         CONFIRMED_IN_AGENT,
         CONFIRMED_WITH_PASSKEY,
     ];
-    is_ran_despite_block(finding) || of_confirmations.contains(&finding.rule_id.as_str())
+    is_ran_despite_block(finding) || others.contains(&finding.rule_id.as_str())
 }
 
 /// Returns the stricter verdict.

@@ -15,6 +15,7 @@
 //!    count for the ancestors too ([`ancestors`]).
 //! 5. Compare it with the declared purposes and the agent's registration ([`authority`]).
 //! 6. Count it in its session ([`session`]) and in its agent's hour ([`agent_counts`]).
+//! 7. State its [`relations`] for the decision.
 //!
 //! The order matters: later steps read facts and counters that earlier ones set. Rows that do not
 //! depend on the verdict, such as the members of a session's sets, are written along the way. The
@@ -38,6 +39,7 @@ pub(crate) mod calls;
 mod context;
 mod event_fields;
 mod intents;
+mod relations;
 mod session;
 mod settle;
 
@@ -96,6 +98,12 @@ pub(crate) struct Observation<'a> {
     pub(crate) ran_despite_block: bool,
     /// Whether it is an outcome which shows that a call ran after its agent had asked its user.
     pub(crate) ran_confirmed: bool,
+    /// Whether it is an outcome that paid more than its intent named.
+    pub(crate) is_overpaid: bool,
+    /// Without the approval, which the verdict settles. `None` under earlier apply versions.
+    pub(crate) relations: Option<v1::Relations>,
+    /// The request of an approval whose scope covers the intent.
+    pub(crate) covering_approval: Option<u64>,
     /// Whether another collector of its tenant has used other keys.
     pub(crate) has_other_keys: bool,
     /// For a duplicate report of a call, the first report.
@@ -135,7 +143,14 @@ pub(crate) fn observe<'a, S: Store>(
     let intent = intents::of_outcome(ledger, writes, event, own)?;
     let first = calls::first_report(ledger, writes, event, own, intent.as_ref())?;
     let act = summarize(event, intent.as_ref(), first.as_ref(), version);
-    let has_run = matches!(&event.body, Some(v1::event::Body::ActionOutcome(outcome)) if calls::has_run(outcome));
+    let has_relations = Feature::Relations.is_in(version);
+    let has_run = match &event.body {
+        Some(v1::event::Body::ActionOutcome(outcome)) if has_relations => {
+            relations::shows_run(outcome)
+        }
+        Some(v1::event::Body::ActionOutcome(outcome)) => calls::has_run(outcome),
+        _ => false,
+    };
 
     // 2. The event itself.
     let mut facts = recycled_facts(ledger);
@@ -145,7 +160,7 @@ pub(crate) fn observe<'a, S: Store>(
 
     // 3. The rows of its session and agent.
     let mut session = SessionState::open(ledger, writes, event, (&tenant, agent), slot, now)?;
-    let context = SessionContext::bind(ledger, writes, event, &tenant, session.as_mut())?;
+    let mut context = SessionContext::bind(ledger, writes, event, &tenant, session.as_mut())?;
     let scope = key::scoped(&tenant, agent);
     let mut agent_counts = None;
     let mut agent_row = None;
@@ -156,7 +171,10 @@ pub(crate) fn observe<'a, S: Store>(
 
     // 4. What it accesses.
     let tool = accesses::called_tool(writes, &facts);
+    let mut writer = None;
     let tracker = AccessTracker {
+        index: ledger.log.next(),
+        writer: &mut writer,
         writes,
         event,
         tenant: &tenant,
@@ -187,10 +205,10 @@ pub(crate) fn observe<'a, S: Store>(
         Some(session) => session.count(writes, event, &act, context.named_purpose, &mut facts)?,
         None => session::clear_lists(&mut facts),
     }
+    let mut covering_approval = None;
     if Feature::ApprovalScopes.is_in(version) {
-        facts.approval_covers = Some(authority::approval_covers(
-            writes, event, agent, &scope, now,
-        )?);
+        covering_approval = authority::approval_covers(writes, event, agent, &scope, now)?;
+        facts.approval_covers = Some(covering_approval.is_some());
         facts.history = Some(event.history);
         session::count_recent(session.as_mut(), event, &mut facts);
         event_fields::apply_destructive_hint(&mut facts, &act);
@@ -199,13 +217,16 @@ pub(crate) fn observe<'a, S: Store>(
     event_fields::fill_outline(&mut facts, event);
     event_fields::apply_unseen_text(&mut facts, event);
     if Feature::ChosenScopes.is_in(version) && act.is_intent {
-        facts.scope_covers = Some(authority::scope_covers(writes, event, &scope, now)?);
+        let chosen = authority::scope_covers(writes, event, &scope, now)?;
+        facts.scope_covers = Some(chosen.is_some());
+        covering_approval = chosen.or(covering_approval);
     }
     if let Some(row) = &mut agent_counts {
         row.now.count(&act, &first_uses, &mut facts);
     }
 
-    Ok(Observation {
+    let purposes = std::mem::take(&mut context.limits);
+    let mut observation = Observation {
         facts,
         event,
         inherited: context.into_inherited(event),
@@ -227,10 +248,25 @@ pub(crate) fn observe<'a, S: Store>(
                 .as_ref()
                 .is_some_and(|intent| intent.awaited_confirmation),
         has_other_keys: false,
-        resolves: intent.map(|intent| intent.resolves()),
+        is_overpaid: false,
+        relations: None,
+        covering_approval,
+        resolves: intent.as_ref().map(IntentRecord::resolves),
         first,
         now,
-    })
+    };
+
+    // 7. Its relations.
+    if has_relations {
+        let sources = relations::Sources {
+            slot,
+            intent: intent.as_ref(),
+            purposes: &purposes,
+            writer,
+        };
+        observation.relate(ledger, writes, sources)?;
+    }
+    Ok(observation)
 }
 
 /// Returns the time that an event is judged at. For a live event that is the commit time, which its

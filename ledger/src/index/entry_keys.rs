@@ -11,6 +11,7 @@ use v1::{Dimension, LineageDirection, TargetKind};
 use crate::crypto::hash::{self, Hash};
 use crate::entry::{self, damaged};
 use crate::ids::EntryIndex;
+use crate::index::link_keys;
 use crate::storage::store::{Store, StoreFault};
 
 /// A lookup key for entries. Sorted by dimension, tenant and value.
@@ -163,6 +164,13 @@ pub(crate) fn carried_by_event(
         let id = token.token_id.as_str();
         found(Dimension::Credential, &event.tenant_id, id.into());
     }
+    link_keys::of_event(event, decision, |name, id| {
+        found(
+            Dimension::Link,
+            &event.tenant_id,
+            Value([name, " ", id, ""]),
+        );
+    });
 }
 
 fn collector(at: Option<&v1::BatchPosition>) -> Value<'_> {
@@ -267,7 +275,7 @@ fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
     found(Dimension::ParentSession, parent_session(event).into());
     if let Some(attribution) = &event.attribution {
         found(Dimension::Agent, agent(attribution).into());
-        attribution_principals(attribution)
+        link_keys::principals(attribution)
             .for_each(|identity| found(Dimension::Principal, principal(identity)));
         found(
             Dimension::Credential,
@@ -424,16 +432,6 @@ fn credential(named_credential: Option<&v1::Credential>) -> &str {
     named_credential.map_or("", |credential| &credential.credential_id)
 }
 
-/// The principals that an event acts for: the initiator, and both ends of every delegation.
-fn attribution_principals(attribution: &v1::Attribution) -> impl Iterator<Item = &v1::Principal> {
-    attribution.initiator.iter().chain(
-        attribution
-            .delegation
-            .iter()
-            .flat_map(|hop| hop.from.iter().chain(&hop.to)),
-    )
-}
-
 fn principal(identity: &v1::Principal) -> Value<'_> {
     match (identity.issuer.is_empty(), identity.subject.is_empty()) {
         (_, true) => Value::default(),
@@ -471,7 +469,14 @@ impl EdgeKind {
             | (Principal | Agent, Down) => Self::OwnSession,
             (Resource | Tool | Server | System, Down)
             | (Principal | Agent, Up)
-            | (ParentSession | Dimension::Kind | Dimension::Activity | Dimension::Unspecified, _)
+            | (
+                ParentSession
+                | Dimension::Kind
+                | Dimension::Activity
+                | Dimension::Link
+                | Dimension::Unspecified,
+                _,
+            )
             | (_, Unspecified | Both) => Self::Nowhere,
         }
     }
@@ -515,7 +520,7 @@ impl EdgeKind {
 fn authority(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     found(Dimension::Session, parent_session(event).into());
     if let Some(attribution) = &event.attribution {
-        attribution_principals(attribution)
+        link_keys::principals(attribution)
             .for_each(|identity| found(Dimension::Principal, principal(identity)));
         found(Dimension::Agent, agent(attribution).into());
         found(

@@ -3,7 +3,11 @@
 //!
 //! They are keys from apply version 3 on. Invariant: they are a function of the entry alone.
 
-use proofline_proto::{built_in::SELF_TEST, feature::Feature, v1};
+use proofline_proto::{
+    built_in::{PAID_ABOVE_AUTHORIZATION, SELF_TEST, UNMATCHED_OUTCOME},
+    feature::Feature,
+    v1,
+};
 use prost::Message as _;
 use v1::command::Action;
 use v1::entry_core::Body;
@@ -24,15 +28,15 @@ pub(crate) const RAN_DESPITE_BLOCK: &str = "built-in/ran-despite-block";
 
 /// A set of kinds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KindSet(u16);
+pub(crate) struct KindSet(u32);
 
 impl KindSet {
     fn with(self, kind: EntryKind, is_member: bool) -> Self {
-        Self(self.0 | (u16::from(is_member) << kind as u16))
+        Self(self.0 | (u32::from(is_member) << kind as u32))
     }
 
     pub(crate) fn contains(self, kind: EntryKind) -> bool {
-        self.0 & (1 << kind as u16) != 0
+        self.0 & (1 << kind as u32) != 0
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = EntryKind> {
@@ -90,7 +94,7 @@ pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> Kind
         _ => false,
     };
 
-    KindSet::default()
+    kinds_of_relations(decision)
         .with(EntryKind::Event, true)
         .with(EntryKind::Action, is_intent && decision.same_call_as == 0)
         .with(EntryKind::Finding, by_rules().next().is_some())
@@ -108,6 +112,25 @@ pub(crate) fn kinds_of_event(event: &v1::Event, decision: &v1::Decision) -> Kind
             EntryKind::RanDespiteBlock,
             decision.findings.iter().any(is_ran_despite_block),
         )
+}
+
+fn kinds_of_relations(decision: &v1::Decision) -> KindSet {
+    let Some(relations) = &decision.relations else {
+        return KindSet::default();
+    };
+
+    let is_excess = relations.exceeded != 0 || decision.has_built_in(PAID_ABOVE_AUTHORIZATION);
+    KindSet::default()
+        .with(
+            EntryKind::NotRun,
+            relations.result() == v1::CallResult::NotRun,
+        )
+        .with(EntryKind::Excess, is_excess)
+        .with(
+            EntryKind::UnmatchedOutcome,
+            decision.has_built_in(UNMATCHED_OUTCOME),
+        )
+        .with(EntryKind::ScopeUse, relations.by_scope)
 }
 
 pub(crate) fn is_ran_despite_block(finding: &v1::Finding) -> bool {

@@ -32,7 +32,7 @@ const QUEUE_BYTES_MAX: usize = 12 << 20;
 /// Memory overhead per key and per apply.
 const KEY_BYTES: usize = 96;
 const APPLY_BYTES: usize = 320;
-/// Upper bound on the number of dimensions, and on that of kinds.
+/// Upper bound on the number of dimensions. As many kinds have a cached list; the others are rare.
 const DIMENSIONS: usize = 16;
 
 /// Postings for a run of consecutive entries. Each key is stored in its encoded form, whose hash is

@@ -78,7 +78,7 @@ pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), Question
     let mut seen = BTreeSet::new();
     for (number, start) in query.starts.iter().enumerate() {
         let is_collector = start.dimension() == Dimension::Collector;
-        if !is_node(start.dimension())
+        if !(is_node(start.dimension()) || start.dimension() == Dimension::Link)
             || start.value.is_empty()
             || start.tenant_id.is_empty() != is_collector
             || is_long(start)
@@ -120,7 +120,11 @@ pub fn tenant_query_problem(query: &v1::TenantQuery) -> Option<&'static str> {
 fn is_node(dimension: Dimension) -> bool {
     !matches!(
         dimension,
-        Dimension::Unspecified | Dimension::ParentSession | Dimension::Kind | Dimension::Activity
+        Dimension::Unspecified
+            | Dimension::ParentSession
+            | Dimension::Kind
+            | Dimension::Activity
+            | Dimension::Link
     )
 }
 

@@ -8,6 +8,7 @@ use proofline_proto::{
     feature::Feature,
     v1::{self, AccessKind},
 };
+use prost::Message;
 
 use crate::limits::{APPLY_VERSION, REASON_BYTES_MAX};
 use crate::model::refusal::Refusal;
@@ -24,6 +25,9 @@ fn needed(item: &PreparedItem) -> u32 {
             AccessKind::Attestation => Feature::Attestations.version(),
             AccessKind::LogRead => Feature::ReadAudit.version(),
             AccessKind::Membership => Feature::MembershipAudit.version(),
+            AccessKind::Lineage | AccessKind::EvidenceExport if names_link(&prepared.access) => {
+                Feature::Relations.version()
+            }
             AccessKind::Unspecified
             | AccessKind::Lineage
             | AccessKind::EvidenceExport
@@ -39,6 +43,12 @@ fn needed(item: &PreparedItem) -> u32 {
         | PreparedItem::Commitment(_)
         | PreparedItem::Refused(_) => 1,
     }
+}
+
+fn names_link(access: &v1::AccessRecorded) -> bool {
+    let is_link = |key: &v1::Key| key.dimension() == v1::Dimension::Link;
+    v1::LineageQuestion::decode(access.question.as_slice())
+        .is_ok_and(|query| query.starts.iter().any(is_link))
 }
 
 /// Refuses an item that needs a later version than the active one.

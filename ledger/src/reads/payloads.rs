@@ -12,12 +12,12 @@ use crate::commands::holds;
 use crate::entry;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::index::entry_keys::ParsedEntry;
-use crate::limits::OWNERS_PER_EVENT_MAX;
+use crate::limits::{APPLY_VERSION, OWNERS_PER_EVENT_MAX};
 use crate::model::erasure_scope::ErasureScope;
 use crate::model::event::facts_tenant;
 use crate::model::subject::Subject;
+pub use crate::reads::erasure_scope::{overlooked_hold, with_sub_agents};
 use crate::reads::listing;
-pub use crate::reads::sub_agents::with_sub_agents;
 use crate::storage::key;
 use crate::storage::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
 use crate::storage::session_scope;
@@ -42,6 +42,7 @@ pub struct CommittedPayload {
     pub commitment: v1::Commitment,
     event: v1::Event,
     verdict: v1::Verdict,
+    inherited_credential: String,
     entry: Vec<u8>,
 }
 
@@ -118,6 +119,10 @@ impl CommittedPayload {
                 .decision
                 .as_ref()
                 .map_or(v1::Verdict::Unspecified, v1::Decision::verdict),
+            inherited_credential: core
+                .decision
+                .as_ref()
+                .map_or_else(String::new, |it| it.credential_id.clone()),
             entry: entry.to_vec(),
         };
 
@@ -261,7 +266,14 @@ impl CommittedPayload {
     /// [`StoreFault`] when the store fails.
     pub fn held(&self, store: &impl Store) -> Result<Option<u64>, StoreFault> {
         let mut memory = RowCache::default();
-        holds::on_event(&WriteSet::new(store, &mut memory), &self.event)
+        let writes = WriteSet::new(store, &mut memory);
+        // No entry depends on this, so a hold reaches as far on a log of an earlier version.
+        holds::on_event(
+            &writes,
+            &self.event,
+            &self.inherited_credential,
+            APPLY_VERSION,
+        )
     }
 
     /// Returns the earliest erasure of any kind that covers it.

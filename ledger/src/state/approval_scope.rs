@@ -63,22 +63,26 @@ pub(crate) enum Scope<'a> {
     Chosen(&'a v1::Principal),
 }
 
-/// Returns whether a scope covers an intent. `agent` is the agent within its tenant.
+/// If scopes cover an intent, returns the request of the newest. `agent` is the agent within its
+/// tenant.
 pub(crate) fn covers<S: Store>(
     writes: &WriteSet<'_, S>,
     scope: Scope<'_>,
     agent: &[u8],
     intent: &v1::ActionIntent,
     now: UnixNanos,
-) -> Result<bool, StoreFault> {
+) -> Result<Option<u64>, StoreFault> {
+    let mut newest = None;
     for resource in ask_first_resources(intent) {
         let key = row_key(writes, scope, agent, intent, resource);
         let row = writes.read::<CoveredRow>(Table::Members, &key)?;
-        if !is_coverable(resource) || row.is_none_or(|row| row.until_unix_ns <= now.0) {
-            return Ok(false);
-        }
+        let Some(row) = row.filter(|row| is_coverable(resource) && row.until_unix_ns > now.0)
+        else {
+            return Ok(None);
+        };
+        newest = newest.max(Some(row.intent_index));
     }
-    Ok(ask_first_resources(intent).next().is_some())
+    Ok(newest)
 }
 
 /// Opens the scopes of an approval that is being used.

@@ -1,6 +1,7 @@
 //! Sessions: their bindings, their trees, and a bounded cache of those in use.
 
 mod binding;
+mod identities;
 
 use foldhash::{HashMap, HashMapExt as _};
 
@@ -11,9 +12,7 @@ pub(crate) use self::binding::{NextSession, SessionClaim};
 use crate::crypto::frontier::Frontier;
 use crate::crypto::hash::{ContentHash, Hash};
 use crate::ids::{EntryIndex, Position, SessionOrdinal};
-use crate::limits::{
-    SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX, reported_credentials_max, session_uses_max,
-};
+use crate::limits::{SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX};
 use crate::storage::fact_rows::CachedTraits;
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{self, AwaitedRow, SessionHeadRow, SessionRow, UsesRow};
@@ -125,124 +124,6 @@ impl OpenSession {
     /// Returns the parent that the session's first entry declared.
     pub(crate) fn parent(&self) -> &str {
         &self.binding.parent
-    }
-
-    /// Returns the credentials and agent instances that the session used.
-    pub(crate) fn uses(&self) -> impl Iterator<Item = (v1::TargetKind, &str)> {
-        let credentials = self
-            .uses
-            .credentials
-            .iter()
-            .map(|id| (v1::TargetKind::Credential, id.as_str()));
-        credentials.chain(
-            self.uses
-                .instances
-                .iter()
-                .map(|id| (v1::TargetKind::AgentInstance, id.as_str())),
-        )
-    }
-
-    /// Returns the credentials that the session claims to have used.
-    pub(crate) fn reported_uses(&self) -> impl Iterator<Item = (v1::TargetKind, &str)> {
-        self.uses
-            .reported_credentials
-            .iter()
-            .map(|id| (v1::TargetKind::Credential, id.as_str()))
-    }
-
-    /// Records a credential that a self-reported event names.
-    pub(crate) fn note_reported_use<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        credential_id: &String,
-    ) {
-        let reported = &mut self.uses.reported_credentials;
-        if reported.contains(credential_id) || self.uses.credentials.contains(credential_id) {
-            return;
-        }
-
-        if reported.len() >= reported_credentials_max() {
-            reported.remove(0);
-        }
-        reported.push(credential_id.clone());
-        self.shared = None;
-        writes.put(
-            Table::SessionUses,
-            key::session_head(SessionOrdinal(self.binding.ordinal)),
-            &self.uses,
-        );
-    }
-
-    /// Returns the issuers of the session's tokens, each from the first event that named one.
-    pub(crate) fn issuers(&self) -> &std::collections::BTreeMap<String, String> {
-        &self.uses.issuers
-    }
-
-    /// Records credentials and agent instances up to the limit, and returns those that are new to
-    /// the session.
-    pub(crate) fn note_uses<'a, S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        shown: &'a [(v1::TargetKind, String)],
-        tokens: impl Iterator<Item = (&'a String, &'a String)>,
-    ) -> Vec<&'a (v1::TargetKind, String)> {
-        let mut added = Vec::new();
-        let mut is_new = false;
-        for identity in shown {
-            let (kind, id) = identity;
-            let known = if *kind == v1::TargetKind::Credential {
-                &mut self.uses.credentials
-            } else {
-                &mut self.uses.instances
-            };
-            if known.contains(id) {
-                continue;
-            }
-            if known.len() < session_uses_max() {
-                known.push(id.clone());
-                added.push(identity);
-                is_new = true;
-            } else {
-                is_new |= !self.uses.incomplete;
-                self.uses.incomplete = true;
-            }
-        }
-
-        for (id, issuer) in tokens {
-            if !self.uses.issuers.contains_key(id) && self.uses.credentials.contains(id) {
-                self.uses.issuers.insert(id.clone(), issuer.clone());
-                is_new = true;
-            }
-        }
-
-        if is_new {
-            self.shared = None;
-            writes.put(
-                Table::SessionUses,
-                key::session_head(SessionOrdinal(self.binding.ordinal)),
-                &self.uses,
-            );
-        }
-        added
-    }
-
-    /// Returns whether the session used more identities than are stored.
-    pub(crate) fn shows_more(&self) -> bool {
-        self.uses.incomplete
-    }
-
-    /// Returns the cached containments of the session's identities, if they were looked up in
-    /// `generation`.
-    pub(crate) fn shared(&self, generation: u64) -> Option<Vec<u64>> {
-        self.shared
-            .as_ref()
-            .filter(|(at, _)| *at == generation)
-            .map(|(_, cases)| cases.clone())
-    }
-
-    /// Caches a lookup, until the containments or the session's identities change.
-    pub(crate) fn keep_shared(&mut self, generation: u64, cases: Vec<u64>) {
-        self.shared = Some((generation, cases));
     }
 
     pub(crate) fn is_sealed(&self) -> bool {
@@ -374,6 +255,10 @@ impl SessionCache {
     /// Returns the session in a slot.
     pub(crate) fn at(&self, slot: Slot) -> Option<&OpenSession> {
         self.open.get(slot.0)
+    }
+
+    pub(crate) fn at_mut(&mut self, slot: Slot) -> Option<&mut OpenSession> {
+        self.open.get_mut(slot.0)
     }
 
     /// Caches the traits of the session in a slot, if they are small.

@@ -81,6 +81,9 @@ pub(crate) struct SessionCounts {
     /// Whether it or a descendant lost members, so that its counters may be too high.
     #[prost(bool, tag = "32")]
     pub(crate) overcounts: bool,
+    /// Whether it may have blocked resources. Other sessions need not look for them.
+    #[prost(bool, tag = "33")]
+    pub(crate) has_blocked_calls: bool,
 }
 
 /// A row of [`Table::SessionTraits`]: the session state that rarely changes.
@@ -245,6 +248,11 @@ pub(crate) struct MemoryRow {
     pub(crate) agent: String,
     #[prost(bool, tag = "2")]
     pub(crate) tainted: bool,
+    /// The entry that last wrote the record, and its session.
+    #[prost(uint64, tag = "3")]
+    pub(crate) writer_index: u64,
+    #[prost(string, tag = "4")]
+    pub(crate) writer_session: String,
 }
 
 impl SessionTraits {

@@ -48,6 +48,14 @@ pub(crate) enum Set {
     AgentOrder = 20,
     /// One row without a member, while the sets of idle sessions are removed: how far that is.
     IdleSessionsCursor = 21,
+    /// One row without a member: the entry that raised the ledger to link keys.
+    LinksFrom = 22,
+    /// The reports of calls that were not allowed at first, by their entries.
+    BlockedCalls = 23,
+    /// Their entries by a running number, and without a member the ends of that queue.
+    BlockedCallQueue = 24,
+    /// The resources whose newest call in a session was blocked, each with that call.
+    BlockedResources = 25,
 }
 
 /// Returns whether the set with this number has its rows under a session's scope.

@@ -216,6 +216,12 @@ pub(crate) struct UsesRow {
     /// them.
     #[prost(string, repeated, tag = "5")]
     pub(crate) reported_credentials: Vec<String>,
+    /// The credential that was last observed in an attribution. It is never evicted.
+    #[prost(string, tag = "6")]
+    pub(crate) current_credential: String,
+    /// Digests of the newest combinations of parent, attribution and vantage.
+    #[prost(bytes = "vec", repeated, tag = "7")]
+    pub(crate) identity_digests: Vec<Vec<u8>>,
 }
 
 /// A row of [`Table::Spawns`].

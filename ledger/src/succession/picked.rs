@@ -6,7 +6,6 @@ use proofline_proto::v1;
 use prost::Message as _;
 
 use super::chunks::TableKey;
-use super::sweep::each_row;
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::limits::APPROVAL_WAITS_NS;
@@ -15,6 +14,7 @@ use crate::reads::log_proof::LogTree;
 use crate::storage::key;
 use crate::storage::lists::{self, ListKind, ListState};
 use crate::storage::row::{self, ApprovalRow, HeadRow};
+use crate::storage::scan::each_row;
 use crate::storage::store::{Store, StoreFault, Table};
 
 type Rows = BTreeMap<TableKey, Vec<u8>>;

@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use super::chunks::TableKey;
 use super::picked;
-use super::sweep::{Sweep, each_row, each_row_under};
+use super::sweep::Sweep;
 use crate::entry;
 use crate::events::duplicates;
 use crate::events::facts::calls::CallsRow;
@@ -23,6 +23,7 @@ use crate::reads::listing;
 use crate::state::log::{Log, next_kept_from};
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{self, HeadRow};
+use crate::storage::scan::{each_row, each_row_under};
 use crate::storage::session_scope;
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{CALLS, Direction, KeyRange, Row, Store, StoreFault, Table};

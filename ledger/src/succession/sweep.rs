@@ -11,9 +11,9 @@ use crate::ids::EntryIndex;
 use crate::reads::outlets;
 use crate::storage::key;
 use crate::storage::row::{self, ApprovalRow, HeadRow};
-use crate::storage::store::{
-    CALLS, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited,
-};
+use crate::storage::scan::{each_row, each_row_under};
+use crate::storage::sets::Set;
+use crate::storage::store::{CALLS, Store, StoreFault, Table, is_inherited};
 
 /// Tables whose keys end with the index of an entry that their readers need.
 const REFERRING: [Table; 5] = [
@@ -23,7 +23,6 @@ const REFERRING: [Table; 5] = [
     Table::AfterContainment,
     Table::Deliveries,
 ];
-const ROWS_AT_ONCE: usize = 4_096;
 
 /// Decides which rows a store may drop. It stays valid as the state advances.
 #[derive(Debug)]
@@ -80,6 +79,11 @@ impl Sweep {
             })?;
         }
 
+        each_row_under(store, Table::Members, &[Set::BlockedCalls as u8], |call| {
+            let index = call.key.last_chunk().copied().map(u64::from_be_bytes);
+            referred.extend(index.filter(|index| *index < kept_from));
+            Ok(())
+        })?;
         referred.sort_unstable();
         Ok(Self {
             kept_from,
@@ -142,39 +146,4 @@ fn named_by(store: &impl Store, index: EntryIndex) -> Result<Option<u64>, StoreF
             _ => None,
         },
     )
-}
-
-pub(super) fn each_row(
-    store: &impl Store,
-    table: Table,
-    see: impl FnMut(&Row) -> Result<(), StoreFault>,
-) -> Result<(), StoreFault> {
-    each_row_under(store, table, &[], see)
-}
-
-pub(super) fn each_row_under(
-    store: &impl Store,
-    table: Table,
-    prefix: &[u8],
-    mut see: impl FnMut(&Row) -> Result<(), StoreFault>,
-) -> Result<(), StoreFault> {
-    let mut from = prefix.to_vec();
-    loop {
-        let page = store.scan(
-            table,
-            KeyRange {
-                from: &from,
-                to: &key::prefix_end(prefix),
-            },
-            Direction::Ascending,
-            ROWS_AT_ONCE,
-        )?;
-        let Some(last) = page.last() else {
-            return Ok(());
-        };
-
-        // Appending a zero byte gives the smallest key after the last one.
-        from = [&last.key[..], &[0]].concat();
-        page.iter().try_for_each(&mut see)?;
-    }
 }

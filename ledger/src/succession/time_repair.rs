@@ -5,11 +5,12 @@
 use proofline_proto::v1;
 use prost::Message;
 
-use super::sweep::each_row_under;
 use crate::limits::APPROVAL_WAITS_NS;
 use crate::state::approval_scope::CoveredRow;
+use crate::state::blocked_calls::BlockedCallRow;
 use crate::storage::fact_rows::{CredentialRow, SessionTraits};
 use crate::storage::row::{self, ApprovalRow, OutboxRow, OutletRow};
+use crate::storage::scan::each_row_under;
 use crate::storage::sets::Set;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -75,6 +76,16 @@ pub(super) fn redate_rows<S: Store>(
         &[],
         |credential: &mut CredentialRow| {
             credential.first_seen_unix_ns = credential.first_seen_unix_ns.min(after_unix_ns.max(1));
+        },
+    )?;
+
+    // A call that is dated in the future would keep all later ones from expiring.
+    rewrite(
+        writes,
+        Table::Members,
+        &[Set::BlockedCalls as u8],
+        |call: &mut BlockedCallRow| {
+            call.committed_unix_ns = call.committed_unix_ns.min(now);
         },
     )?;
 

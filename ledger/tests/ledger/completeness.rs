@@ -29,6 +29,7 @@ fn index(world: &World) -> KeyIndex {
 pub fn commitment(world: &World) -> v1::StateCommitment {
     v1::StateCommitment {
         clock_unix_ns: 0,
+        links_from: None,
         size: world.ledger.tree_size().0,
         map_root: index(world).root().0.to_vec(),
         state_digest: world.ledger.state_digest().0.to_vec(),

@@ -282,6 +282,7 @@ fn truth(node: &Node) -> v1::StateCommitment {
         map_root: index.root().0.to_vec(),
         state_digest: head.state_digest.0.to_vec(),
         clock_unix_ns: 0,
+        links_from: None,
     }
 }
 

@@ -20,6 +20,7 @@ mod map;
 mod page_entries;
 mod query;
 mod record;
+mod relations;
 mod sample;
 mod segment;
 mod set_proof;
@@ -47,6 +48,9 @@ pub use record::{
     ActivityTally, EventRun, Moment, PeriodLoss, Placement, RecordContext, RecordProof, Unproven,
 };
 pub(crate) use record::{RecordError, RecordVerifier};
+pub use relations::{
+    ListReader, MissingList, ProvenLists, WalkResult, link_keys, walk_of_subjects,
+};
 pub use sample::sample_positions;
 pub use segment::LogSegment;
 pub use set_proof::{SetProofError, fold_set};

@@ -1,7 +1,9 @@
 //! Evidence files: each format's checks against a policy, and what a file proves if all pass.
 
+mod attestations;
 mod batches;
 mod bundle;
+mod dated;
 mod inherited_rows;
 mod receipt;
 mod registrations;
@@ -32,6 +34,7 @@ pub use bundle::{
     ManifestMember, PayloadList, PayloadStatus, ProvenAnswer, ProvenBundle, ProvenLog,
     ProvenRecord, REPORT_MEMBER, RebuiltTables, check_bundle,
 };
+pub use dated::{DatedProof, ProvenDates};
 pub use inherited_rows::{InheritedRows, ProvenRows, check_inherited_rows, verify_inherited_row};
 pub use receipt::{ProvenReceipt, check_cose_receipt};
 pub use session_evidence::{ProvenSession, SESSION_EVIDENCE_FORMAT, check_session_evidence};
@@ -94,6 +97,7 @@ pub fn check_unrecognised() -> Checklist {
 /// is verified.
 #[must_use]
 pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
+    let file = DatedProof::proof_in(file);
     let note = match recognise(file) {
         Some(EvidenceKind::TlogProof) => TlogProof::parse(file).ok()?.checkpoint.into_bytes(),
         Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file).ok()?.checkpoint,

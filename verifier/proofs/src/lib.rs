@@ -118,3 +118,12 @@ pub use tree::{
     verify_consistency, verify_inclusion,
 };
 pub use trust::{Cosigner, TrustError, VerifiedCheckpoint, verify_cosigned_by};
+
+/// What the programs share to walk relations and to date proofs. It may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::completeness::{
+        ListReader, MissingList, ProvenLists, WalkResult, link_keys, walk_of_subjects,
+    };
+    pub use crate::evidence::{DatedProof, ProvenDates};
+}

@@ -95,8 +95,8 @@ pub enum TrustError {
     /// The log has ended, and nothing shows that this checkpoint is from its history.
     #[error(
         "the log has ended at size {last}, and the policy does not prove this checkpoint of size \
-         {size} a prefix of it; `proofline cluster trust-policy --for FILE` adds the proof, if \
-         there is one"
+         {size} a prefix of it; `proofline evidence prove --renew FILE --out NEW` adds the proof to \
+         a copy of the file, and `proofline cluster trust-policy --for FILE` to a policy"
     )]
     EndedLog {
         /// Size of the checkpoint.

@@ -1,8 +1,10 @@
 //! Builds an audit from the entries of a verified record, in log order.
 
+use proofline_proofs::internal::ProvenLists;
 use proofline_proofs::{
     Activity, EntryKinds, EventRun, LogEntry, Moment, Placement, RecordProof, Unproven, action_of,
 };
+use proofline_proto::built_in::PAID_ABOVE_AUTHORIZATION;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, EntryKind, command::Action, entry_core::Body};
 use prost::bytes::Bytes;
@@ -14,7 +16,10 @@ use crate::model::call::{self, BlockedCalls, RanDespiteBlock};
 use crate::model::{Gaps, Grants, RuleHistory};
 
 #[derive(Debug)]
-pub(crate) struct AuditBuilder {
+pub(crate) struct AuditBuilder<'a> {
+    lists: &'a ProvenLists,
+    /// The entries of the lists before it were added.
+    next_index: u64,
     audit: Audit,
     blocked: BlockedCalls,
     gaps: Gaps,
@@ -23,10 +28,15 @@ pub(crate) struct AuditBuilder {
     without_rules_since: Option<u64>,
 }
 
-impl AuditBuilder {
+impl<'a> AuditBuilder<'a> {
     /// `exported_unix_ns` is the exporter's claim. It decides only whether a record that stops
     /// early is open or cut short.
-    pub(crate) fn new(scope: v1::AuditScope, proof: RecordProof, exported_unix_ns: u64) -> Self {
+    pub(crate) fn new(
+        scope: v1::AuditScope,
+        proof: RecordProof,
+        lists: &'a ProvenLists,
+        exported_unix_ns: u64,
+    ) -> Self {
         let controls: Vec<_> = scope
             .controls
             .iter()
@@ -58,16 +68,25 @@ impl AuditBuilder {
         }
         Self {
             without_rules_since: audit.rules.has_no_rules().then_some(0),
-            audit,
-            blocked: BlockedCalls::default(),
+            blocked: if audit.has_released_layout() {
+                BlockedCalls::of_layout_2()
+            } else {
+                BlockedCalls::default()
+            },
             gaps: Gaps::default(),
-            sessions: Sessions::default(),
+            sessions: Sessions::new(audit.quantities()),
+            lists,
+            next_index: 0,
+            audit,
         }
     }
 
     /// Adds the next entry, and returns whether it is evidence for the file's topics. Other entries
     /// only support a proof or a table.
     pub(crate) fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> bool {
+        self.add_listed(entry.index.0);
+        self.audit.relations.note_commitment(entry);
+
         let EntryKinds { tenant, kinds, .. } = EntryKinds::of(entry, exact);
         let audit = &mut self.audit;
         let placement = audit.proof.placement(entry, &audit.query);
@@ -98,7 +117,9 @@ impl AuditBuilder {
             match kind {
                 EntryKind::Change => self.add_change(entry, tenant.as_deref(), is_within),
                 EntryKind::Event => self.add_event(entry, &kinds, is_within),
-                EntryKind::Approval => self.audit.approvals.add(entry),
+                EntryKind::Approval if self.audit.counts_approval(entry) => {
+                    self.audit.approvals.add(entry)
+                }
                 EntryKind::Containment | EntryKind::Incident => {
                     self.audit.containments.add(entry);
                     self.audit.incidents.add(entry);
@@ -111,6 +132,7 @@ impl AuditBuilder {
     }
 
     pub(crate) fn finish(mut self, payloads: PayloadReader<'_>) -> Audit {
+        self.add_listed(u64::MAX);
         self.end_time_without_rules(None);
         let mut audit = self.audit;
         let context = &audit.proof.context;
@@ -156,7 +178,37 @@ impl AuditBuilder {
             let before = |end| audit.evidence.partition_point(|index| *index < end);
             segment.entries = before(segment.to).saturating_sub(before(segment.from)) as u64;
         }
+        if !audit.has_released_layout() {
+            audit.resolve_relations(self.lists.clone());
+        }
         audit
+    }
+
+    /// Adds the events before an index that only the further lists have. They join calls with their
+    /// outcomes and prompts, and add no row of their own.
+    fn add_listed(&mut self, before: u64) {
+        let lists = self.lists;
+        let covered = self.audit.proof.commitment.map_or(0, |(_, size)| size.0);
+        let window = self.next_index.min(covered)..before.min(covered);
+        self.next_index = before.saturating_add(1);
+
+        for (entry, exact) in lists
+            .entries(window)
+            .filter(|(entry, _)| entry.event.is_some())
+        {
+            let audit = &self.audit;
+            if audit.scope.sample.is_some() {
+                self.sessions.add(&entry, exact, &audit.proof.sample);
+            }
+            match audit.proof.placement(&entry, &audit.query) {
+                Placement::After => (),
+                placement => self.add_event(
+                    &entry,
+                    &proofline_proofs::kinds_of(&entry),
+                    placement == Placement::Within,
+                ),
+            }
+        }
     }
 
     fn add_change(&mut self, entry: &LogEntry, tenant: Option<&str>, is_within: bool) {
@@ -203,13 +255,20 @@ impl AuditBuilder {
             audit.calls.add_refusal(entry, is_within);
         }
 
+        let quantities = call::event_body(entry)
+            .map(audit.quantities())
+            .unwrap_or_default();
         match self.blocked.add(entry).filter(|_| is_within) {
-            Some(RanDespiteBlock::Call(call)) => audit.calls.add_ran(entry, Some(call)),
-            Some(RanDespiteBlock::UnknownCall) => audit.calls.add_ran(entry, None),
+            Some(RanDespiteBlock::Call(call)) => audit.calls.add_ran(entry, Some(call), quantities),
+            Some(RanDespiteBlock::UnknownCall) => audit.calls.add_ran(entry, None, quantities),
             None => (),
         }
 
-        if audit.topics.contains(&Topic::Incidents) || audit.topics.contains(&Topic::Containments) {
+        if !audit.has_released_layout() {
+            audit.add_relations(entry, &self.blocked, is_within);
+        } else if audit.topics.contains(&Topic::Incidents)
+            || audit.topics.contains(&Topic::Containments)
+        {
             audit.reach.add(entry, self.blocked.has_outcome(entry));
         }
     }
@@ -226,9 +285,11 @@ impl AuditBuilder {
         }
 
         let mut has_finding = false;
-        for finding in
-            call::rule_findings(entry).filter(|_| audit.topics.contains(&Topic::Findings))
-        {
+        let overpayments = call::findings(entry).filter(|it| {
+            it.kind() == v1::FindingKind::BuiltIn && it.rule_id == PAID_ABOVE_AUTHORIZATION
+        });
+        let findings = call::rule_findings(entry).chain(overpayments);
+        for finding in findings.filter(|_| audit.topics.contains(&Topic::Findings)) {
             let digest = entry
                 .decision
                 .as_ref()
@@ -259,6 +320,20 @@ impl AuditBuilder {
 }
 
 impl Audit {
+    fn counts_approval(&self, entry: &LogEntry) -> bool {
+        if self.has_released_layout() {
+            return call::intent(entry).is_none() || entry.same_call_as().is_none();
+        }
+
+        // An older request is in the file for another reason, and may lack its answer.
+        let start = self.proof.context.start;
+        entry.index.0 >= start.index
+            || entry.committed_unix_ns
+                >= start
+                    .unix_ns
+                    .saturating_sub(2 * crate::model::APPROVAL_WAIT_NS)
+    }
+
     pub(super) fn lacks_earlier_log(&self) -> bool {
         let mut unproven = self
             .proof

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use proofline_proto::built_in::PAID_ABOVE_AUTHORIZATION;
 use proofline_proto::v1::{AgentState, FindingKind, IncidentStage, Verdict};
 
 use super::Audit;
@@ -28,6 +29,8 @@ impl Audit {
 
         of(Topic::Refusals, self.blocked_calls_that_ran())
             .chain(of(Topic::Refusals, self.denied_after_they_ran()))
+            .chain(of(Topic::Findings, self.overpayments()))
+            .chain(of(Topic::Refusals, self.outcomes_without_call()))
             .chain(self.unenforced_rules())
             .chain(of(Topic::Incidents, self.incident_concerns()))
             .chain(of(Topic::Containments, self.containment_concerns()))
@@ -58,6 +61,35 @@ impl Audit {
             "denied or held calls",
         );
         Vec::from_iter(listed(&format!("{number} ran anyway"), calls))
+    }
+
+    fn overpayments(&self) -> Vec<String> {
+        let rows = self
+            .calls
+            .findings
+            .iter()
+            .filter(|row| row.finding.rule_id == PAID_ABOVE_AUTHORIZATION);
+        let payments = rows.map(|row| {
+            format!(
+                "session {} in entry {}",
+                row.call.session, row.call.at.index
+            )
+        });
+        Vec::from_iter(listed("Paid more than was authorized", payments))
+    }
+
+    fn outcomes_without_call(&self) -> Vec<String> {
+        let rows = self.relations.unmatched.iter().filter(|row| row.shows_run);
+        let outcomes = rows.map(|row| {
+            with_details(
+                format!("entry {}", row.cells.at.index),
+                &row.quantities.phrases(),
+            )
+        });
+        Vec::from_iter(listed(
+            "Reported as run, for a self-test or an unknown call",
+            outcomes,
+        ))
     }
 
     fn denied_after_they_ran(&self) -> Vec<String> {
@@ -181,7 +213,9 @@ impl Audit {
             .since(self.proof.context.start.index)
             .filter(|known| !has_incident(known.summary.containment_id))
             .filter_map(|known| known.subject())
-            .map(|subject| with_details(target(subject), &reached(self.reach.of([subject]))));
+            .map(|subject| {
+                with_details(target(subject), &reached(self.reach_of_subjects([subject])))
+            });
 
         let label = if self.topics.contains(&Topic::Incidents) {
             "Contained without an incident"

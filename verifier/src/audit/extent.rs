@@ -69,9 +69,14 @@ impl Audit {
             Topic::Access => has_activity && self.proof.unproven_after.is_empty(),
             Topic::Gaps => has_activity && has_times && Gaps::shows_silences(context),
             Topic::Incidents => has_history && context.has_end_time,
-            Topic::Approvals => has_times && context.has_earlier_approvals,
+            Topic::Approvals => {
+                has_times
+                    && context.has_earlier_approvals
+                    && self.has_kinds(&[v1::EntryKind::ScopeUse])
+            }
+            Topic::Findings => self.has_kinds(&[v1::EntryKind::Excess]),
             Topic::Containments => context.has_earlier_containments,
-            Topic::Refusals | Topic::Findings | Topic::Changes | Topic::Events => true,
+            Topic::Refusals | Topic::Changes | Topic::Events => true,
         };
         has_its_entries && self.unproven_in_all_tables().is_empty()
     }
@@ -109,6 +114,18 @@ impl Audit {
             (
                 lacks(Topic::Refusals, has_outcomes) || lacks(Topic::Access, has_outcomes),
                 "More blocked calls may have run: the file has no list of them for the whole period. A log keeps that list from apply version 4 on",
+            ),
+            (
+                has_outcomes && [Topic::Refusals, Topic::Access].into_iter().any(|topic| lacks(topic, self.has_blocked_calls_that_ran())),
+                "More blocked calls may have run: an outcome names an unknown call, or the file lacks what a refused session did after a log's end",
+            ),
+            (
+                lacks(Topic::Access, self.has_judged_calls()),
+                "Some calls are judged by their tool alone. From apply version 5 on, the ledger records which calls exceeded any limit of a purpose, paid above their authorization or did not run, and which blocked ones a target saw run",
+            ),
+            (
+                !self.relations.has_whole_reaches(),
+                "The file lacks entries of what some contained subjects reached. Their rows say \"at least\"; `proofline incident scope` reads further",
             ),
             (
                 lacks(Topic::Access, self.unjudged_calls() == 0),

@@ -77,8 +77,7 @@ impl Audit {
             name: "Ran despite the block",
             value: self.calls.ran.len() as u64,
             detail: self.calls.ran_totals().phrases().join(", "),
-            is_proven: self.is_proven(Topic::Refusals)
-                && self.proof.context.has_blocked_calls_that_ran,
+            is_proven: self.is_proven(Topic::Refusals) && self.has_blocked_calls_that_ran(),
         }
     }
 
@@ -103,7 +102,8 @@ impl Audit {
                 parts([(unjudged, "not judged")]),
             ]),
             is_proven: self.is_proven(Topic::Agents)
-                && self.proof.context.has_blocked_calls_that_ran
+                && self.has_blocked_calls_that_ran()
+                && self.has_judged_calls()
                 && unjudged == 0,
         }
     }
@@ -150,6 +150,9 @@ impl Audit {
                 ApprovalFate::at(request, self.end_ns()) == fate
             })
         };
+        let used_before = count(requests, |it| {
+            !self.has_released_layout() && it.withdrawn_index != 0 && it.used_by_index != 0
+        });
         let fates = parts([
             (with(ApprovalFate::Used), "granted and used"),
             (with(ApprovalFate::Unused), "granted and not used"),
@@ -158,7 +161,8 @@ impl Audit {
                 "confirmed by their own person",
             ),
             (with(ApprovalFate::Refused), "refused"),
-            (with(ApprovalFate::Withdrawn), "withdrawn"),
+            (used_before, "used and then withdrawn"),
+            (with(ApprovalFate::Withdrawn) - used_before, "withdrawn"),
             (with(ApprovalFate::Expired), "expired"),
             (with(ApprovalFate::Waiting), "waiting"),
         ]);
@@ -173,7 +177,17 @@ impl Audit {
             1 => "1 confirmation in the agent (self-reported) is not counted".to_owned(),
             calls => format!("{calls} confirmations in the agent (self-reported) are not counted"),
         };
-        (requests.len() as u64, joined([fates, claims, in_agent]))
+        let scoped = match self.relations.scope_uses.len() as u64 {
+            0 => String::new(),
+            calls => format!(
+                "their scopes allowed {}",
+                markup::count(calls, "more call", "more calls")
+            ),
+        };
+        (
+            requests.len() as u64,
+            joined([fates, scoped, claims, in_agent]),
+        )
     }
 
     fn count_refusals(&self) -> Count {

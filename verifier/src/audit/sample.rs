@@ -56,13 +56,22 @@ pub(super) struct Excerpt {
 }
 
 /// The events of the file by session, unparsed because few are needed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Sessions {
+    quantities: fn(&Body) -> Quantities,
     events: BTreeMap<String, Vec<Bytes>>,
     of_action: BTreeMap<EntryIndex, String>,
 }
 
 impl Sessions {
+    pub(super) fn new(quantities: fn(&Body) -> Quantities) -> Self {
+        Self {
+            quantities,
+            events: BTreeMap::new(),
+            of_action: BTreeMap::new(),
+        }
+    }
+
     pub(super) fn add(&mut self, entry: &LogEntry, exact: &Bytes, sample: &[(u64, EntryIndex)]) {
         let session = match &entry.session {
             _ if entry.event.is_none() => return,
@@ -124,7 +133,7 @@ impl Sessions {
             Some(Link {
                 index: entry.index,
                 detail: detail(entry)?,
-                quantities: Quantities::of(call::event_body(entry)?),
+                quantities: (self.quantities)(call::event_body(entry)?),
                 content: Excerpt::of(entry, payloads),
             })
         };

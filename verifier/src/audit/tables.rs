@@ -12,6 +12,7 @@ use std::fmt::Write as _;
 
 use proofline_proto::v1;
 
+pub(super) use self::agents::access_uses;
 pub(super) use self::calls::{CallCells, CallRows, amount};
 pub(super) use self::changes::ChangeRows;
 use super::Audit;
@@ -68,8 +69,8 @@ impl Table {
 }
 
 impl Audit {
-    /// Returns the tables of a topic, the main one first.
-    pub(super) fn tables_of(&self, topic: Topic) -> Vec<Table> {
+    /// Returns the tables that a topic has in layout 2, the main one first.
+    pub(super) fn shared_tables_of(&self, topic: Topic) -> Vec<Table> {
         match topic {
             Topic::Agents => vec![agents::agents(self)],
             Topic::Access => vec![agents::reviews(self), agents::access(self)],

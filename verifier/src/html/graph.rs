@@ -133,6 +133,6 @@ fn layer(dimension: Dimension) -> Option<usize> {
         | Dimension::Server
         | Dimension::Collector
         | Dimension::Rule => None,
-        Dimension::Kind | Dimension::Activity => None,
+        Dimension::Kind | Dimension::Activity | Dimension::Link => None,
     }
 }

@@ -7,6 +7,7 @@ use proofline_proto::v1;
 
 use super::call::{self, BlockedCall, BlockedCalls, RanDespiteBlock};
 use super::grants::{Granted, Grants, matches_uri};
+use super::judgements::{CallJudgement, CallJudgements};
 
 /// The uses of one tool or resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub struct Uses {
     pub unjudged: u64,
     /// Blocked calls that no outcome shows to have run.
     pub blocked: u64,
+    /// Calls that were not blocked, and were refused or cancelled without an effect.
+    pub not_run: u64,
     /// The last call that ran.
     pub last: Option<Moment>,
     /// The highest risk tier of those calls, as far as their entries were read.
@@ -95,6 +98,10 @@ impl AgentAccess {
         let mut blocked = BlockedCalls::default();
         let mut blocked_entries = BTreeMap::<_, &LogEntry>::new();
 
+        let entries = Vec::from_iter(entries);
+        let mut judgements = CallJudgements::default();
+        entries.iter().for_each(|entry| judgements.add(entry));
+
         for entry in entries {
             if let Some(RanDespiteBlock::Call(ran)) = blocked.add(entry) {
                 access.add_blocked_call_that_ran(ran, true, grants);
@@ -114,13 +121,57 @@ impl AgentAccess {
             };
             access.add_calls(activity, &EventRun::single(Moment::of(entry)), grants);
 
-            if has_run(class) {
+            let judgement = judgements.get(entry.index.0);
+            let is_allowed = has_run(class)
+                || judgement.is_some_and(|it| it.is_approved_later && !it.ran_despite_block);
+            if is_allowed && judgement.is_none_or(|it| it.result != v1::CallResult::NotRun) {
                 access.add_details(entry, grants);
             } else {
                 blocked_entries.insert(entry.index.0, entry);
             }
         }
+        for (_, judgement) in judgements.exceptions(0) {
+            access.correct(judgement, grants);
+        }
         access
+    }
+
+    /// Moves a call from where its activity has counted it to where its judgements put it.
+    pub(super) fn correct(&mut self, call: &CallJudgement, grants: &Grants) {
+        let Some((at, activity)) = &call.report else {
+            return;
+        };
+        let Some(activity) = Activity::parse(activity) else {
+            return;
+        };
+        let one = EventRun::single(*at);
+        let by_tool = grants.judge_tool(activity.purpose, activity.tool, &one);
+        let uses = self.uses_of(activity.tool, activity.purpose);
+
+        let is_counted_as_run = has_run(activity.class) || call.ran_despite_block;
+        let count = match by_tool {
+            _ if !is_counted_as_run => &mut uses.blocked,
+            Granted::Yes if uses.granted > 0 => &mut uses.granted,
+            Granted::No if uses.ungranted > 0 => &mut uses.ungranted,
+            Granted::Yes | Granted::No | Granted::Unknown => &mut uses.unjudged,
+        };
+        *count = count.saturating_sub(1);
+
+        if call.result == v1::CallResult::NotRun {
+            uses.not_run += 1;
+            uses.last = uses.last.filter(|_| uses.ran() > 0);
+        } else if is_counted_as_run || call.is_approved_later {
+            uses.add(
+                &one,
+                if call.exceeds_purpose {
+                    Granted::No
+                } else {
+                    by_tool
+                },
+            );
+        } else {
+            uses.blocked += 1;
+        }
     }
 
     /// Adds calls of one activity.

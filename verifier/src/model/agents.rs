@@ -138,6 +138,17 @@ impl Agents {
             .add_blocked_call_that_ran(call, is_counted, grants);
     }
 
+    /// Counts a call of the period as the ledger judged it.
+    pub(crate) fn correct(&mut self, call: &super::CallJudgement, grants: &Grants) {
+        if let Some(activity) = call
+            .report
+            .as_ref()
+            .and_then(|(_, activity)| Activity::parse(activity))
+        {
+            self.agent(activity.agent).access.correct(call, grants);
+        }
+    }
+
     /// Returns the agents that were registered or active, by id.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Agent)> + Clone {
         // An agent that only a later sign-off names did not exist in the period.

@@ -248,7 +248,6 @@ impl Approvals {
                 claim: claim.clone(),
             }),
             _ if call::has_built_in(entry, CONFIRMED_IN_AGENT) => self.confirm(entry),
-            _ if entry.same_call_as().is_some() => (),
             (_, Some(Body::ActionIntent(intent))) if uses_approval => self.consume(entry, intent),
             (_, Some(Body::ActionIntent(intent))) => self.ask(entry, intent),
             _ => (),
@@ -288,14 +287,17 @@ impl Approvals {
     #[must_use]
     pub fn of_call(&self, entry: &LogEntry) -> Option<&v1::Approval> {
         let digest = &entry.decision.as_ref()?.action_digest;
+        let stated = call::relations(entry).map(|it| it.approval_index);
         self.requests.iter().rfind(|request| {
             let is_asked =
                 request.action_digest == *digest && request.intent_index <= entry.index.0;
-            is_asked || request.used_by_index == entry.index.0
+            is_asked
+                || request.used_by_index == entry.index.0
+                || stated == Some(request.intent_index)
         })
     }
 
-    fn confirm(&mut self, outcome: &LogEntry) {
+    pub(crate) fn confirm(&mut self, outcome: &LogEntry) {
         let attribution = outcome
             .event
             .as_ref()
@@ -375,6 +377,17 @@ impl Approvals {
     /// Links a call to the approval that it used. A call that only an approval's scope allows has
     /// none.
     fn consume(&mut self, entry: &LogEntry, intent: &v1::ActionIntent) {
+        if let Some(relations) = call::relations(entry) {
+            let used = self
+                .requests
+                .iter_mut()
+                .rfind(|it| it.intent_index == relations.approval_index);
+            if let Some(request) = used.filter(|_| !relations.by_scope) {
+                request.used_by_index = entry.index.0;
+            }
+            return;
+        }
+
         let session = call::session_id(entry);
         let is_for_call = |request: &v1::Approval| {
             let fate = ApprovalState::at(request, entry.committed_unix_ns).fate();

@@ -119,13 +119,39 @@ pub fn class(entry: &LogEntry) -> Option<ActivityClass> {
 /// or it touched records or money.
 #[must_use]
 pub fn has_run(outcome: &v1::ActionOutcome) -> bool {
+    let is_cancelled = outcome.status() == v1::OutcomeStatus::Cancelled;
+    shows_run(
+        outcome,
+        if is_cancelled {
+            0
+        } else {
+            outcome.amount_minor
+        },
+    )
+}
+
+fn shows_run(outcome: &v1::ActionOutcome, amount_minor: u64) -> bool {
     let has_effects = outcome.records > 0
-        || outcome.amount_minor > 0
+        || amount_minor > 0
         || outcome.accesses.iter().any(|access| access.records > 0);
 
     outcome.status() == v1::OutcomeStatus::Succeeded
         || outcome.error_type.starts_with("exit_code_")
         || (has_effects && outcome.status() != v1::OutcomeStatus::Denied)
+}
+
+/// Returns how the ledger related an event to earlier ones; `None` before apply version 5.
+#[must_use]
+pub fn relations(entry: &LogEntry) -> Option<&v1::Relations> {
+    entry.decision.as_ref()?.relations.as_ref()
+}
+
+/// Returns the first report of the call that an event ends, if its decision states that.
+#[must_use]
+pub fn ended_call(entry: &LogEntry) -> Option<u64> {
+    relations(entry)
+        .map(|it| it.call_index)
+        .filter(|index| *index != 0)
 }
 
 /// Returns the findings of an entry, built-in ones included.
@@ -189,9 +215,19 @@ pub struct BlockedCalls {
     /// The first report for the session and the event id of each report.
     reports: BTreeMap<(String, Vec<u8>), u64>,
     ran: BTreeSet<u64>,
+    self_tests: BTreeSet<u64>,
+    is_of_layout_2: bool,
 }
 
 impl BlockedCalls {
+    /// Counts as layout 2 does: a self-test is a call, and no report of a blocked call is allowed.
+    pub(crate) fn of_layout_2() -> Self {
+        Self {
+            is_of_layout_2: true,
+            ..Self::default()
+        }
+    }
+
     /// Adds the next entry, and says whether it is the first to show that some blocked call ran.
     pub fn add(&mut self, entry: &LogEntry) -> Option<RanDespiteBlock<'_>> {
         let event = entry.event.as_ref()?;
@@ -209,21 +245,33 @@ impl BlockedCalls {
                 };
                 self.calls.insert(first, call);
             }
-            if self.calls.contains_key(&first) {
+            if is_self_test(entry) && !self.is_of_layout_2 {
+                self.self_tests.insert(first);
+            }
+            if self.calls.contains_key(&first) && (is_blocked(entry) || self.is_of_layout_2) {
                 self.reports
                     .insert((session.to_owned(), event.event_id.clone()), first);
             }
             return None;
         }
 
-        let outcome = outcome(entry).filter(|outcome| has_run(outcome))?;
-        match self
-            .reports
-            .get(&(session.to_owned(), outcome.intent_event_id.clone()))
-        {
-            Some(first) if self.ran.insert(*first) => {
-                self.calls.get(first).map(RanDespiteBlock::Call)
+        let has_run = match (ended_call(entry), outcome(entry)) {
+            (Some(_), _) => is_flagged(entry),
+            (None, Some(outcome)) if self.is_of_layout_2 => {
+                shows_run(outcome, outcome.amount_minor)
             }
+            (None, outcome) => outcome.is_some_and(has_run),
+        };
+        if !has_run || self.ends_self_test(entry) {
+            return None;
+        }
+
+        match self.call_of(entry) {
+            Some(first) if self.ran.insert(first) => Some(
+                self.calls
+                    .get(&first)
+                    .map_or(RanDespiteBlock::UnknownCall, RanDespiteBlock::Call),
+            ),
             Some(_) => None,
             None => is_flagged(entry).then_some(RanDespiteBlock::UnknownCall),
         }
@@ -232,14 +280,23 @@ impl BlockedCalls {
     /// Returns whether an entry is an outcome of a blocked call.
     #[must_use]
     pub fn has_outcome(&self, entry: &LogEntry) -> bool {
-        let report = |outcome: &v1::ActionOutcome| {
-            (
+        is_flagged(entry) || (ended_call(entry).is_none() && self.call_of(entry).is_some())
+    }
+
+    pub(crate) fn ends_self_test(&self, entry: &LogEntry) -> bool {
+        self.call_of(entry)
+            .is_some_and(|first| self.self_tests.contains(&first))
+    }
+
+    /// The ledger's word counts. Without it, an outcome is matched by the id that it names.
+    fn call_of(&self, entry: &LogEntry) -> Option<u64> {
+        ended_call(entry).or_else(|| {
+            let report = (
                 session_id(entry).to_owned(),
-                outcome.intent_event_id.clone(),
-            )
-        };
-        is_flagged(entry)
-            || outcome(entry).is_some_and(|outcome| self.reports.contains_key(&report(outcome)))
+                outcome(entry)?.intent_event_id.clone(),
+            );
+            self.reports.get(&report).copied()
+        })
     }
 }
 

@@ -21,9 +21,32 @@ pub struct Quantities {
 }
 
 impl Quantities {
-    /// Returns what an outcome reports.
+    /// Returns what an outcome reports. A call that failed, or was refused or cancelled, paid
+    /// nothing.
     #[must_use]
     pub fn of_outcome(outcome: &v1::ActionOutcome) -> Self {
+        let named = Self::named_by(outcome);
+        match outcome.status() {
+            OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::Cancelled => Self {
+                records: named.records,
+                ..Self::default()
+            },
+            OutcomeStatus::Succeeded
+            | OutcomeStatus::TimedOut
+            | OutcomeStatus::Unknown
+            | OutcomeStatus::Unspecified => named,
+        }
+    }
+
+    /// Like [`Self::of`], but every amount counts as paid, as in layout 2.
+    pub(crate) fn in_layout_2(body: &Body) -> Self {
+        match body {
+            Body::ActionOutcome(outcome) => Self::named_by(outcome),
+            other => Self::of(other),
+        }
+    }
+
+    fn named_by(outcome: &v1::ActionOutcome) -> Self {
         let accessed = outcome
             .accesses
             .iter()
@@ -177,7 +200,7 @@ pub(super) struct QuantityReport {
 
 impl QuantityReport {
     /// Returns `None` for an event that reports no access, a refused one, or a repeated one.
-    pub(super) fn of(entry: &LogEntry) -> Option<Self> {
+    pub(super) fn of(entry: &LogEntry, quantities: fn(&Body) -> Quantities) -> Option<Self> {
         let body = call::event_body(entry)?;
         let status = match body {
             Body::ActionOutcome(outcome) => outcome.status(),
@@ -191,7 +214,7 @@ impl QuantityReport {
         Some(Self {
             session: call::session_id(entry).to_owned(),
             reporter: (entry.event.as_ref()?.vantage, body.name()),
-            quantities: Quantities::of(body),
+            quantities: quantities(body),
         })
     }
 }
@@ -202,13 +225,27 @@ impl QuantityReport {
 pub struct QuantityTally {
     /// By session, and then by reporter.
     sessions: BTreeMap<String, BTreeMap<(i32, &'static str), Totals>>,
+    /// The session that was granted each access token.
+    tokens: BTreeMap<String, String>,
+    /// What targets report under each credential. A token's uses count for its session.
+    of_targets: Vec<(String, QuantityReport)>,
 }
 
 impl QuantityTally {
     /// Counts an entry. Add each entry once.
     pub fn add(&mut self, entry: &LogEntry) {
-        if let Some(report) = QuantityReport::of(entry) {
-            self.add_report(&report);
+        if let Some((grant, _)) = call::token(entry) {
+            self.tokens
+                .insert(grant.token_id.clone(), call::session_id(entry).to_owned());
+        }
+
+        let Some(report) = QuantityReport::of(entry, Quantities::of) else {
+            return;
+        };
+        let is_of_target = report.reporter.0 == i32::from(v1::Vantage::TargetObserved);
+        match entry.credential_id().filter(|_| is_of_target) {
+            Some(credential) => self.of_targets.push((credential.to_owned(), report)),
+            None => self.add_report(&report),
         }
     }
 
@@ -221,7 +258,20 @@ impl QuantityTally {
     /// Returns the sums over all sessions.
     #[must_use]
     pub fn totals(&self) -> Totals {
-        let sessions = self.sessions.values();
+        let mut all = Self {
+            sessions: self.sessions.clone(),
+            ..Self::default()
+        };
+        for (credential, report) in &self.of_targets {
+            let session = self
+                .tokens
+                .get(credential)
+                .unwrap_or(&report.session)
+                .clone();
+            all.add_report(&QuantityReport { session, ..*report });
+        }
+
+        let sessions = all.sessions.values();
         sessions
             .map(|reporters| Totals::most(reporters.values()))
             .sum()

@@ -26,7 +26,8 @@ struct Touch {
     report: QuantityReport,
 }
 
-/// Collects what events report, and which session spawned which.
+/// The reach in a file of layout 2, from whatever events it has. Later layouts walk proven lists.
+#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct ReachTally {
     touches: Vec<Touch>,
@@ -48,8 +49,8 @@ impl ReachTally {
             self.link(session, &spawned.child_session_id);
         }
 
-        let report =
-            QuantityReport::of(entry).filter(|report| report.quantities != Quantities::default());
+        let report = QuantityReport::of(entry, Quantities::in_layout_2)
+            .filter(|report| report.quantities != Quantities::default());
         self.touches.extend(report.map(|report| Touch {
             agent: entry.agent_id().to_owned(),
             credential: entry.credential_id().unwrap_or("").to_owned(),

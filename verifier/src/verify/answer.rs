@@ -3,16 +3,21 @@
 use std::collections::BTreeSet;
 
 use proofline_proofs::{
-    AnswerExtent, AnswerSummary, Completeness, Direction, EventRun, LineageQuery, LogSegment,
-    Manifest, Moment, Policy, ProvenAnswer, ProvenBundle, VerifiedPage,
+    AnswerExtent, Completeness, Direction, EventRun, LineageQuery, LogSegment, Manifest, Moment,
+    Policy, ProvenAnswer, ProvenBundle, VerifiedPage,
 };
-use proofline_proto::v1::Dimension;
+use proofline_proto::v1::{DataLinks, Dimension};
 
 use super::earlier_control;
 use super::facts::{self, fact};
 use crate::model::WatchCoverage;
 use crate::report::{Fact, Report};
 use crate::rfc3339;
+
+/// The warning on every answer by key that an earlier release exported.
+const WITHOUT_WALK: &str = "in a file of release 0.4.0 or earlier, \"complete\" covers only the entries that name \
+    a key. It does not cover their outcomes, calls that inherited a credential, links from outside \
+    the window or beyond the depth, tokens or stored data. Export it again";
 
 /// What the report needs of the pages.
 #[derive(Default)]
@@ -45,7 +50,7 @@ pub(super) fn describe(
     report
         .facts
         .extend(facts::of_checkpoint(&bundle.checkpoint));
-    report.facts.extend(facts_of(manifest, &answer.summary));
+    report.facts.extend(facts_of(manifest, answer));
     facts::add_segments(report, &answer.segments);
     report.facts.extend(facts::of_payloads(&bundle.payloads));
 
@@ -77,7 +82,8 @@ pub(super) fn describe(
         AnswerExtent::Complete => Completeness::Complete,
         AnswerExtent::CutShort { .. } => Completeness::Incomplete,
     };
-    if let Some(gap) = &answer.resource_gap {
+    describe_walk(report, answer);
+    if let Some(gap) = answer.walk_gap.as_ref().or(answer.resource_gap.as_ref()) {
         report.facts.retain(|fact| fact.name != "complete");
         report.facts.push(fact("incomplete", gap));
         report.completeness = Completeness::Incomplete;
@@ -90,6 +96,48 @@ pub(super) fn describe(
     tally.entries
 }
 
+fn describe_walk(report: &mut Report, answer: &ProvenAnswer) {
+    let Some(walk) = &answer.walk else {
+        let is_by_key = !answer.summary.question.starts.is_empty();
+        report
+            .warnings
+            .extend(is_by_key.then(|| WITHOUT_WALK.to_owned()));
+        return;
+    };
+
+    let data = match walk.data() {
+        DataLinks::Unspecified => "stored data is not followed",
+        DataLinks::Memory => {
+            "memory records are followed, and later readers of other resources named"
+        }
+        DataLinks::All => "all stored data is followed",
+    };
+    let kinds: Vec<_> = answer
+        .summary
+        .question
+        .kinds
+        .iter()
+        .map(|kind| proofline_proofs::dimension_name(*kind))
+        .collect();
+    report.facts.push(fact(
+        "links",
+        format!("links and outcomes before entry {}; {data}", walk.horizon),
+    ));
+    report.facts.extend(
+        (!kinds.is_empty())
+            .then(|| fact("not followed", format!("any kind but {}", kinds.join(", ")))),
+    );
+    report.facts.extend(
+        answer
+            .depth_note
+            .iter()
+            .map(|note| fact("not followed", note)),
+    );
+    report
+        .facts
+        .retain(|fact| answer.walk_gap.is_none() || fact.name != "incomplete from");
+}
+
 /// Returns a warning about the ledger's logs that the answer does not cover.
 fn logs_outside(stretches: &[LogSegment], policy: &Policy) -> Option<String> {
     let first = stretches.first()?;
@@ -99,7 +147,8 @@ fn logs_outside(stretches: &[LogSegment], policy: &Policy) -> Option<String> {
     (!outside.is_empty()).then(|| format!("the answer says nothing about {}", outside.join(", ")))
 }
 
-fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
+fn facts_of(manifest: &Manifest, answer: &ProvenAnswer) -> Vec<Fact> {
+    let summary = &answer.summary;
     let query = &summary.question;
     let mut facts = vec![
         fact("asked", manifest.asked.clone()),
@@ -110,7 +159,7 @@ fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
                 rfc3339::of_nanoseconds(manifest.exported_unix_ns)
             ),
         ),
-        fact("question", describe_query(query)),
+        fact("question", describe_query(answer)),
         fact("window", describe_window(query)),
     ];
 
@@ -145,16 +194,21 @@ fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
     facts
 }
 
-fn describe_query(query: &LineageQuery) -> String {
+fn describe_query(answer: &ProvenAnswer) -> String {
+    let (query, is_walk) = (&answer.summary.question, answer.walk.is_some());
     if query.starts.is_empty() {
         return "every entry of the window".to_owned();
     }
     let starts: Vec<_> = query.starts.iter().map(ToString::to_string).collect();
+    let steps = match query.depth {
+        proofline_proofs::DEPTH_MAX if is_walk => "to any depth".to_owned(),
+        depth => format!("{depth} steps"),
+    };
     let way = match query.direction {
         Direction::None => "nowhere further".to_owned(),
-        Direction::Up => format!("up, {} steps", query.depth),
-        Direction::Down => format!("down, {} steps", query.depth),
-        Direction::Both => format!("up and down, {} steps", query.depth),
+        Direction::Up => format!("up, {steps}"),
+        Direction::Down => format!("down, {steps}"),
+        Direction::Both => format!("up and down, {steps}"),
     };
     format!("from {}; {way}", starts.join(", "))
 }

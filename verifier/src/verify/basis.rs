@@ -1,8 +1,8 @@
 //! What a verdict rests on: who vouches for the times, and what the reader's policy requires.
 
 use proofline_proofs::{
-    Attestation, Attestations, Attester, Checkpoint, EventRun, Moment, Policy, ProvenSession,
-    Quorum, Registry, is_own_node,
+    Attestation, Attestations, Attester, Checkpoint, EventRun, Integrity, Policy, Quorum, Registry,
+    VerifiedCheckpoint, is_own_node,
 };
 use proofline_proto::logs;
 
@@ -10,7 +10,7 @@ use super::facts::fact;
 use crate::describe::duration;
 use crate::markup::count;
 use crate::model::{Dating, DatingFault, HOUR_NS, SECOND_NS, SuspectStretch};
-use crate::report::Fact;
+use crate::report::{Fact, Report, UNPROVEN};
 use crate::rfc3339;
 
 /// Name of the facts that say what outsiders confirm about the times.
@@ -23,6 +23,7 @@ pub(crate) const POLICY: &str = "policy";
 const STRETCHES_MAX: usize = 5;
 
 const UNATTESTED: &str = "nobody outside vouches for the times: they are the operator's claim, and the whole record may have been written just before its export";
+const UNCONFIRMED: &str = "that no root of yours confirms (--timestamp-roots)";
 const LIMIT: &str = "a timestamp or cosignature shows only that entries existed. It excludes neither omissions nor a second history";
 
 /// Says when some entries existed, according to those whom the reader trusts.
@@ -30,7 +31,7 @@ pub(super) fn of_time(entries: Vec<EventRun>, attestations: &Attestations) -> Ve
     let dating = Dating::of(entries, &attestations.trusted);
     let untrusted = (attestations.untrusted_timestamps > 0).then(|| {
         let timestamps = count(attestations.untrusted_timestamps, "timestamp", "timestamps");
-        format!("the file has {timestamps} that no root of yours confirms (--timestamp-roots)")
+        format!("the file has {timestamps} {UNCONFIRMED}")
     });
     if dating.attesters.is_empty() {
         let doubts = [UNATTESTED.to_owned()].into_iter().chain(untrusted);
@@ -81,13 +82,17 @@ pub(super) fn of_time(entries: Vec<EventRun>, attestations: &Attestations) -> Ve
     facts
 }
 
-/// A `.session-evidence` file carries no attestations, apart from the cosignatures of its
-/// checkpoint.
-pub(super) fn of_session(session: &ProvenSession, policy: &Policy) -> Vec<Fact> {
-    let checkpoint = &session.checkpoint;
+/// Without a container, a proof has no attestations but the cosignatures of its checkpoint. Only a
+/// registry, or the policy's group of nodes, tells a witness from a node.
+pub(super) fn witnesses(
+    checkpoint: &VerifiedCheckpoint,
+    policy: &Policy,
+    registries: &[Registry],
+) -> Attestations {
+    let can_tell = !registries.is_empty() || policy.group("nodes").is_some();
     let cosigners = checkpoint.cosigners.iter();
     let witnesses =
-        cosigners.filter(|cosigner| !is_own_node(&cosigner.name, policy, &session.registries));
+        cosigners.filter(|cosigner| can_tell && !is_own_node(&cosigner.name, policy, registries));
     let trusted = witnesses.map(|witness| Attestation {
         attester: Attester::Witness(witness.name.clone()),
         first_index: logs::start(checkpoint.size.0),
@@ -99,15 +104,23 @@ pub(super) fn of_session(session: &ProvenSession, policy: &Policy) -> Vec<Fact> 
         unix_ns: witness.unix_s.saturating_add(1).saturating_mul(SECOND_NS),
         token: Vec::new(),
     });
-    let attestations = Attestations {
+    Attestations {
         trusted: trusted.collect(),
         untrusted_timestamps: 0,
-    };
+    }
+}
 
-    let entries = session.members.iter().map(Moment::of).map(EventRun::single);
-    let mut facts = of_time(entries.collect(), &attestations);
-    facts.push(of_policy(policy, &Vec::from_iter(&session.registries)));
-    facts
+impl Report {
+    /// Makes the exit code 4 unless outsiders whom the reader trusts date every entry in time.
+    pub fn require_time(&mut self) {
+        let is_doubt = |fact: &Fact| fact.name == TIME_DOUBT && !fact.value.ends_with(UNCONFIRMED);
+        let is_dated =
+            self.facts.iter().any(|fact| fact.name == TIME) && !self.facts.iter().any(is_doubt);
+        if !is_dated && self.integrity() == Integrity::Verified {
+            self.facts
+                .push(fact(UNPROVEN, "the time, which --require-time asks for"));
+        }
+    }
 }
 
 /// Gives the policy's fingerprint, and says whose signatures it requires.

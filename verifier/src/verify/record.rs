@@ -18,6 +18,12 @@ use crate::rfc3339;
 /// The warning on every file of layout 1.
 const LAYOUT_1: &str = "the tables, the report and the figures of this file are those of release 0.3.0, which can be wrong about the access review (grants and sign-offs), approvals, denied calls that ran, containments in force, incidents, changed fields and gaps. Use the corrected figures, and the report and tables that this verifier writes";
 
+/// The warning on every file of layout 1 or 2.
+const LAYOUT_2: &str = "in a file of release 0.4.0 or earlier, \"proven\" does not cover outcomes and \
+    confirmations that came after a log's end, a target's report that a blocked call ran, any limit \
+    of a purpose but its tools, or the reach of sub-agents. Cancelled calls count as run, failed \
+    payments as paid, and a call that was approved at its second report as blocked. Export it again";
+
 /// An audit file whose proofs and signatures hold.
 pub(super) struct AuditFile<'a> {
     pub(super) bytes: &'a [u8],
@@ -68,7 +74,7 @@ impl AuditFile<'_> {
                 members: &mut released.members(),
                 entries,
             }),
-            (AUDIT_LAYOUT, _) => check(RebuiltTables::Members {
+            (2 | AUDIT_LAYOUT, _) => check(RebuiltTables::Members {
                 members: &mut audit.members(),
                 entries,
             }),
@@ -85,6 +91,9 @@ impl AuditFile<'_> {
         if released.is_some() {
             add_corrections(&mut report, &audit, &summary.figures);
         }
+        report
+            .warnings
+            .extend(audit.has_released_layout().then(|| LAYOUT_2.to_owned()));
         (report, Some(audit))
     }
 
@@ -93,7 +102,12 @@ impl AuditFile<'_> {
     fn rebuild(&self, on_page: &mut dyn FnMut(&VerifiedPage)) -> (Audit, Option<layout1::Audit>) {
         let (scope, proof) = (&self.record.scope, &self.record.proof);
         let exported_unix_ns = self.bundle.manifest.exported_unix_ns;
-        let mut builder = AuditBuilder::new(scope.clone(), proof.clone(), exported_unix_ns);
+        let mut builder = AuditBuilder::new(
+            scope.clone(),
+            proof.clone(),
+            &self.record.lists,
+            exported_unix_ns,
+        );
         let mut released = (scope.layout == layout1::AUDIT_LAYOUT)
             .then(|| layout1::AuditBuilder::new(scope.clone(), proof.clone()));
 

@@ -93,6 +93,7 @@ impl Lineage {
                 map_root,
                 state_digest,
                 clock_unix_ns: 0,
+                links_from: None,
             }),
             None,
         );

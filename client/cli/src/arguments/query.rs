@@ -53,16 +53,22 @@ pub(crate) struct KeyArguments {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScopeArguments {
     /// On whose authority it acted (up), what it touched (down), or both [default: both; an export of
-    /// sessions goes down, but through no credential]
+    /// sessions goes down]
     #[arg(long, value_enum, help_heading = SCOPE)]
     pub(crate) direction: Option<DirectionName>,
-    /// Steps to follow from key to key, at most 32; 0 shows only the entries of the keys themselves
-    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(0..=32), help_heading = SCOPE)]
+    /// Steps to follow from key to key; 32 is no limit, and 0 shows only the entries of the keys themselves
+    #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u32).range(0..=32), help_heading = SCOPE)]
     pub(crate) depth: u32,
-    /// Follow only keys of this kind, repeatable [default: all; upwards, and both ways in an export of
-    /// sessions, no credential to its other users]
+    /// Follow only keys of this kind, repeatable [default: all]
     #[arg(long, value_enum, value_name = "KIND", help_heading = SCOPE)]
     pub(crate) kind: Vec<KindName>,
+    /// Stored data to follow: none, memory records (and name the later readers of other resources), or
+    /// all [default: memory; none in an export]
+    #[arg(long, value_enum, help_heading = SCOPE)]
+    pub(crate) data: Option<DataName>,
+    /// Also go down from one instance of an agent, repeatable
+    #[arg(long, value_name = "AGENT/INSTANCE", help_heading = SCOPE)]
+    pub(crate) instance: Vec<String>,
     /// Start at this entry index, or at this time of commit (RFC 3339, a date, yesterday, 24h)
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
     pub(crate) from: Option<WindowBound>,
@@ -89,6 +95,25 @@ pub(crate) struct FilterArguments {
     /// Show only what happened before this time, by the collector's clock
     #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
     pub(crate) happened_to: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DataName {
+    None,
+    Memory,
+    All,
+}
+
+impl DataName {
+    pub(crate) fn links(self) -> proofline_proto::v1::DataLinks {
+        use proofline_proto::v1::DataLinks;
+
+        match self {
+            Self::None => DataLinks::Unspecified,
+            Self::Memory => DataLinks::Memory,
+            Self::All => DataLinks::All,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -213,7 +213,7 @@ impl Operations for CommandOperations {
     fn export_evidence(
         &self,
         connection: Connection,
-        query: v1::LineageQuestion,
+        query: v1::WalkQuery,
         purpose: String,
         out: PathBuf,
     ) -> BoxFuture<'_, Result<ExportStatus>> {

@@ -316,6 +316,13 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
         if first.kind() == v1::TargetKind::Session {
             text.push_str("and every session below it\n");
             text.push_str(&in_use(&began.in_use));
+            if began.incomplete {
+                text.push_str(
+                    "warning: the session has used more credentials or instances than the ledger \
+                     keeps, so some are left out. `proofline lineage --session ID --direction up` \
+                     has all credentials\n",
+                );
+            }
         }
         let (target, incident) = tokio::join!(
             warnings::unknown_target_warning(first, &quick_connection),

@@ -2,12 +2,8 @@
 
 mod csv;
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
-use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use proofline_client::TracedPage;
 use proofline_ocsf::OcsfEntry;
 use proofline_verifier::AnswerEntry;
 use proofline_views::{
@@ -72,7 +68,7 @@ pub(super) async fn run(
         filter,
         format: lines,
     } = arguments;
-    let question = query::of_keys(&keys, &reach)?;
+    let walk = query::of_keys(&keys, &reach, proofline_proto::v1::DataLinks::Memory)?;
 
     let shown = match (lines, format) {
         (Some(LineFormat::Ocsf), _) => EntryFormat::Ocsf,
@@ -84,35 +80,30 @@ pub(super) async fn run(
         print_text(&csv::heading())?;
     }
 
-    let mut cache = EntryCache::default();
     let mut rows = Vec::new();
     let mut findings = FindingCounts::default();
     let mut given = 0;
-    let traced = views::lineage::trace(
-        question.clone(),
-        reach.purpose.clone(),
-        connection,
-        |traced, origin| {
-            cache.add(traced);
-            for found in &traced.verified.found {
-                let Some(bytes) = cache.bytes(found.entry.index.0) else {
-                    continue;
-                };
-                let decoded = DecodedEntry::new(bytes)?;
-                if matches_filter(&filter, &decoded) {
-                    given += 1;
-                    findings.add(decoded.findings());
-                    show(found, &decoded, origin, shown, &mut rows)?;
-                }
+    let traced = views::lineage::trace(walk.clone(), reach.purpose.clone(), connection, |traced| {
+        for (found, bytes) in traced.verified.found.iter().zip(traced.exact) {
+            let log = proofline_proto::logs::log_of(found.entry.index.0);
+            let origin = traced
+                .origins
+                .get(&log)
+                .expect("an entry comes after its checkpoint");
+            let decoded = DecodedEntry::new(bytes)?;
+            if matches_filter(&filter, &decoded) {
+                given += 1;
+                findings.add(decoded.findings());
+                show(found, &decoded, origin, shown, &mut rows)?;
             }
-            if shown == EntryFormat::Json {
-                print_json(&LineageLine::from(&traced.verified))
-            } else {
-                Ok(())
-            }
-            .map_err(Into::into)
-        },
-    )
+        }
+        if shown == EntryFormat::Json {
+            print_json(&LineageLine::from(traced.verified))
+        } else {
+            Ok(())
+        }
+        .map_err(Into::into)
+    })
     .await?;
 
     rows.sort_by_key(|row| row.index);
@@ -125,7 +116,12 @@ pub(super) async fn run(
     if traced.summary.entries > 0 {
         return Ok(output);
     }
-    let reason = suggestion::reason(&question, &reach.purpose, connection).await?;
+    let reason = suggestion::reason(
+        &walk.question.unwrap_or_default(),
+        &reach.purpose,
+        connection,
+    )
+    .await?;
     Ok(output.with_note(reason.unwrap_or_default()))
 }
 
@@ -137,38 +133,6 @@ pub(super) fn matches_filter(filter: &FilterArguments, entry: &DecodedEntry) -> 
         .is_none_or(|wanted| entry.verdict() == Some(wanted.verdict()))
         && filter.happened_from.is_none_or(|from| happened >= from)
         && filter.happened_to.is_none_or(|to| happened < to)
-}
-
-/// The exact bytes of the entries that a page may show: its own, and the boundary entries of the
-/// window.
-#[derive(Default)]
-struct EntryCache {
-    first: BTreeMap<u64, Bytes>,
-    own: BTreeMap<u64, Bytes>,
-}
-
-impl EntryCache {
-    fn add(&mut self, page: &TracedPage) {
-        self.own = page
-            .page
-            .entries
-            .iter()
-            .map(|found| (found.index, found.entry.clone()))
-            .collect();
-        if page.page.number == 0 {
-            self.first = page
-                .verified
-                .beside
-                .iter()
-                .filter_map(|found| self.own.get_key_value(&found.entry.index.0))
-                .map(|(index, bytes)| (*index, bytes.clone()))
-                .collect();
-        }
-    }
-
-    fn bytes(&self, index: u64) -> Option<&Bytes> {
-        self.own.get(&index).or_else(|| self.first.get(&index))
-    }
 }
 
 /// Prints an entry, or keeps it for the table, whose columns are as wide as their contents.

@@ -10,16 +10,38 @@ use crate::{
     exit::UsageError,
 };
 
-/// Returns the query that starts from the given keys.
-pub(super) fn of_keys(keys: &KeyArguments, reach: &ScopeArguments) -> Result<v1::LineageQuestion> {
+/// Returns the walk that starts from the given keys. `data` is the default of `--data`.
+pub(super) fn of_keys(
+    keys: &KeyArguments,
+    reach: &ScopeArguments,
+    data: v1::DataLinks,
+) -> Result<v1::WalkQuery> {
+    if reach
+        .instance
+        .iter()
+        .any(|id| !id.trim_matches('/').contains('/'))
+    {
+        return Err(UsageError("--instance takes an agent, a slash and the instance").into());
+    }
+    let instances = starts(&KeyArguments {
+        agent: reach.instance.clone(),
+        tenant: keys.tenant.clone(),
+        ..KeyArguments::default()
+    })?;
+
     let starts = starts(keys)?;
-    if starts.is_empty() {
+    if starts.is_empty() && instances.is_empty() {
         return Err(UsageError(
             "nothing to start from: give --session, --agent, --resource or another key",
         )
         .into());
     }
-    Ok(question(starts, reach))
+    Ok(v1::WalkQuery {
+        question: Some(question(starts, reach)),
+        data: reach.data.map_or(data, |name| name.links()).into(),
+        instances,
+        horizon: 0,
+    })
 }
 
 /// Returns the query for every entry of a window.
@@ -110,6 +132,9 @@ pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -
 
     let way = match query.direction() {
         v1::LineageDirection::Unspecified => String::new(),
+        way if query.depth == proofline_verifier::DEPTH_MAX => {
+            format!(", {} to any depth", way.label().to_ascii_lowercase())
+        }
         way => format!(
             ", {} {} steps",
             way.label().to_ascii_lowercase(),

@@ -48,6 +48,7 @@ pub(crate) fn summary(result: &QueryResult) -> String {
             .iter()
             .map(|person| ("not included", format!("the same subject as {person}"))),
     );
+    rows.extend(result.depth_note.clone().map(|note| ("not followed", note)));
     rows.extend(result.losses().map(|lost| ("LOST", lost)));
     rows.push((
         "completeness",

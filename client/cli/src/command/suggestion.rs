@@ -31,10 +31,15 @@ pub(super) async fn reason(
             to_unix_ns: 0,
             ..question.clone()
         };
-        let outside = views::lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(()))
-            .await?
-            .summary
-            .entries;
+        let outside = views::lineage::trace(
+            views::lineage::walk_of(whole),
+            purpose.to_owned(),
+            connection,
+            |_| Ok(()),
+        )
+        .await?
+        .summary
+        .entries;
         if outside > 0 {
             let entries = match outside {
                 1 => "1 entry of the same query was".to_owned(),

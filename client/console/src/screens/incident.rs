@@ -21,7 +21,6 @@ use proofline_views::{
     containment::{Containment, ContainmentEffect, ContainmentIndex},
     entry::{command_of, happened, session_of},
     incident::{Incident, IncidentList},
-    lineage::target_key,
     outlet::OutletList,
     rules::RuleDescriptions,
 };
@@ -209,12 +208,6 @@ impl Screen for IncidentScreen {
                 }
                 @if lineage_query.is_some() {
                     (self.lineage.problems())
-                    @if self.subjects.iter().any(|it| it.kind() == TargetKind::AgentInstance) {
-                        (html::note(Tone::Open, html! {
-                            "The figures below and the export cover all instances of the agent. "
-                            code { "proofline incident scope" } " has the contained one alone."
-                        }))
-                    }
                     (self.below(at))
                 }
             }
@@ -369,20 +362,20 @@ async fn effects(view: &View<IncidentScreen>) {
 
 impl IncidentScreen {
     fn lineage_query(&self) -> Option<QueryParams> {
-        let keys: BTreeSet<_> = self.subjects.iter().filter_map(target_key).collect();
-        let params = keys
+        let walk = proofline_verifier::internal::walk_of_subjects(&self.subjects)?;
+        let question = walk.question?;
+        let starts = question
+            .starts
             .iter()
-            .fold(QueryParams::default(), |params, (dimension, value)| {
-                params.and(dimension_name(*dimension), value)
-            });
+            .map(|key| (dimension_name(key.dimension()), key));
+        let keys = starts.chain(walk.instances.iter().map(|key| ("instance", key)));
+        let params = keys.fold(QueryParams::default(), |params, (name, key)| {
+            params.and(name, &key.value)
+        });
 
-        // A server has no descendants: the sessions that used it are found upwards.
-        (!keys.is_empty()).then(|| {
-            if params.get("server").is_some() {
-                params
-            } else {
-                trace::below(params)
-            }
+        Some(match question.direction() {
+            v1::LineageDirection::Down => trace::below(params),
+            _ => params.and("data", "none"),
         })
     }
 

@@ -1,15 +1,20 @@
-//! Adds timestamps and witnessed checkpoints to an evidence file.
+//! Adds timestamps and witnessed checkpoints to an evidence file, or around any proof.
 
 use std::{collections::BTreeMap, io::Write, ops::RangeInclusive};
 
-use proofline_proto::v1;
-use proofline_verifier::TreeSize;
+use proofline_proto::{logs, v1};
+use proofline_verifier::{
+    EntryIndex, LogHash, Policy, TreeHash, TreeSize, checkpoint_in, entry_span,
+    internal::DatedProof,
+};
 use prost::Message as _;
 
 use crate::{
     audit::evidence_file::{EvidenceExportError, EvidenceFile, LogDependencies, checkpoint},
     connection::client::{Client, Link},
 };
+
+const MEMBER_ATTESTATIONS_MAX: usize = 64;
 
 impl Client {
     /// Adds the attestations that date some entries: of each attester, those up to the first that
@@ -27,27 +32,92 @@ impl Client {
         let mut members = 0;
 
         for (log, needs) in logs {
-            let (size, _) = needs.newest()?;
-            let mut from_index = Some(*entries.start()).filter(|first| *first < size.0);
-            while let Some(from) = from_index {
-                let page = self.of_log(*log).list_attestations(from, *size).await?;
-                let attestations = selection.select(page.attestations)?;
-                if !attestations.is_empty() {
-                    let list = v1::AttestationList { attestations };
-                    file.add(
-                        &format!("attestations/{members:06}.binpb"),
-                        &list.encode_to_vec(),
-                    )?;
-                    members += 1;
-                }
-
-                if selection.is_complete() {
-                    return Ok(());
-                }
-                from_index = Some(page.next_index).filter(|next| *next > from);
+            let selected = self
+                .of_log(*log)
+                .select_attestations(&mut selection, *entries.start(), needs.newest()?.0)
+                .await?;
+            for attestations in selected.chunks(MEMBER_ATTESTATIONS_MAX) {
+                let list = v1::AttestationList {
+                    attestations: attestations.to_vec(),
+                };
+                file.add(
+                    &format!("attestations/{members:06}.binpb"),
+                    &list.encode_to_vec(),
+                )?;
+                members += 1;
             }
         }
         Ok(())
+    }
+
+    /// Returns a `.dated-proof` file around any proof, and the newest checkpoint in it.
+    ///
+    /// # Errors
+    ///
+    /// [`EvidenceExportError`].
+    #[doc(hidden)]
+    pub async fn dated_proof(
+        &self,
+        policy: &Policy,
+        file: &[u8],
+    ) -> Result<(Vec<u8>, Vec<u8>), EvidenceExportError> {
+        let proof = DatedProof::proof_in(file);
+        let mut note = checkpoint_in(proof).ok_or(EvidenceExportError::NoPage)?;
+        let own = checkpoint(&note)?.size;
+        let newest = self.learn_logs().await?.newest();
+        let entries =
+            entry_span(proof, &self.policy_for(policy, &note).await).unwrap_or(own.0..=own.0);
+
+        // The last entries of a log are stamped with its successor.
+        let mut selection = Selection {
+            last_entry: *entries.end(),
+            is_done: BTreeMap::new(),
+        };
+        let mut dates = v1::ProofDates::default();
+        for log in logs::log_of(*entries.start())..=newest {
+            if log > logs::log_of(own.0) && selection.is_complete() {
+                break;
+            }
+
+            let client = self.of_log(log);
+            let mut dated = v1::DatedLog::default();
+            if dates.logs.is_empty() {
+                note = client.checkpoint().await?;
+            } else {
+                let genesis = client.tlog_proof(EntryIndex(logs::first(log))).await?;
+                dated.genesis = genesis.entry.ok_or(EvidenceExportError::NoPage)?;
+                dated.genesis_path = hashes(&genesis.path);
+                note = genesis.checkpoint.into_bytes();
+            }
+
+            let size = checkpoint(&note)?.size;
+            if log == logs::log_of(own.0) && own != size {
+                dates.path = hashes(&client.consistency(own, size).await?.1);
+            }
+            dated.attestations = client
+                .select_attestations(&mut selection, *entries.start(), size)
+                .await?;
+            dated.checkpoint.clone_from(&note);
+            dates.logs.push(dated);
+        }
+        Ok((DatedProof::encode(&dates, proof), note))
+    }
+
+    /// Returns the attestations of the selected log that a selection still needs.
+    async fn select_attestations(
+        &self,
+        selection: &mut Selection,
+        first_entry: u64,
+        size: TreeSize,
+    ) -> Result<Vec<v1::ProvenAttestation>, EvidenceExportError> {
+        let mut selected = Vec::new();
+        let mut from_index = Some(first_entry).filter(|first| *first < size.0);
+        while let Some(from) = from_index.filter(|_| !selection.is_complete()) {
+            let page = self.list_attestations(from, size).await?;
+            selected.extend(selection.select(page.attestations)?);
+            from_index = Some(page.next_index).filter(|next| *next > from);
+        }
+        Ok(selected)
     }
 
     async fn list_attestations(
@@ -65,6 +135,10 @@ impl Client {
             page => Ok(page?),
         }
     }
+}
+
+fn hashes(path: &[LogHash]) -> Vec<Vec<u8>> {
+    path.iter().map(|hash| hash.as_bytes().to_vec()).collect()
 }
 
 struct Selection {

@@ -4,7 +4,7 @@
 //! The tables are the verifier's: a draft of the file is verified, and what that rebuilds is added.
 //! A draft that does not verify is returned as it is, because it is evidence against the node.
 
-mod links;
+mod earlier_logs;
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,7 @@ use proofline_verifier::{
 use prost::Message as _;
 use tonic::Streaming;
 
+use super::{lineage::TracedPage, list_fetcher::ListFetcher};
 use crate::{
     audit::{
         evidence_file::{
@@ -30,6 +31,9 @@ use crate::{
 /// Decisions whose facts go into the evidence for a control. Each takes a request, and a member of
 /// the file.
 const FACTS_MAX: usize = 10_000;
+/// The entries and lists that a file gets beyond its record.
+const LIST_ENTRIES_MAX: u64 = 200_000;
+const LIST_PAGE_ENTRIES: u32 = 500;
 
 /// The parameters of an audit file.
 #[derive(Clone, Debug)]
@@ -111,7 +115,7 @@ impl Client {
             }
         }
 
-        let links = self.read_links(&draft, newest).await?;
+        let earlier = self.read_earlier_logs(&draft, newest).await?;
         let mut offsets = self.draw_sample(&mut draft, newest).await?;
         let mut log = 0;
         // The newest log may end while it is read.
@@ -120,9 +124,8 @@ impl Client {
             let read = v1::ReadTenantRecordRequest {
                 sample_offsets,
                 context: true,
-                reach_of: links.reach_of.clone(),
-                inherited_purposes: links.inherited_purposes(log),
-                blocked_calls_of: links.blocked_calls_of(log),
+                inherited_purposes: earlier.inherited_purposes(log),
+                earlier_refusals: earlier.needs_refusals,
                 ..draft.read_request(log)
             };
             if let Some(pages) = self.open_record(log, read).await? {
@@ -133,23 +136,12 @@ impl Client {
             log += 1;
         }
 
-        let note = draft
-            .logs
-            .values()
-            .next_back()
-            .ok_or(EvidenceExportError::NoPage)?
-            .newest()?
-            .1
-            .clone();
+        let verified = self.add_lists(&mut draft, policy, &mut progress).await?;
+        let note = draft.newest_note()?.to_vec();
         let policy = self.policy_for(policy, &note).await;
 
-        let with_content = match request.payloads {
-            IncludePayloads::No => None,
-            IncludePayloads::Yes => {
-                verify_audit(&self.assemble(&draft, None).await?, &policy, None).1
-            }
-        };
-        if let Some(audit) = with_content {
+        let has_payloads = request.payloads == IncludePayloads::Yes;
+        if let Some(audit) = verified.as_ref().filter(|_| has_payloads) {
             draft
                 .logs
                 .values_mut()
@@ -166,7 +158,11 @@ impl Client {
         }
 
         let plain = self.assemble(&draft, None).await?;
-        let Some(audit) = verify_audit(&plain, &policy, None).1 else {
+        // Only payloads change the tables.
+        let verified = verified
+            .filter(|_| !has_payloads)
+            .or_else(|| verify_audit(&plain, &policy, None).1);
+        let Some(audit) = verified else {
             return Ok(AuditExport {
                 bytes: plain,
                 checkpoint: note,
@@ -187,6 +183,52 @@ impl Client {
             bytes: self.assemble(&draft, Some(&audit)).await?,
             checkpoint: note,
         })
+    }
+
+    /// Adds the lists that the tables need beyond the record. Returns the audit of the draft, unless
+    /// that does not verify.
+    async fn add_lists(
+        &self,
+        draft: &mut Draft<'_>,
+        policy: &Policy,
+        progress: &mut impl FnMut(u64),
+    ) -> Result<Option<Audit>, EvidenceExportError> {
+        let access = v1::TraceLineageRequest {
+            question: None,
+            kind: v1::AccessKind::EvidenceExport.into(),
+            purpose: draft.request.purpose.clone(),
+            page_entries: LIST_PAGE_ENTRIES,
+        };
+        let mut fetcher = ListFetcher::new(self, policy.clone(), access, LIST_ENTRIES_MAX);
+        fetcher
+            .unserved
+            .extend((0..=self.newest_log()).filter(|log| !draft.logs.contains_key(log)));
+
+        // New entries may show that more are needed, so the draft is verified until none come.
+        loop {
+            let policy = self.policy_for(policy, draft.newest_note()?).await;
+            let Some(audit) = verify_audit(&self.assemble(draft, None).await?, &policy, None).1
+            else {
+                return Ok(None);
+            };
+
+            let pages_before = fetcher.pages;
+            let mut lists = audit.lists().clone();
+            loop {
+                let [of_calls, of_reach] = audit.missing_lists(&lists);
+                if !(fetcher.plan(&of_calls).await || fetcher.plan(&of_reach).await) {
+                    break;
+                }
+                while let Some(traced) = fetcher.next(&mut lists).await? {
+                    draft.add_list_page(fetcher.pages - 1, &traced)?;
+                    progress(traced.verified.found.len() as u64);
+                }
+            }
+
+            if fetcher.pages == pages_before {
+                return Ok(Some(audit));
+            }
+        }
     }
 
     /// Fixes where the population ends, and returns the offsets that the seed chooses in each log.
@@ -347,6 +389,38 @@ impl Client {
 }
 
 impl Draft<'_> {
+    fn newest_note(&self) -> Result<&[u8], EvidenceExportError> {
+        let newest = self
+            .logs
+            .values()
+            .next_back()
+            .ok_or(EvidenceExportError::NoPage)?;
+        Ok(&newest.newest()?.1)
+    }
+
+    fn add_list_page(
+        &mut self,
+        number: u64,
+        traced: &TracedPage,
+    ) -> Result<(), EvidenceExportError> {
+        let size = checkpoint(&traced.page.checkpoint)?.size;
+        let needs = self
+            .logs
+            .get_mut(&proofline_proto::logs::log_of(size.0))
+            .ok_or(EvidenceExportError::NoPage)?;
+        needs.notes.insert((size, traced.page.checkpoint.clone()));
+        traced
+            .verified
+            .found
+            .iter()
+            .for_each(|found| needs.add(&found.entry));
+
+        self.file.add(
+            &format!("lists/{number:06}.binpb"),
+            &traced.page.encode_to_vec(),
+        )
+    }
+
     fn read_request(&self, log: u32) -> v1::ReadTenantRecordRequest {
         let misdated = v1::MisdatedStretch::of_log(log, self.repairs.iter().copied());
         v1::ReadTenantRecordRequest {

@@ -12,6 +12,7 @@ use proofline_verifier::{
 };
 use prost::Message as _;
 
+use super::walk::{WalkPage, WalkSummary};
 use crate::{
     audit::evidence_file::{
         EvidenceExportError, EvidenceFile, IncludePayloads, LogDependencies, checkpoint, file_error,
@@ -59,57 +60,88 @@ impl Client {
         &self,
         policy: Policy,
         order: &EvidenceRequest,
+        progress: impl FnMut(u64),
+    ) -> Result<ExportReport, EvidenceExportError> {
+        let query = v1::WalkQuery {
+            question: order.request.question.clone(),
+            ..Default::default()
+        };
+        self.export_walk(policy, query, order, progress).await
+    }
+
+    /// Like [`Self::export_evidence`], with `query` in place of the one in `order`.
+    ///
+    /// # Errors
+    ///
+    /// [`EvidenceExportError`].
+    #[doc(hidden)]
+    pub async fn export_walk(
+        &self,
+        policy: Policy,
+        query: v1::WalkQuery,
+        order: &EvidenceRequest,
         mut progress: impl FnMut(u64),
     ) -> Result<ExportReport, EvidenceExportError> {
         if order.existing == IfExists::Kept && order.out.exists() {
             return Err(EvidenceExportError::Exists(order.out.clone()));
         }
 
-        let mut answer = self.trace(policy, order.request.clone()).await?;
+        let mut walk = self.walk(policy, query, order.request.clone()).await?;
         let mut file = EvidenceFile::create(&order.out)?;
         let mut all = BTreeMap::<u32, LogDependencies>::new();
         let mut found = BTreeSet::new();
-        while let Some(traced) = answer.next().await? {
+        let (mut pages, mut list_pages) = (0, 0);
+        while let Some(page) = walk.next().await? {
+            let (folder, count, traced) = match page {
+                WalkPage::Opening(traced) => ("pages", &mut pages, traced),
+                WalkPage::Lists(traced) => ("lists", &mut list_pages, traced),
+                WalkPage::Result(result, _) => {
+                    for shown in &result.found {
+                        all.entry(logs::log_of(shown.entry.index.0))
+                            .and_modify(|needs| needs.add(&shown.entry));
+                    }
+                    // Only the first and the last entry are needed.
+                    let indexes = result.found.iter().map(|found| found.entry.index.0);
+                    found.extend(indexes.clone().min().into_iter().chain(indexes.max()));
+                    continue;
+                }
+            };
+
             let size = checkpoint(&traced.page.checkpoint)?.size;
             let needs = all
                 .entry(logs::log_of(size.0))
                 .or_insert_with(|| LogDependencies::new(order.payloads));
             needs.notes.insert((size, traced.page.checkpoint.clone()));
-            traced
-                .verified
-                .found
-                .iter()
-                .for_each(|found| needs.add(&found.entry));
-            traced
-                .verified
-                .beside
-                .iter()
-                .for_each(|supporting| needs.add_collector(&supporting.entry));
-
-            // Only the first and the last entry are needed.
-            let indexes = traced
-                .verified
-                .found
-                .iter()
-                .map(|found| found.entry.index.0);
-            found.extend(indexes.clone().min().into_iter().chain(indexes.max()));
+            for included in traced.verified.found.iter().chain(&traced.verified.beside) {
+                needs.add_collector(&included.entry);
+            }
 
             file.add(
-                &format!("pages/{:06}.binpb", traced.verified.number),
+                &format!("{folder}/{count:06}.binpb"),
                 &traced.page.encode_to_vec(),
             )?;
+            *count += 1;
             progress(traced.verified.found.len() as u64);
+        }
+
+        let WalkSummary {
+            summary,
+            segments,
+            opening,
+            query,
+            ..
+        } = walk.finish().ok_or(EvidenceExportError::NoPage)?;
+        if let Some(query) = query {
+            file.add("walk.binpb", &query.encode_to_vec())?;
         }
 
         // A collector's loss report matters only if the answer passes the end of a log that ended
         // in a loss.
-        let ends = answer
-            .stretches()
+        let ends = segments
             .iter()
             .filter_map(LogSegment::passed_end)
             .filter(LogEnd::is_loss);
         let lost: Vec<_> = ends.map(|end| logs::log_of(end.size().0)).collect();
-        let summary = answer.finish().ok_or(EvidenceExportError::NoPage)?;
         let mut reports = if lost.is_empty() {
             Vec::new()
         } else {
@@ -136,11 +168,7 @@ impl Client {
                 .await?;
         }
 
-        let starts = order
-            .request
-            .question
-            .iter()
-            .flat_map(|question| &question.starts);
+        let starts = opening.starts.iter();
         let tenant = starts
             .map(|key| key.tenant_id.as_str())
             .find(|tenant| !tenant.is_empty())
@@ -150,10 +178,7 @@ impl Client {
             .await?;
         // The verifier needs the whole query only if the answer spans several logs.
         if all.len() > 1 {
-            file.add(
-                "question.binpb",
-                &summary.question.to_message().encode_to_vec(),
-            )?;
+            file.add("question.binpb", &opening.encode_to_vec())?;
         }
 
         let manifest = Manifest {

@@ -586,7 +586,7 @@ impl Client {
     }
 
     /// Fetches a consistency proof, and the newer size that it leads to.
-    async fn consistency(
+    pub(super) async fn consistency(
         &self,
         first: TreeSize,
         second: TreeSize,

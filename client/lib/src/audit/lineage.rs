@@ -73,6 +73,9 @@ impl Client {
     /// them gets the result for the index window that the node reports: [`AnswerSummary::question`]
     /// then has no times.
     ///
+    /// It follows only the keys that the entries of the window name. [`Self::walk`] also reads
+    /// outcomes, inherited credentials, tokens and links from other times.
+    ///
     /// # Errors
     /// [`CallError`].
     pub async fn trace(
@@ -149,7 +152,7 @@ impl Client {
         })
     }
 
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         request: &v1::TraceLineageRequest,
     ) -> Result<Streaming<v1::LineagePage>, CallError> {
@@ -171,7 +174,7 @@ fn window_in(error: &CallError) -> Option<(u64, u64)> {
 
 /// Returns the newest log that began before a time, from unverified data. A result that starts too
 /// late verifies as incomplete.
-fn log_at(known: &KnownLogs, unix_ns: u64) -> u32 {
+pub(super) fn log_at(known: &KnownLogs, unix_ns: u64) -> u32 {
     let ended_at = |log: &v1::LogSummary| match log.end.as_ref()?.loss() {
         Some(loss) => Some(loss.at_unix_ns),
         None => Some(
@@ -288,6 +291,11 @@ impl Lineage {
     #[must_use]
     pub fn checkpoint(&self) -> Option<&VerifiedCheckpoint> {
         self.newest.as_ref()
+    }
+
+    /// Returns the checkpoint of the page that came last.
+    pub(super) fn page_checkpoint(&self) -> Option<&VerifiedCheckpoint> {
+        self.part.as_ref()
     }
 
     /// Returns the range of each log that the result covers so far.

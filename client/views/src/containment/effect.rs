@@ -1,17 +1,23 @@
 //! What happened after a containment began: verdicts, denied actions that ran anyway, and outlet
 //! deliveries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use anyhow::Result;
 use proofline_client::Link;
 use proofline_proto::v1::{self, entry_core::Body};
+use proofline_verifier::{LogEntry, RAN_DESPITE_BLOCK, model::call};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::list::Containment;
 use crate::{
-    basis::WithBasis, connection::Connection, describe, entry::DecodedEntry, json::Decimal,
+    basis::WithBasis,
+    connection::Connection,
+    describe,
+    entry::DecodedEntry,
+    json::Decimal,
+    lineage::{self, Window},
 };
 
 const PAGE_SIZE: u32 = 50;
@@ -28,6 +34,9 @@ pub struct ContainmentEffect {
     pub allowed: Vec<Decimal>,
     /// Denied actions that ran anyway, each once, ordered by intent.
     pub carried_out: Vec<BlockedAction>,
+    /// Outcomes that show a run, and whose calls were not found. They may have been denied.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undecided: Vec<Decimal>,
     /// Entries that reject an event of a sealed session.
     pub rejected: Vec<Decimal>,
     /// Whether `rejected` is incomplete, as before apply version 2.
@@ -101,6 +110,70 @@ impl EffectReport {
     }
 }
 
+/// A node may have swept a call with its ended log, so such calls are read from their sessions.
+/// Returns the outcomes whose calls are still unknown.
+async fn find_earlier_calls(
+    entries: &mut [v1::AfterEntry],
+    connection: &Connection,
+) -> Result<Vec<Decimal>> {
+    let mut undecided = Vec::new();
+    let mut sessions = BTreeMap::new();
+
+    for after in entries {
+        let entry = LogEntry::parse(&after.entry)?;
+        let is_flagged = call::has_built_in(&entry, RAN_DESPITE_BLOCK);
+        let may_be_forgotten = match call::relations(&entry) {
+            Some(relations) => relations.call_index == 0,
+            None => connection.client.newest_log() > 0,
+        };
+        let is_open =
+            is_flagged || (may_be_forgotten && call::outcome(&entry).is_some_and(call::has_run));
+        let is_named = after
+            .carried_out
+            .as_ref()
+            .is_some_and(|it| !(it.tool.is_empty() && it.resource.is_empty()));
+        let Some(place) = entry.session.as_ref().filter(|_| is_open && !is_named) else {
+            continue;
+        };
+
+        let session = match sessions.entry((place.tenant_id.clone(), place.session_id.clone())) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let key = lineage::key(&place.tenant_id, v1::Dimension::Session, &place.session_id);
+                let window = Window {
+                    purpose: "the calls of a contained session".to_owned(),
+                    ..Window::default()
+                };
+                new.insert(lineage::entries(vec![key], &window, connection).await?.0)
+            }
+        };
+
+        let named = call::outcome(&entry).map(|outcome| &outcome.intent_event_id);
+        let reports = session.iter().filter(|it| {
+            call::ended_call(&entry) == Some(call::first_report(it))
+                || it.event.as_ref().map(|event| &event.event_id) == named
+        });
+        match reports
+            .filter_map(|it| Some((it, call::intent(it)?)))
+            .max_by_key(|(it, _)| call::is_blocked(it))
+        {
+            Some((report, intent)) if call::is_blocked(report) => {
+                after.carried_out = Some(v1::DeniedAction {
+                    intent_index: call::first_report(report),
+                    tool: call::tool_name(intent).to_owned(),
+                    resource: intent
+                        .resources
+                        .first()
+                        .map_or_else(String::new, |it| it.uri.clone()),
+                });
+            }
+            Some(_) => (),
+            None => undecided.extend(after.carried_out.is_none().then_some(Decimal(after.index))),
+        }
+    }
+    Ok(undecided)
+}
+
 impl ContainmentEffect {
     /// Fetches and counts the entries since the last update, and passes each to `each`.
     pub async fn update(
@@ -110,6 +183,7 @@ impl ContainmentEffect {
         connection: &Connection,
         mut each: impl FnMut(EffectEntry),
     ) -> Result<WithBasis<Self>> {
+        connection.client.learn_logs().await?;
         loop {
             let after_index = self.cursor;
             let call = |link: Link| {
@@ -125,7 +199,10 @@ impl ContainmentEffect {
 
             self.containment = page.containment.unwrap_or_default().into();
             self.rejected_unknown = page.rejected_unknown;
-            for entry in page.entries {
+            let mut entries = page.entries;
+            self.undecided
+                .extend(find_earlier_calls(&mut entries, connection).await?);
+            for entry in entries {
                 each(self.add(entry)?);
             }
 

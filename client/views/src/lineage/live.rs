@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, event::Body};
+use proofline_verifier::model::call;
 use proofline_verifier::{
     EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally,
 };
@@ -155,6 +156,8 @@ pub struct LiveLineage {
     outcomes: BTreeMap<(String, Vec<u8>), u64>,
     /// The event id of a call's first report, by session and the event id of a later one.
     first_reports: BTreeMap<(String, Vec<u8>), Vec<u8>>,
+    /// The session and the event id of each intent.
+    intents: BTreeSet<(String, Vec<u8>)>,
     streamed: BTreeSet<u64>,
     /// Sessions whose later entries belong to the result, as do those of their new descendants.
     followed: BTreeSet<String>,
@@ -184,7 +187,9 @@ impl LiveLineage {
         }
 
         let read = page.nodes.iter().filter(|node| {
-            node.key.dimension == Dimension::Session && node.distance < self.query.depth
+            node.key.dimension == Dimension::Session
+                && (node.distance < self.query.depth
+                    || self.query.depth == proofline_verifier::DEPTH_MAX)
         });
         self.followed
             .extend(read.map(|node| node.key.value.clone()));
@@ -220,6 +225,11 @@ impl LiveLineage {
             let belongs = keys.carried.iter().any(|key| {
                 self.starts.contains(key) || (leads_here(key) && self.followed.contains(&key.value))
             });
+            let inherits = |key: &EntryKey| {
+                key.dimension == Dimension::Credential && entry.credential_id() == Some(&key.value)
+            };
+            let belongs =
+                belongs || self.ends_known_call(entry) || self.starts.iter().any(inherits);
             if !belongs || self.entries.contains_key(&entry.index.0) {
                 continue;
             }
@@ -346,6 +356,13 @@ impl LiveLineage {
         found
     }
 
+    fn ends_known_call(&self, entry: &LogEntry) -> bool {
+        let named = call::outcome(entry)
+            .map(|it| (session_of(entry).to_owned(), it.intent_event_id.clone()));
+        named.is_some_and(|named| self.intents.contains(&named))
+            || call::ended_call(entry).is_some_and(|first| self.entries.contains_key(&first))
+    }
+
     fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
         let is_new = self.entries.insert(entry.index.0, entry.clone()).is_none();
         if !is_new {
@@ -369,9 +386,20 @@ impl LiveLineage {
 
         match &event.body {
             Some(Body::ActionOutcome(outcome)) => {
+                // The report that it names need not be in the result.
+                if let Some(first) = call::ended_call(entry)
+                    .and_then(|first| self.entries.get(&first)?.event.as_ref())
+                {
+                    self.first_reports.insert(
+                        (session_id.clone(), outcome.intent_event_id.clone()),
+                        first.event_id.clone(),
+                    );
+                }
                 self.link_outcome(entry.index.0, session_id, outcome)
             }
             Some(Body::ActionIntent(_)) => {
+                self.intents
+                    .insert((session_id.clone(), event.event_id.clone()));
                 let first = entry
                     .same_call_as()
                     .and_then(|first| self.entries.get(&first.0)?.event.as_ref());

@@ -106,6 +106,18 @@ impl Window {
     }
 }
 
+/// Narrows an export that names no direction to its sessions and those below them. Both ways,
+/// sessions lead to their siblings.
+pub fn default_export_scope(query: &mut v1::LineageQuestion) {
+    if query
+        .starts
+        .iter()
+        .all(|start| start.dimension() == Dimension::Session)
+    {
+        query.set_direction(LineageDirection::Down);
+    }
+}
+
 /// Returns a key of a tenant. Collectors belong to no tenant's key space.
 pub fn key(tenant: &str, dimension: Dimension, value: &str) -> v1::Key {
     let tenant = if dimension == Dimension::Collector {

@@ -17,8 +17,10 @@ pub struct QueryResult {
     pub summary: AnswerSummary,
     /// Empty while the ledger has one log.
     pub segments: Vec<LogSegment>,
-    /// Which entries list only some of their resources, if that matters to the query.
-    pub resource_gap: Option<String>,
+    /// Where the walk was cut, or which entries list only some of their resources.
+    pub gap: Option<String>,
+    /// Where the chosen depth stopped the walk.
+    pub depth_note: Option<String>,
     /// What collectors have reported as lost within the window.
     pub reported_losses: Vec<String>,
     /// Those who have the subject of a person that the query starts at, under another issuer.
@@ -68,14 +70,17 @@ impl QueryResult {
 
     /// Returns the summary without the parts in each log.
     pub fn query_summary(&self) -> QuerySummary {
-        let summary = QuerySummary::from(&self.summary);
-        if summary.completeness != Completeness::Complete {
+        let summary = QuerySummary {
+            not_followed: self.depth_note.clone(),
+            ..QuerySummary::from(&self.summary)
+        };
+        if summary.completeness != Completeness::Complete && self.gap.is_none() {
             return summary;
         }
 
         let reported = (!self.reported_losses.is_empty())
             .then(|| "collectors report that events of the window are lost".to_owned());
-        match reported.or_else(|| self.resource_gap.clone()) {
+        match reported.or_else(|| self.gap.clone()) {
             Some(detail) => QuerySummary {
                 completeness: Completeness::Incomplete,
                 detail,
@@ -138,6 +143,9 @@ pub struct QuerySummary {
     pub completeness: Completeness,
     /// The completeness in words.
     detail: String,
+    /// The keys at which the chosen depth stopped the walk, in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_followed: Option<String>,
     /// The part of the window in each log, if it spans several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stretches: Vec<SegmentSummary>,
@@ -205,6 +213,7 @@ impl From<&AnswerSummary> for QuerySummary {
             }),
             completeness,
             detail,
+            not_followed: None,
             stretches: Vec::new(),
             other_issuers: Vec::new(),
             reported_losses: Vec::new(),
@@ -229,7 +238,7 @@ impl From<&LogSegment> for SegmentSummary {
     }
 }
 
-/// A line of a lineage's output: the graph of each page after its entries, and the summary at the
+/// A line of a lineage's output: one after the entries of each page, the last with the graph, and the summary at the
 /// end.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]

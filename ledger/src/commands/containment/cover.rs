@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use proofline_proto::feature::Feature;
 use proofline_proto::v1::{self, TargetKind};
 
 use super::ancestors::with_ancestors;
@@ -13,7 +14,8 @@ use crate::model::target::{event_targets, target, target_key};
 use crate::state::Ledger;
 use crate::state::session::{SessionCache, SessionClaim};
 use crate::storage::key;
-use crate::storage::row::TargetRow;
+use crate::storage::row::{HeadRow, TargetRow};
+use crate::storage::sets;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
@@ -36,6 +38,18 @@ impl Coverage {
     /// Whether nothing stops the event.
     pub(crate) fn is_empty(&self) -> bool {
         self.first.is_none() && !self.is_too_wide
+    }
+
+    /// Adds the containments of the credential that an event inherits. The lists of its sessions
+    /// are bounded, and may lack it.
+    pub(crate) fn add_credential<S: Store>(
+        &mut self,
+        writes: &WriteSet<'_, S>,
+        tenant: &str,
+        id: &str,
+    ) -> Result<(), StoreFault> {
+        self.add(cases(writes, &target(TargetKind::Credential, tenant, id))?);
+        Ok(())
     }
 
     fn add(&mut self, cases: Vec<u64>) {
@@ -105,12 +119,30 @@ pub(crate) fn cover_of_event<S: Store>(
     event: &v1::Event,
     agent: &str,
 ) -> Result<Coverage, StoreFault> {
-    CoverageLookup {
+    let lookup = CoverageLookup {
         sessions,
         generation: 0,
         writes,
+    };
+    let mut cover = lookup.event(event, agent)?;
+
+    let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
+    let names_credential = event
+        .attribution
+        .as_ref()
+        .is_some_and(|it| it.credential.is_some());
+    if names_credential || !Feature::EffectiveIdentities.is_in(head.apply_version) {
+        return Ok(cover);
     }
-    .event(event, agent)
+
+    for session in cover.sessions.clone() {
+        let key = sets::bound_credential(&key::scoped(&event.tenant_id, &session));
+        if let Some(nearest) = writes.read::<v1::Credential>(Table::Members, &key)? {
+            cover.add_credential(writes, &event.tenant_id, &nearest.credential_id)?;
+            break;
+        }
+    }
+    Ok(cover)
 }
 
 /// Returns the containments that name a target itself.

@@ -7,7 +7,7 @@ use super::ancestors::{overflow, spread};
 use super::session::SessionState;
 use super::{SECOND_NS, add};
 use crate::crypto::hash::Member;
-use crate::ids::UnixNanos;
+use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, STANDING_CREDENTIAL_S, session_set_max};
 use crate::model::act::{self, EventSummary};
 use crate::storage::fact_rows::{
@@ -36,6 +36,9 @@ pub(super) struct AccessTracker<'w, 's, 'e, S> {
     pub(super) scope: &'e [u8],
     /// The tool that is called, with its server.
     pub(super) tool: Option<Member>,
+    pub(super) index: EntryIndex,
+    /// Gets the entry and the session that wrote the memory record that the event reads.
+    pub(super) writer: &'w mut Option<(u64, String)>,
     pub(super) now: UnixNanos,
     pub(super) version: u32,
     pub(super) session: Option<&'e mut SessionState>,
@@ -259,6 +262,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 row.now = MemoryRow {
                     agent: self.agent.to_owned(),
                     tainted,
+                    ..MemoryRow::default()
                 };
             }
 
@@ -278,6 +282,13 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
                 store.now = row.now.clone();
                 store.write(self.writes);
             }
+
+            if Feature::Relations.is_in(self.version) && !access.record_id.is_empty() {
+                row.now.writer_index = self.index.0;
+                row.now.writer_session.clone_from(&facts.session);
+            }
+        } else if access.verb() != v1::MemoryVerb::Delete && row.now.writer_index != 0 {
+            *self.writer = Some((row.now.writer_index, row.now.writer_session.clone()));
         }
 
         row.write(self.writes);

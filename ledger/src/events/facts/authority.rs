@@ -86,7 +86,7 @@ pub(super) fn agent<S: Store>(
     Ok(state)
 }
 
-/// Returns whether an earlier approval covers an intent. `scope` is the key of the agent within its
+/// Returns the request whose approval covers an intent. `scope` is the key of the agent within its
 /// tenant.
 pub(super) fn approval_covers<S: Store>(
     writes: &WriteSet<'_, S>,
@@ -94,22 +94,22 @@ pub(super) fn approval_covers<S: Store>(
     agent: &str,
     scope: &[u8],
     now: UnixNanos,
-) -> Result<bool, StoreFault> {
+) -> Result<Option<u64>, StoreFault> {
     match &event.body {
         Some(Body::ActionIntent(intent)) if !agent.is_empty() => {
             approval_scope::covers(writes, Scope::Implied, scope, intent, now)
         }
-        _ => Ok(false),
+        _ => Ok(None),
     }
 }
 
-/// Returns whether a scope that an approver chose covers an intent.
+/// Returns the request whose chosen scope covers an intent.
 pub(super) fn scope_covers<S: Store>(
     writes: &WriteSet<'_, S>,
     event: &v1::Event,
     scope: &[u8],
     now: UnixNanos,
-) -> Result<bool, StoreFault> {
+) -> Result<Option<u64>, StoreFault> {
     // The event's initiator is its session's: the ledger rejects any other.
     let person = event
         .attribution
@@ -121,6 +121,6 @@ pub(super) fn scope_covers<S: Store>(
         {
             approval_scope::covers(writes, Scope::Chosen(person), scope, intent, now)
         }
-        _ => Ok(false),
+        _ => Ok(None),
     }
 }

@@ -170,7 +170,12 @@ fn first_of_outcome<S: Store>(
     intent: &IntentRecord,
 ) -> Result<Option<FirstReport>, StoreFault> {
     let first = intent.resolves();
+    let is_first_run = intent
+        .blocked_call
+        .as_ref()
+        .is_some_and(|call| !call.has_run);
     if intent.same_call_as == 0
+        || is_first_run
         || writes.has(Table::Unresolved, &sets::unresolved(tenant, first))?
     {
         return Ok(None);

@@ -7,6 +7,7 @@ use crate::entry::damaged;
 use crate::ids::EntryIndex;
 use crate::model::event::is_unasked;
 use crate::state::Ledger;
+use crate::state::blocked_calls::BlockedCallRow;
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -25,6 +26,8 @@ pub(super) struct IntentRecord {
     pub(super) awaited_confirmation: bool,
     /// Whether its outcome may add to the agent's baseline.
     pub(super) teaches_baseline: bool,
+    /// The state of the call, if its first report was not allowed.
+    pub(super) blocked_call: Option<BlockedCallRow>,
 }
 
 /// An intent and its decision, as their entry has them.
@@ -32,6 +35,7 @@ pub(super) struct StoredIntent {
     pub(super) decision: v1::Decision,
     pub(super) action: v1::ActionIntent,
     pub(super) token_request: Option<v1::TokenRequest>,
+    pub(super) observed_unix_ns: u64,
     is_unasked: bool,
 }
 
@@ -79,20 +83,35 @@ pub(super) fn of_outcome<S: Store>(
     let same_call_as = intent.decision.same_call_as;
     let was_blocked = match (intent.is_blocked(), intent.is_unasked) {
         (true, true) if same_call_as != 0 => {
-            let first = read(ledger, writes, EntryIndex(same_call_as))?;
+            // Only some nodes may have swept a first report that is no longer remembered.
+            let is_gone = Feature::Relations.is_in(ledger.log.version)
+                && !is_remembered(ledger, writes, tenant, same_call_as)?;
+            let first = read(ledger, writes, EntryIndex(same_call_as))?.filter(|_| !is_gone);
             first.is_some_and(|first| first.is_blocked() && !first.is_unasked)
         }
         (is_blocked, is_unasked) => is_blocked && !is_unasked,
     };
 
+    // An allowed first report has no such row.
+    let blocked_call = match same_call_as {
+        0 if intent.decision.verdict() == v1::Verdict::Allow => None,
+        0 => BlockedCallRow::find(writes, index, ledger.log.now())?,
+        first => BlockedCallRow::find(writes, EntryIndex(first), ledger.log.now())?,
+    };
+    let is_allowed_since = intent.decision.verdict() != v1::Verdict::Deny
+        && blocked_call
+            .as_ref()
+            .is_some_and(|call| call.is_allowed_since);
+
     Ok(Some(IntentRecord {
+        blocked_call,
         index,
         verdict: intent.decision.verdict(),
         awaited_confirmation: intent.decision.awaits_confirmation(),
         teaches_baseline: teaches_baseline(ledger, &intent.decision),
         same_call_as,
         action: intent.action,
-        was_blocked,
+        was_blocked: was_blocked && !is_allowed_since,
     }))
 }
 
@@ -129,6 +148,7 @@ pub(super) fn read<S: Store>(
             decision: core.decision.unwrap_or_default(),
             action,
             token_request: event.token_request,
+            observed_unix_ns: event.observed_unix_ns,
             is_unasked,
         })),
         _ => Err(damaged(index)),
@@ -144,6 +164,7 @@ pub(super) fn is_remembered<S: Store>(
     index: u64,
 ) -> Result<bool, StoreFault> {
     Ok(index >= ledger.log.kept_from
+        || BlockedCallRow::find(writes, EntryIndex(index), ledger.log.now())?.is_some()
         || writes.has(
             Table::Unresolved,
             &sets::unresolved(tenant, EntryIndex(index)),

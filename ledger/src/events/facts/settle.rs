@@ -75,6 +75,9 @@ impl Observation<'_> {
         if self.is_intent {
             self.record_intent(writes, index, counted);
         }
+        if self.relations.is_some() {
+            self.settle_blocked(writes, index, decision)?;
+        }
         if let Some(intent) = self.resolves
             && !self.event.history
         {

@@ -124,11 +124,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
         }
 
         if request.context {
-            plan.add_context(
-                record.basis.size,
-                &request.inherited_purposes,
-                should_continue,
-            )?;
+            plan.add_context(record.basis.size, request, should_continue)?;
         }
         let reached =
             reached::of_subjects(store, &query.tenant_id, &request.reach_of, plan.period.end)?;

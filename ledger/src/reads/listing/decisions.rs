@@ -7,6 +7,7 @@ use super::{next_key, page_start, scoped_id};
 use crate::entry;
 use crate::events::facts::calls::has_run;
 use crate::ids::{EntryIndex, UnixNanos};
+use crate::index::entry_kinds::RAN_DESPITE_BLOCK;
 use crate::limits::TENANTS_SKIPPED_MAX;
 use crate::storage::fact_rows::ToolRow;
 use crate::storage::key::{self, RowKey};
@@ -334,8 +335,9 @@ pub fn rejected(
         .collect())
 }
 
-/// If an outcome shows that a call ran although its intent was denied or held, returns that intent
-/// and its entry.
+/// If an event shows that a call ran although its intent was denied or held, returns that intent
+/// and its entry. An intent that was swept with its log is empty; before apply version 5 it is not
+/// found.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -343,6 +345,22 @@ pub fn carried_out(
     store: &impl Store,
     outcome: &v1::EntryCore,
 ) -> Result<Option<(EntryIndex, v1::ActionIntent)>, StoreFault> {
+    if let Some(decision) = &outcome.decision
+        && let Some(relations) = &decision.relations
+    {
+        let call = EntryIndex(relations.call_index);
+        if !decision.has_built_in(RAN_DESPITE_BLOCK) {
+            return Ok(None);
+        }
+        if entry::entry(store, call)?.is_none() {
+            return Ok(Some((call, v1::ActionIntent::default())));
+        }
+        return match recorded_at(store, call)?.1.body {
+            Some(v1::event::Body::ActionIntent(intent)) => Ok(Some((call, intent))),
+            _ => Err(entry::damaged(call)),
+        };
+    }
+
     let Some(v1::entry_core::Body::Event(recorded)) = &outcome.body else {
         return Ok(None);
     };

@@ -188,6 +188,9 @@ fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
     if let Some(token) = &recorded.decision.token {
         to.element(9, &token.encode_to_vec());
     }
+    if let Some(relations) = &recorded.decision.relations {
+        to.element(10, &relations.encode_to_vec());
+    }
     to.0.len() - digested
 }
 

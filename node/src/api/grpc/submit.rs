@@ -125,6 +125,7 @@ impl NodeContext {
 
         if let item::Item::Command(command) = &item {
             self.check_raise(command).await?;
+            self.check_holds(command).await?;
             self.check_successor(command).await?;
         }
 

@@ -9,6 +9,27 @@ use tonic::Status;
 use super::{NodeContext, status::refused};
 
 impl NodeContext {
+    /// Refuses an erasure under a hold that the log's apply version would overlook.
+    pub(super) async fn check_holds(&self, command: &v1::SignedCommand) -> Result<(), Status> {
+        let Ok(action @ (Action::ErasePayloads(_) | Action::EraseSubject(_))) =
+            command.decode_action()
+        else {
+            return Ok(());
+        };
+
+        let hold = self.read_applied(move |state| {
+            proofline_ledger::payloads::overlooked_hold(&state.frozen(), &action)
+        });
+        let Some(hold) = hold.await? else {
+            return Ok(());
+        };
+        let message = format!(
+            "hold {hold} covers a credential or an instance that these sessions used or inherited, \
+             so nothing was erased. Before apply version 5, the log does not record this request"
+        );
+        Err(refused(Reason::ErasureDeferred, message))
+    }
+
     /// Refuses a command that raises the apply version beyond what a member knows: that member
     /// would keep applying the old rules, and diverge.
     pub(super) async fn check_raise(&self, command: &v1::SignedCommand) -> Result<(), Status> {

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::{logs, v1};
 
 use super::batch_parts;
-use super::entry_keys::EntryKeys;
 use super::fault::{AnswerError, AnswerFault};
 use super::key::EntryKey;
 use super::key_range::{ListRange, OpenList};
@@ -405,8 +404,7 @@ impl AnswerState {
                 return Err(PageEntryError::Repeated(index).into());
             }
             if let Some(answer_entry) = included.get(&index.0) {
-                self.walk
-                    .record_entry(index, &EntryKeys::of(&answer_entry.entry));
+                self.walk.record_entry(index, &answer_entry.entry);
             }
         }
 

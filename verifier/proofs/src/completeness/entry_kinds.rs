@@ -1,6 +1,6 @@
 //! Derives an entry's tenant, kinds and activity: docs/reference/formats.md, section 22.1.
 
-use proofline_proto::built_in::SELF_TEST;
+use proofline_proto::built_in::{PAID_ABOVE_AUTHORIZATION, SELF_TEST, UNMATCHED_OUTCOME};
 use proofline_proto::v1::{
     self, EntryKind, FindingKind, Verdict, command::Action, event::Body as EventBody,
 };
@@ -175,6 +175,8 @@ fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
         _ => false,
     };
 
+    let none = v1::Relations::default();
+    let relations = decision.relations.as_ref().unwrap_or(&none);
     let kinds = [
         (EntryKind::Event, true),
         (EntryKind::Action, is_call && decision.same_call_as == 0),
@@ -207,6 +209,19 @@ fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
                 finding.kind() == FindingKind::BuiltIn && finding.rule_id == RAN_DESPITE_BLOCK
             }),
         ),
+        (
+            EntryKind::NotRun,
+            relations.result() == v1::CallResult::NotRun,
+        ),
+        (
+            EntryKind::Excess,
+            relations.exceeded != 0 || decision.has_built_in(PAID_ABOVE_AUTHORIZATION),
+        ),
+        (
+            EntryKind::UnmatchedOutcome,
+            decision.has_built_in(UNMATCHED_OUTCOME),
+        ),
+        (EntryKind::ScopeUse, relations.by_scope),
     ];
     kinds
         .into_iter()

@@ -98,6 +98,7 @@ pub fn dimension_name(dimension: Dimension) -> &'static str {
         Dimension::Rule => "rule",
         Dimension::Kind => "kind",
         Dimension::Activity => "activity",
+        Dimension::Link => "link",
     }
 }
 

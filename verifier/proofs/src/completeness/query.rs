@@ -100,7 +100,10 @@ impl LineageQuery {
             .map(EntryKey::parse)
             .collect::<Option<Vec<_>>>()
             .ok_or(LineageQueryError::Unknown("start"))?;
-        if starts.iter().any(|key| !is_node(key.dimension)) {
+        if starts
+            .iter()
+            .any(|key| !is_node(key.dimension) && key.dimension != Dimension::Link)
+        {
             return Err(LineageQueryError::Unknown("start"));
         }
         let different: BTreeSet<_> = starts.iter().collect();
@@ -228,7 +231,11 @@ fn parse_direction(value: i32) -> Result<Direction, LineageQueryError> {
 fn is_node(dimension: Dimension) -> bool {
     !matches!(
         dimension,
-        Dimension::Unspecified | Dimension::ParentSession | Dimension::Kind | Dimension::Activity
+        Dimension::Unspecified
+            | Dimension::ParentSession
+            | Dimension::Kind
+            | Dimension::Activity
+            | Dimension::Link
     )
 }
 

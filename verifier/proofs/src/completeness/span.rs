@@ -12,7 +12,6 @@ use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension, LineageDirection};
 
 use super::answer::{AnswerExtent, AnswerSummary, AnswerVerifier, VerifiedPage};
-use super::entry_keys::EntryKeys;
 use super::fault::{AnswerError, AnswerFault};
 use super::key::EntryKey;
 use super::query::{LineageQuery, LineageQueryError, STARTS_MAX};
@@ -343,9 +342,10 @@ impl SpanVerifier {
                     .found
                     .extract_if(.., |found| walk.has_entry(found.entry.index)),
             );
-            verified.found.iter().for_each(|found| {
-                walk.record_entry(found.entry.index, &EntryKeys::of(&found.entry))
-            });
+            verified
+                .found
+                .iter()
+                .for_each(|found| walk.record_entry(found.entry.index, &found.entry));
 
             for (key, range) in page
                 .ranges

@@ -9,8 +9,10 @@ use thiserror::Error;
 use super::entry_keys::EntryKeys;
 use super::key::EntryKey;
 use super::query::{Direction, LineageQuery};
+use super::relations::link_keys;
 use crate::check::{Outcome, Refusal};
 use crate::coordinate::EntryIndex;
+use crate::entry::LogEntry;
 
 /// The lists of an answer differ from those that its query's traversal requires.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -115,6 +117,7 @@ pub(super) struct Walk {
     direction: Direction,
     depth: u32,
     kinds: BTreeSet<Dimension>,
+    has_link_starts: bool,
     numbers: BTreeMap<EntryKey, NodeId>,
     keys: Vec<EntryKey>,
     states: Vec<WalkState>,
@@ -136,6 +139,10 @@ impl Walk {
             direction: question.direction,
             depth: question.depth,
             kinds: question.kinds.clone(),
+            has_link_starts: question
+                .starts
+                .iter()
+                .any(|key| key.dimension == Dimension::Link),
             numbers: BTreeMap::new(),
             keys: Vec::new(),
             states: Vec::new(),
@@ -163,7 +170,12 @@ impl Walk {
     }
 
     /// Records an entry's keys and edges.
-    pub(super) fn record_entry(&mut self, index: EntryIndex, keys: &EntryKeys) {
+    pub(super) fn record_entry(&mut self, index: EntryIndex, entry: &LogEntry) {
+        let mut keys = EntryKeys::of(entry);
+        if self.has_link_starts {
+            keys.carried.extend(link_keys(entry));
+        }
+
         let mut numbers =
             |keys: &BTreeSet<EntryKey>| keys.iter().map(|key| self.number(key)).collect();
         let links = EntryLinks {
@@ -407,7 +419,10 @@ fn has_edges(node: Dimension, way: StepDirection) -> bool {
     };
     match (node, way) {
         (_, StepDirection::Nowhere)
-        | (Unspecified | ParentSession | Dimension::Kind | Dimension::Activity, _) => false,
+        | (
+            Unspecified | ParentSession | Dimension::Kind | Dimension::Activity | Dimension::Link,
+            _,
+        ) => false,
         (Session | Credential | Collector | Rule, StepDirection::Up | StepDirection::Down) => true,
         (Resource | Tool | Server | System, way) => way == StepDirection::Up,
         (Principal | Agent, way) => way == StepDirection::Down,

@@ -2,9 +2,9 @@
 //! needed to verify its signatures.
 
 mod archive;
-mod attestations;
 mod disclosed;
 mod entries;
+mod lists;
 mod logs;
 mod manifest;
 mod members;
@@ -12,11 +12,10 @@ mod pages;
 mod payloads;
 mod record;
 
-use proofline_proto::v1;
-
+use super::attestations::{self, AttestedLog};
 use crate::attestation::Attestations;
 use crate::check::{CheckName, Checklist, EvidenceKind, NotProven, Outcome, Refusal as _};
-use crate::completeness::{AnswerSummary, LogSegment, VerifiedPage};
+use crate::completeness::{AnswerSummary, VerifiedPage};
 use crate::consistency::{ConsistencyProof, HeldCheckpoint};
 use crate::evidence::{Checked, FormatError, begin, part, trust};
 use crate::policy::Policy;
@@ -30,6 +29,7 @@ pub use manifest::{AUDIT_FORMAT, EVIDENCE_FORMAT, Manifest, ManifestError, Manif
 pub use members::REPORT_MEMBER;
 use members::{BundleMembers, MemberError};
 use pages::PageVerifier;
+pub use pages::ProvenAnswer;
 use payloads::PayloadVerifier;
 pub use payloads::{PayloadList, PayloadStatus};
 pub use record::{ProvenRecord, RebuiltTables};
@@ -93,19 +93,6 @@ pub enum BundleContents<'a> {
     Answer(Box<ProvenAnswer>),
     /// An audit pack, or the evidence for a control. Its last check is still to be made.
     Record(Box<ProvenRecord<'a>>),
-}
-
-/// The answer to a lineage query.
-#[derive(Clone, Debug)]
-pub struct ProvenAnswer {
-    /// The query, and how far it is answered.
-    pub summary: AnswerSummary,
-    /// The part of its window in each log.
-    pub segments: Vec<LogSegment>,
-    /// Which entries list only some of their resources, if that matters to the query.
-    pub resource_gap: Option<String>,
-    /// What collectors have reported as lost, according to the exporter.
-    pub loss_reports: Vec<v1::RecordedLossReport>,
 }
 
 /// Checks an `.evidence.zip` file. It passes each page of an answer to a callback as soon as that
@@ -202,16 +189,21 @@ fn walk<'a>(
         )?))
     };
 
-    let segments = match &contents {
-        BundleContents::Answer(answer) => &answer.segments,
-        BundleContents::Record(record) => &record.proof.segments,
-    };
-    if segments.iter().any(|segment| segment.is_unsigned) {
+    if entries.has_unsigned {
         checklist.note_unsigned();
     }
     checklist.not_proven.extend(entries.not_proven());
     let payloads = entries.payloads.into_list();
-    let attestations = attestations::check(checklist, &members, &logs, policy)?;
+    let attested: Vec<_> = logs
+        .iter()
+        .map(|log| AttestedLog {
+            checkpoint: &log.checkpoint,
+            note: &log.note,
+            predecessor: log.predecessor(),
+            registry: Some(&log.registry),
+        })
+        .collect();
+    let attestations = attestations::check(checklist, members.attestations(), &attested, policy)?;
 
     Some(ProvenBundle {
         manifest: members.manifest,
@@ -234,18 +226,16 @@ fn check_answer(
     let expected = logs::expected(checklist, members, checkpoint, policy)?;
     let reported = logs::readable(checklist, members.loss_reports())?;
 
-    let pages = PageVerifier::new(members, logs, expected, entries).verify(checklist, on_page)?;
+    let answer = PageVerifier::new(members, logs, entries).verify(expected, checklist, on_page)?;
+
     checklist.record(
         CheckName::Manifest,
         |()| "sizes, pages and entries are those of the file".to_owned(),
-        check_counts(members, checkpoint, &pages.summary),
+        check_counts(members, checkpoint, &answer.summary),
     )?;
-
     Some(ProvenAnswer {
-        summary: pages.summary,
-        segments: pages.stretches,
-        resource_gap: pages.resource_gap,
         loss_reports: reported.reports,
+        ..answer
     })
 }
 

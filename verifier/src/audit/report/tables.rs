@@ -105,7 +105,7 @@ fn explanation(topic: Topic) -> &'static str {
             "Owners and stage at the end of the period; purposes and activity during it. Unregistered agents come first."
         }
         Topic::Access => {
-            "Each call is judged by the tools that its purpose granted at that time; its resources and amounts are not compared with the purpose. A sign-off counts if it is for this period or a longer one, and follows the agent's last call in it."
+            "Each call is judged by the tools that its purpose granted at that time; from apply version 5 on, by every limit of every purpose that applied. A sign-off counts if it is for this period or a longer one, and follows the agent's last call in it."
         }
         Topic::Approvals => {
             "One row for each request that was open in the period. Each decision is a command that its decider signed."
@@ -118,7 +118,7 @@ fn explanation(topic: Topic) -> &'static str {
         }
         Topic::Containments => "Stops that were in force at any time in the period.",
         Topic::Incidents => {
-            "Incidents that were open in the period. Containing and preserving are due a day after the opening; scoping, classifying and revoking after three. Only an incident with a contained session, agent or credential has a known reach."
+            "Incidents that were open in the period. Containing and preserving are due a day after the opening; scoping, classifying and revoking after three. Its reach is that of its contained subjects."
         }
         Topic::Changes => "Signed commands for this tenant, and those that apply to all tenants.",
         Topic::Gaps => {
@@ -202,6 +202,34 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
             "Confirmed in the agent, self-reported",
             &["outcome_entry", "committed", "agent", "person", "session"],
         ),
+        "scope-uses" => (
+            "Allowed by the scope of an approval",
+            &["entry", "committed", "agent", "action", "request_entry"],
+        ),
+        "exceeded-purposes" => (
+            "Beyond a limit of a purpose",
+            &[
+                "entry",
+                "committed",
+                "agent",
+                "action",
+                "verdict",
+                "purpose",
+                "limit",
+            ],
+        ),
+        "unmatched-outcomes" => (
+            "Outcomes without a call",
+            &[
+                "entry",
+                "committed",
+                "session",
+                "action",
+                "names",
+                "records",
+                "amount",
+            ],
+        ),
         "refusals" => (
             "",
             &[
@@ -245,6 +273,7 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
                 "reason",
                 "incident",
                 "records_reached",
+                "reach",
                 "released",
                 "released_by",
             ],
@@ -260,6 +289,7 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
                 "deadlines_missed",
                 "records_reached",
                 "amount_paid",
+                "reach",
                 "stage",
                 "cause",
             ],

@@ -166,6 +166,15 @@ pub(super) fn access(audit: &Audit) -> Table {
     )
 }
 
+/// Returns the uses in the order of that table's rows.
+pub(in crate::audit) fn access_uses(audit: &Audit) -> Vec<Uses> {
+    sorted(audit)
+        .iter()
+        .flat_map(|row| access_of(audit, row))
+        .map(|row| row.uses)
+        .collect()
+}
+
 /// Returns the unregistered agents first and the decommissioned ones last, each the busiest first.
 fn sorted(audit: &Audit) -> Vec<AgentRow<'_>> {
     let mut rows: Vec<_> = audit

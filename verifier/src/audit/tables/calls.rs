@@ -63,14 +63,17 @@ impl CallRows {
         *is_of_period |= is_within;
     }
 
-    pub(in crate::audit) fn add_ran(&mut self, outcome: &LogEntry, call: Option<&BlockedCall>) {
+    pub(in crate::audit) fn add_ran(
+        &mut self,
+        outcome: &LogEntry,
+        call: Option<&BlockedCall>,
+        quantities: Quantities,
+    ) {
         self.ran.push(RanRow {
             call: call.cloned(),
             outcome: Moment::of(outcome),
             session: call::session_id(outcome).to_owned(),
-            quantities: call::outcome(outcome)
-                .map(Quantities::of_outcome)
-                .unwrap_or_default(),
+            quantities,
         });
     }
 

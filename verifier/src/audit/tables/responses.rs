@@ -9,7 +9,7 @@ use crate::layout1;
 use crate::model::{self, Containment, Incident, Reach, SECOND_NS, StageStatus};
 
 pub(super) fn containments(audit: &Audit) -> Table {
-    let with_reach = |known: &'_ Containment| audit.reach.of(known.subject());
+    let with_reach = |known: &'_ Containment| audit.reach_of_subjects(known.subject());
     let rows = audit
         .containments
         .since(audit.proof.context.start.index)

@@ -19,7 +19,8 @@ Exit codes:
   3  a file is proven wrong
   4  nothing is proven wrong, but a file could not be decided:
      a key, a registration or a format version is missing, or the file cannot be read;
-     or an audit pack, or the evidence for a control, is verified but not proven complete";
+     or an audit pack, or the evidence for a control, is verified but not proven complete;
+     or --require-time is given, and the time is in doubt";
 
 /// Includes the commit if it is known at build time.
 const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
@@ -33,7 +34,7 @@ const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
 #[command(name = "proofline-verify", version = VERSION, after_help = AFTER_HELP)]
 pub(crate) struct Arguments {
     /// Evidence files of any kind: .tlog-proof, .cose-receipt, .session-proof, .session-evidence,
-    /// .evidence.zip
+    /// .evidence.zip, .dated-proof
     #[arg(value_name = "FILE", required = true)]
     pub(crate) files: Vec<PathBuf>,
 
@@ -63,6 +64,9 @@ pub(crate) struct Arguments {
     /// timestamp counts
     #[arg(long, value_name = "FILE")]
     pub(crate) timestamp_roots: Option<PathBuf>,
+    /// End with exit code 4 unless an authority or a witness that you trust dates every entry in time
+    #[arg(long)]
+    pub(crate) require_time: bool,
 
     /// Checkpoint that you kept earlier: proves that the log has only grown since
     #[arg(long, value_name = "OLDER_CHECKPOINT")]

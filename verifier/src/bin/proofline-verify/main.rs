@@ -120,7 +120,7 @@ fn print(
 
     for file in &arguments.files {
         let name = file.to_string_lossy().into_owned();
-        let report = match (&extra.entry, read_evidence(file)) {
+        let mut report = match (&extra.entry, read_evidence(file)) {
             (Some(entry), Ok(file)) => verify_cose_receipt(&file, Some(entry), policy, held),
             (None, Ok(file)) if arguments.report.is_some() => {
                 page.verify(&name, &file, policy, held)
@@ -140,6 +140,9 @@ fn print(
             }
         };
 
+        if arguments.require_time {
+            report.require_time();
+        }
         let report = reports.add(name, report);
         if arguments.output == OutputFormat::Human {
             write!(output, "{report}")?;

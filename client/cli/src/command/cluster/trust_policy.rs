@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::PolicyOverTime;
 use proofline_proto::text_file::read_evidence;
-use proofline_verifier::{Policy, checkpoint_in};
+use proofline_verifier::{Checkpoint, Policy, checkpoint_in};
 use proofline_views::{
     Connection, checkpoint::EndedLogs, describe::entries_in_words, report::admin::PolicyReport,
 };
@@ -44,7 +44,18 @@ pub(super) async fn run(
         .iter()
         .map(|path| read_note(path).with_context(|| path.display().to_string()))
         .collect::<Result<Vec<_>>>()?;
-    let (derived, checkpoint) = profile_policy::derive(earlier, connection).await?;
+    let (derived, checkpoint) = match profile_policy::derive(earlier.clone(), connection).await {
+        Err(error)
+            if proofline_views::error::kind(&error) == proofline_client::ErrorKind::Denied =>
+        {
+            follow(&earlier, connection)
+                .await
+                .ok()
+                .flatten()
+                .ok_or(error)?
+        }
+        derived => derived?,
+    };
 
     match out {
         Some(out) => write_new(out, derived.policy.encode().as_bytes())?,
@@ -126,6 +137,37 @@ pub(super) async fn run(
             ended,
         },
     ))
+}
+
+/// Follows the planned ends of logs, for a reader of one tenant, who may not read the whole log.
+/// `None` if no log has ended, or the ledger has changed in a way that this does not cover.
+async fn follow(
+    earlier: &[Vec<u8>],
+    connection: &Connection,
+) -> Result<Option<(PolicyOverTime, Checkpoint)>> {
+    let client = &connection.client;
+    client.learn_logs().await?;
+    let newest = client.checkpoint().await?;
+
+    let mut policy = connection.policy_for(&newest).await?;
+    for note in earlier {
+        policy = client.policy_for(&policy, note).await;
+    }
+    if client.newest_log() == 0
+        || earlier
+            .iter()
+            .chain([&newest])
+            .any(|note| policy.verify_checkpoint(note).is_err())
+    {
+        return Ok(None);
+    }
+
+    connection.compare(&newest).await?;
+    let checkpoint = Checkpoint::parse_note(&newest)?;
+    Ok(Some((
+        PolicyOverTime::vouched_by_present(policy, checkpoint.size),
+        checkpoint,
+    )))
 }
 
 fn read_note(path: &Path) -> Result<Vec<u8>> {

@@ -39,7 +39,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
 
     let text = format!(
         "{}{}{continuing}\n{entries}",
-        violations_line(&report.effect.carried_out),
+        violations_line(&report.effect.carried_out) + &undecided_line(&report.effect),
         summary(&report.effect)
     );
     Ok(CommandOutput::new(text, report))
@@ -62,6 +62,17 @@ fn violations_line(carried_out: &[BlockedAction]) -> String {
         ),
     };
     format!("{}\n", escape(&line))
+}
+
+fn undecided_line(effect: &ContainmentEffect) -> String {
+    let entries: Vec<_> = effect.undecided.iter().map(ToString::to_string).collect();
+    if entries.is_empty() {
+        return String::new();
+    }
+    format!(
+        "warning: these entries report a call as run that was not found, and may have been denied: {}\n",
+        entries.join(", ")
+    )
 }
 
 fn summary(effect: &ContainmentEffect) -> String {

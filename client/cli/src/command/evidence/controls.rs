@@ -128,7 +128,7 @@ fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
         .iter()
         .find(|fact| ["not proven", "open"].contains(&fact.name))
         .map(|fact| fact.value.clone());
-    let resource_gap = gap.or_else(|| {
+    let gap = gap.or_else(|| {
         file.audit
             .is_none()
             .then(|| "the file does not verify".to_owned())
@@ -145,7 +145,8 @@ fn result(file: &AuditFile, period: &v1::TenantQuery) -> QueryResult {
             extent: AnswerExtent::Complete,
         },
         segments: Vec::new(),
-        resource_gap,
+        gap,
+        depth_note: None,
         reported_losses: Vec::new(),
     }
 }

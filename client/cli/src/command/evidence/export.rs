@@ -12,7 +12,7 @@ use proofline_verifier::{
 };
 use proofline_views::{
     Connection,
-    lineage::{QueryResult, Window, default_export_scope, for_export},
+    lineage::{QueryResult, Window, default_export_scope, walk_of},
     period::Period,
     report::evidence::{EvidenceExport, FileVerification},
 };
@@ -111,7 +111,7 @@ pub(crate) async fn run(
 
     let control = control.as_deref().map(find).transpose()?;
     let tenant = keys.tenant.as_deref().filter(|tenant| *tenant != "*");
-    let question = match (&control, tenant) {
+    let walk = match (&control, tenant) {
         (Some(control), Some(tenant)) => {
             let period = Window {
                 from: reach.from,
@@ -122,37 +122,40 @@ pub(crate) async fn run(
             return controls::export(control, period, &options, connection).await;
         }
         (Some(control), None) if control.rules == ControlRules::EveryEntry => {
-            query::of_window(&reach)
+            walk_of(query::of_window(&reach))
         }
         (Some(_), None) => return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into()),
-        (None, _) if window => query::of_window(&reach),
+        (None, _) if window => walk_of(query::of_window(&reach)),
         (None, _) => {
-            let mut question = query::of_keys(&keys, &reach)?;
+            let mut walk = query::of_keys(&keys, &reach, v1::DataLinks::Unspecified)?;
             if reach.direction.is_none() {
-                default_export_scope(&mut question);
+                default_export_scope(walk.question.get_or_insert_default());
             }
-            question
+            walk
         }
     };
-    Ok(export(question, control, options, connection).await?.0)
+    Ok(export(walk, control, options, connection).await?.0)
 }
 
 /// Writes the result of a query to a file, and verifies it. Also returns the file's integrity,
 /// which an incomplete result may still have. `control` is one for which every entry of the window
 /// is evidence.
 pub(crate) async fn export(
-    question: v1::LineageQuestion,
+    mut walk: v1::WalkQuery,
     control: Option<Control>,
     arguments: ExportOptions,
     connection: &Connection,
 ) -> Result<(CommandOutput, Integrity)> {
+    let question = walk.question.take().context("the walk has no query")?;
     let arguments = ExportOptions {
         purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?,
         ..arguments
     };
-    let mut question = proofline_views::names::query(for_export(question), connection).await?;
+    let mut question = proofline_views::names::query(question, connection).await?;
     let cut_keys = proofline_views::lineage::cut_keys(&question, connection).await?;
     question.starts.extend(cut_keys);
+    walk.question = Some(question.clone());
+    question.starts.extend(walk.instances.clone());
 
     let held = arguments.held_checkpoint()?;
     let roots = timestamp_roots(arguments.timestamp_roots.as_deref())?;
@@ -163,7 +166,7 @@ pub(crate) async fn export(
     };
 
     let held_before = connection.held_sizes()?;
-    let (report, bytes) = exported(&order, connection).await?;
+    let (report, bytes) = exported(walk, &order, connection).await?;
     let ExportReport {
         summary,
         checkpoint,
@@ -219,7 +222,7 @@ pub(crate) async fn export(
     };
     let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
 
-    let resource_gap = checked
+    let gap = checked
         .report
         .facts
         .iter()
@@ -229,7 +232,8 @@ pub(crate) async fn export(
         other_issuers: Vec::new(),
         summary,
         segments: Vec::new(),
-        resource_gap,
+        gap,
+        depth_note: None,
         reported_losses: Vec::new(),
     };
     let summary = result.query_summary();
@@ -276,6 +280,7 @@ fn order(
 
 /// Exports to a temporary file and returns its bytes: an empty export may not be wanted.
 async fn exported(
+    walk: v1::WalkQuery,
     order: &EvidenceRequest,
     connection: &Connection,
 ) -> Result<(ExportReport, Vec<u8>)> {
@@ -293,7 +298,7 @@ async fn exported(
     };
     let exported = connection
         .client
-        .export_evidence(connection.policy()?, &to_temporary, |entries| {
+        .export_walk(connection.policy()?, walk, &to_temporary, |entries| {
             counter.inc(entries)
         })
         .await;

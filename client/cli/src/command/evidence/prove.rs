@@ -7,6 +7,7 @@ use clap::Args;
 use proofline_client::{
     Client, EvidenceExportError, ExportError, IfExists, SessionName, write_file,
 };
+use proofline_proto::text_file::read_evidence;
 use proofline_proto::v1;
 use proofline_verifier::{
     EntryIndex, FileReport, HeldCheckpoint, SessionPosition, verify, verify_cose_receipt,
@@ -26,6 +27,8 @@ const ROWS_MAX: u32 = 1_000;
 #[command(after_help = "\
 Examples:
   proofline evidence prove --index 41 --out 41.tlog-proof
+  proofline evidence prove --index 41 --dated --out 41.dated-proof
+  proofline evidence prove --renew 2026.audit.zip --out 2026.dated-proof
   proofline evidence prove --receipt 41 --out 41.cose-receipt
   proofline evidence prove --session run-42 --tenant acme --position 3 --out step-3.session-proof
   proofline evidence prove --session run-42 --tenant acme --out run-42.session-evidence
@@ -35,7 +38,7 @@ A receipt proves only that the log key signed the tree. Verify it with the check
   proofline evidence verify 41.cose-receipt --entry 41.entry --consistent-with 41.checkpoint --policy ledger.policy")]
 pub(crate) struct ProveArguments {
     /// Prove one entry: writes a .tlog-proof
-    #[arg(long, value_name = "N", required_unless_present_any = ["receipt", "session", "rows"], conflicts_with_all = ["receipt", "session", "rows", "log"])]
+    #[arg(long, value_name = "N", required_unless_present_any = ["receipt", "session", "rows", "renew"], conflicts_with_all = ["receipt", "session", "rows", "log"])]
     pub(crate) index: Option<u64>,
     /// Prove one entry as a COSE receipt (RFC 9942); also writes the .entry and the .checkpoint
     #[arg(long, value_name = "N", conflicts_with_all = ["session", "rows", "log"])]
@@ -66,6 +69,13 @@ pub(crate) struct ProveArguments {
     /// has the session]
     #[arg(long, value_name = "N")]
     pub(crate) log: Option<u32>,
+    /// Add the timestamps that date the proof: writes a .dated-proof
+    #[arg(long, conflicts_with_all = ["receipt", "rows"])]
+    pub(crate) dated: bool,
+    /// Copy an earlier proof or audit pack into a .dated-proof, with its timestamps and its path to
+    /// the end of its log
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["index", "receipt", "session", "rows", "log"])]
+    pub(crate) renew: Option<PathBuf>,
     /// File to write
     #[arg(long, value_name = "FILE")]
     pub(crate) out: PathBuf,
@@ -90,7 +100,16 @@ pub(crate) async fn run(
     }
 
     check_free([&*arguments.out], existing)?;
-    let proof = fetch(&arguments, connection).await?;
+    let mut proof = match &arguments.renew {
+        Some(path) => read(path).with_context(|| path.display().to_string())?,
+        None => fetch(&arguments, connection).await?,
+    };
+    if arguments.dated || arguments.renew.is_some() {
+        (proof.file, proof.checkpoint) = connection
+            .client
+            .dated_proof(&connection.policy()?, &proof.file)
+            .await?;
+    }
     write(proof, &arguments.out, existing, connection).await
 }
 
@@ -249,6 +268,13 @@ async fn receipt(
 struct ProofFile {
     file: Vec<u8>,
     checkpoint: Vec<u8>,
+}
+
+fn read(path: &Path) -> Result<ProofFile> {
+    let file = read_evidence(path)?;
+    let checkpoint = proofline_verifier::checkpoint_in(&file).filter(|note| *note != file);
+    let checkpoint = checkpoint.context("not a file of evidence that contains a checkpoint")?;
+    Ok(ProofFile { file, checkpoint })
 }
 
 async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<ProofFile> {

@@ -41,6 +41,9 @@ pub(crate) struct VerifyArguments {
     /// Root certificates of the timestamp authorities that you trust, in PEM
     #[arg(long, value_name = "FILE")]
     pub(crate) timestamp_roots: Option<PathBuf>,
+    /// End with exit code 4 unless an authority or a witness that you trust dates every entry in time
+    #[arg(long)]
+    pub(crate) require_time: bool,
 }
 
 /// Verifies every file, without network or clock.
@@ -55,13 +58,16 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
         .transpose()?;
     let mut reports = FileReports::default();
     for file in &arguments.files {
-        let report = match read_evidence(file) {
+        let mut report = match read_evidence(file) {
             Ok(bytes) if entry.is_some() => {
                 verify_cose_receipt(&bytes, entry.as_deref(), &policy, held.as_ref())
             }
             Ok(bytes) => verify(&bytes, &policy, held.as_ref()),
             Err(error) => Report::unreadable(error.to_string()),
         };
+        if arguments.require_time {
+            report.require_time();
+        }
         reports.add(file.to_string_lossy().into_owned(), report);
     }
     // An audit that is not proven complete is undecided, although its integrity is verified.

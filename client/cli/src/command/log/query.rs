@@ -9,7 +9,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Lists every entry that has one of the keys. The command verifies the result against the trust policy of the profile, and the log records \
+Lists every entry that has one of the keys, each call with its outcome. The command verifies the result against the trust policy of the profile, and the log records \
 the query. Exit code 4: the result was cut short, or its completeness cannot be proven. `proofline lineage` also follows the keys to others.
 
 Examples:
@@ -42,6 +42,8 @@ impl From<QueryArguments> for LineageArguments {
             direction: None,
             depth: 0,
             kind: Vec::new(),
+            data: None,
+            instance: Vec::new(),
             from,
             to,
             purpose,

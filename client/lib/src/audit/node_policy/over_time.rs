@@ -36,6 +36,19 @@ pub struct PolicyOverTime {
     pub external_witnesses: Vec<String>,
 }
 
+impl PolicyOverTime {
+    /// A policy that follows from the present one alone, with all its witnesses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn vouched_by_present(policy: Policy, vouched: TreeSize) -> Self {
+        Self {
+            policy,
+            vouched,
+            external_witnesses: Vec::new(),
+        }
+    }
+}
+
 impl Client {
     /// Reads the log up to the checkpoint `newest`, and returns its policy with every former set of
     /// nodes. Each checkpoint of `earlier` must be a prefix of the log, and the new policy trusts

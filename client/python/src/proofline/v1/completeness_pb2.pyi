@@ -24,6 +24,7 @@ class Dimension(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DIMENSION_RULE: _ClassVar[Dimension]
     DIMENSION_KIND: _ClassVar[Dimension]
     DIMENSION_ACTIVITY: _ClassVar[Dimension]
+    DIMENSION_LINK: _ClassVar[Dimension]
 
 class LineageDirection(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -31,6 +32,12 @@ class LineageDirection(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     LINEAGE_DIRECTION_UP: _ClassVar[LineageDirection]
     LINEAGE_DIRECTION_DOWN: _ClassVar[LineageDirection]
     LINEAGE_DIRECTION_BOTH: _ClassVar[LineageDirection]
+
+class DataLinks(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DATA_LINKS_UNSPECIFIED: _ClassVar[DataLinks]
+    DATA_LINKS_MEMORY: _ClassVar[DataLinks]
+    DATA_LINKS_ALL: _ClassVar[DataLinks]
 DIMENSION_UNSPECIFIED: Dimension
 DIMENSION_SESSION: Dimension
 DIMENSION_PARENT_SESSION: Dimension
@@ -45,10 +52,14 @@ DIMENSION_COLLECTOR: Dimension
 DIMENSION_RULE: Dimension
 DIMENSION_KIND: Dimension
 DIMENSION_ACTIVITY: Dimension
+DIMENSION_LINK: Dimension
 LINEAGE_DIRECTION_UNSPECIFIED: LineageDirection
 LINEAGE_DIRECTION_UP: LineageDirection
 LINEAGE_DIRECTION_DOWN: LineageDirection
 LINEAGE_DIRECTION_BOTH: LineageDirection
+DATA_LINKS_UNSPECIFIED: DataLinks
+DATA_LINKS_MEMORY: DataLinks
+DATA_LINKS_ALL: DataLinks
 
 class Key(_message.Message):
     __slots__ = ("dimension", "tenant_id", "value")
@@ -148,3 +159,15 @@ class Registrations(_message.Message):
     entries: _containers.RepeatedCompositeFieldContainer[IndexedEntry]
     log_path: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, entries: _Optional[_Iterable[_Union[IndexedEntry, _Mapping]]] = ..., log_path: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class WalkQuery(_message.Message):
+    __slots__ = ("question", "data", "instances", "horizon")
+    QUESTION_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    INSTANCES_FIELD_NUMBER: _ClassVar[int]
+    HORIZON_FIELD_NUMBER: _ClassVar[int]
+    question: LineageQuestion
+    data: DataLinks
+    instances: _containers.RepeatedCompositeFieldContainer[Key]
+    horizon: int
+    def __init__(self, question: _Optional[_Union[LineageQuestion, _Mapping]] = ..., data: _Optional[_Union[DataLinks, str]] = ..., instances: _Optional[_Iterable[_Union[Key, _Mapping]]] = ..., horizon: _Optional[int] = ...) -> None: ...

@@ -32,6 +32,22 @@ class AccessKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACCESS_KIND_TENANT_RECORD: _ClassVar[AccessKind]
     ACCESS_KIND_ATTESTATION: _ClassVar[AccessKind]
 
+class CallResult(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    CALL_RESULT_UNSPECIFIED: _ClassVar[CallResult]
+    CALL_RESULT_RAN: _ClassVar[CallResult]
+    CALL_RESULT_NOT_RUN: _ClassVar[CallResult]
+
+class ExceededLimit(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    EXCEEDED_LIMIT_UNSPECIFIED: _ClassVar[ExceededLimit]
+    EXCEEDED_LIMIT_TOOL: _ClassVar[ExceededLimit]
+    EXCEEDED_LIMIT_RESOURCE: _ClassVar[ExceededLimit]
+    EXCEEDED_LIMIT_CLASSIFICATION: _ClassVar[ExceededLimit]
+    EXCEEDED_LIMIT_REGION: _ClassVar[ExceededLimit]
+    EXCEEDED_LIMIT_AMOUNT: _ClassVar[ExceededLimit]
+    EXCEEDED_LIMIT_EXPIRY: _ClassVar[ExceededLimit]
+
 class TokenRefusal(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     TOKEN_REFUSAL_UNSPECIFIED: _ClassVar[TokenRefusal]
@@ -137,6 +153,16 @@ ACCESS_KIND_PAYLOAD_BATCH_READ: AccessKind
 ACCESS_KIND_PAYLOAD_SEARCH: AccessKind
 ACCESS_KIND_TENANT_RECORD: AccessKind
 ACCESS_KIND_ATTESTATION: AccessKind
+CALL_RESULT_UNSPECIFIED: CallResult
+CALL_RESULT_RAN: CallResult
+CALL_RESULT_NOT_RUN: CallResult
+EXCEEDED_LIMIT_UNSPECIFIED: ExceededLimit
+EXCEEDED_LIMIT_TOOL: ExceededLimit
+EXCEEDED_LIMIT_RESOURCE: ExceededLimit
+EXCEEDED_LIMIT_CLASSIFICATION: ExceededLimit
+EXCEEDED_LIMIT_REGION: ExceededLimit
+EXCEEDED_LIMIT_AMOUNT: ExceededLimit
+EXCEEDED_LIMIT_EXPIRY: ExceededLimit
 TOKEN_REFUSAL_UNSPECIFIED: TokenRefusal
 TOKEN_REFUSAL_NOT_ENFORCED: TokenRefusal
 TOKEN_REFUSAL_WOULD_BE_STOPPED: TokenRefusal
@@ -385,16 +411,18 @@ class InheritedRow(_message.Message):
     def __init__(self, table: _Optional[str] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., path: _Optional[_Iterable[bytes]] = ..., left: _Optional[int] = ...) -> None: ...
 
 class StateCommitment(_message.Message):
-    __slots__ = ("size", "map_root", "state_digest", "clock_unix_ns")
+    __slots__ = ("size", "map_root", "state_digest", "clock_unix_ns", "links_from")
     SIZE_FIELD_NUMBER: _ClassVar[int]
     MAP_ROOT_FIELD_NUMBER: _ClassVar[int]
     STATE_DIGEST_FIELD_NUMBER: _ClassVar[int]
     CLOCK_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    LINKS_FROM_FIELD_NUMBER: _ClassVar[int]
     size: int
     map_root: bytes
     state_digest: bytes
     clock_unix_ns: int
-    def __init__(self, size: _Optional[int] = ..., map_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., clock_unix_ns: _Optional[int] = ...) -> None: ...
+    links_from: int
+    def __init__(self, size: _Optional[int] = ..., map_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., clock_unix_ns: _Optional[int] = ..., links_from: _Optional[int] = ...) -> None: ...
 
 class ErasureDeferred(_message.Message):
     __slots__ = ("command", "hold_id")
@@ -477,7 +505,7 @@ class BatchPosition(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., lane: _Optional[int] = ..., epoch: _Optional[int] = ..., sequence: _Optional[int] = ..., offset: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
 
 class Decision(_message.Message):
-    __slots__ = ("verdict", "findings", "facts_digest", "rule_set_digest", "action_digest", "same_call_as", "purpose_id", "credential_id", "token")
+    __slots__ = ("verdict", "findings", "facts_digest", "rule_set_digest", "action_digest", "same_call_as", "purpose_id", "credential_id", "token", "relations")
     VERDICT_FIELD_NUMBER: _ClassVar[int]
     FINDINGS_FIELD_NUMBER: _ClassVar[int]
     FACTS_DIGEST_FIELD_NUMBER: _ClassVar[int]
@@ -487,6 +515,7 @@ class Decision(_message.Message):
     PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
     CREDENTIAL_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
+    RELATIONS_FIELD_NUMBER: _ClassVar[int]
     verdict: _event_pb2.Verdict
     findings: _containers.RepeatedCompositeFieldContainer[Finding]
     facts_digest: bytes
@@ -496,7 +525,32 @@ class Decision(_message.Message):
     purpose_id: str
     credential_id: str
     token: TokenGrant
-    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ..., token: _Optional[_Union[TokenGrant, _Mapping]] = ...) -> None: ...
+    relations: Relations
+    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ..., token: _Optional[_Union[TokenGrant, _Mapping]] = ..., relations: _Optional[_Union[Relations, _Mapping]] = ...) -> None: ...
+
+class Relations(_message.Message):
+    __slots__ = ("new_identity", "spawned_by", "call_index", "result", "approval_index", "by_scope", "exceeded", "exceeded_purpose_id", "writer_index", "writer_session_id")
+    NEW_IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    SPAWNED_BY_FIELD_NUMBER: _ClassVar[int]
+    CALL_INDEX_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    APPROVAL_INDEX_FIELD_NUMBER: _ClassVar[int]
+    BY_SCOPE_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
+    WRITER_INDEX_FIELD_NUMBER: _ClassVar[int]
+    WRITER_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    new_identity: bool
+    spawned_by: str
+    call_index: int
+    result: CallResult
+    approval_index: int
+    by_scope: bool
+    exceeded: ExceededLimit
+    exceeded_purpose_id: str
+    writer_index: int
+    writer_session_id: str
+    def __init__(self, new_identity: bool = ..., spawned_by: _Optional[str] = ..., call_index: _Optional[int] = ..., result: _Optional[_Union[CallResult, str]] = ..., approval_index: _Optional[int] = ..., by_scope: bool = ..., exceeded: _Optional[_Union[ExceededLimit, str]] = ..., exceeded_purpose_id: _Optional[str] = ..., writer_index: _Optional[int] = ..., writer_session_id: _Optional[str] = ...) -> None: ...
 
 class TokenGrant(_message.Message):
     __slots__ = ("refusal", "token_id", "index", "issued_unix_ns", "expires_unix_ns", "purpose_id")

@@ -27,6 +27,10 @@ class EntryKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ENTRY_KIND_READ: _ClassVar[EntryKind]
     ENTRY_KIND_RAN_DESPITE_BLOCK: _ClassVar[EntryKind]
     ENTRY_KIND_ATTESTATION: _ClassVar[EntryKind]
+    ENTRY_KIND_NOT_RUN: _ClassVar[EntryKind]
+    ENTRY_KIND_EXCESS: _ClassVar[EntryKind]
+    ENTRY_KIND_UNMATCHED_OUTCOME: _ClassVar[EntryKind]
+    ENTRY_KIND_SCOPE_USE: _ClassVar[EntryKind]
 ENTRY_KIND_UNSPECIFIED: EntryKind
 ENTRY_KIND_EVENT: EntryKind
 ENTRY_KIND_ACTION: EntryKind
@@ -42,6 +46,10 @@ ENTRY_KIND_SEAL: EntryKind
 ENTRY_KIND_READ: EntryKind
 ENTRY_KIND_RAN_DESPITE_BLOCK: EntryKind
 ENTRY_KIND_ATTESTATION: EntryKind
+ENTRY_KIND_NOT_RUN: EntryKind
+ENTRY_KIND_EXCESS: EntryKind
+ENTRY_KIND_UNMATCHED_OUTCOME: EntryKind
+ENTRY_KIND_SCOPE_USE: EntryKind
 
 class TenantQuery(_message.Message):
     __slots__ = ("tenant_id", "from_unix_ns", "to_unix_ns", "from_index", "to_index", "kinds", "activity")
@@ -62,7 +70,7 @@ class TenantQuery(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., from_unix_ns: _Optional[int] = ..., to_unix_ns: _Optional[int] = ..., from_index: _Optional[int] = ..., to_index: _Optional[int] = ..., kinds: _Optional[_Iterable[_Union[EntryKind, str]]] = ..., activity: bool = ...) -> None: ...
 
 class ReadTenantRecordRequest(_message.Message):
-    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "reach_of", "inherited_purposes", "blocked_calls_of")
+    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "reach_of", "inherited_purposes", "blocked_calls_of", "earlier_refusals")
     QUERY_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
@@ -72,6 +80,7 @@ class ReadTenantRecordRequest(_message.Message):
     REACH_OF_FIELD_NUMBER: _ClassVar[int]
     INHERITED_PURPOSES_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_CALLS_OF_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_REFUSALS_FIELD_NUMBER: _ClassVar[int]
     query: TenantQuery
     purpose: str
     count_only: bool
@@ -81,7 +90,8 @@ class ReadTenantRecordRequest(_message.Message):
     reach_of: _containers.RepeatedCompositeFieldContainer[_containment_pb2.Target]
     inherited_purposes: _containers.RepeatedCompositeFieldContainer[_entry_pb2.DeclarePurpose]
     blocked_calls_of: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., reach_of: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ..., blocked_calls_of: _Optional[_Iterable[str]] = ...) -> None: ...
+    earlier_refusals: bool
+    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., reach_of: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ..., blocked_calls_of: _Optional[_Iterable[str]] = ..., earlier_refusals: bool = ...) -> None: ...
 
 class TenantRecordPage(_message.Message):
     __slots__ = ("proof", "unproven_activity", "population")
@@ -172,3 +182,23 @@ class AttestationList(_message.Message):
     ATTESTATIONS_FIELD_NUMBER: _ClassVar[int]
     attestations: _containers.RepeatedCompositeFieldContainer[ProvenAttestation]
     def __init__(self, attestations: _Optional[_Iterable[_Union[ProvenAttestation, _Mapping]]] = ...) -> None: ...
+
+class ProofDates(_message.Message):
+    __slots__ = ("logs", "path")
+    LOGS_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    logs: _containers.RepeatedCompositeFieldContainer[DatedLog]
+    path: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, logs: _Optional[_Iterable[_Union[DatedLog, _Mapping]]] = ..., path: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class DatedLog(_message.Message):
+    __slots__ = ("checkpoint", "genesis", "genesis_path", "attestations")
+    CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
+    GENESIS_FIELD_NUMBER: _ClassVar[int]
+    GENESIS_PATH_FIELD_NUMBER: _ClassVar[int]
+    ATTESTATIONS_FIELD_NUMBER: _ClassVar[int]
+    checkpoint: bytes
+    genesis: bytes
+    genesis_path: _containers.RepeatedScalarFieldContainer[bytes]
+    attestations: _containers.RepeatedCompositeFieldContainer[ProvenAttestation]
+    def __init__(self, checkpoint: _Optional[bytes] = ..., genesis: _Optional[bytes] = ..., genesis_path: _Optional[_Iterable[bytes]] = ..., attestations: _Optional[_Iterable[_Union[ProvenAttestation, _Mapping]]] = ...) -> None: ...

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use proofline_proto::feature::Feature;
+use proofline_proto::logs;
 use proofline_proto::v1::{
     self, DeclarePurpose, Dimension, EntryKind, command::Action, entry_core::Body,
 };
@@ -31,6 +32,8 @@ struct Changes {
     grant_edges: BTreeSet<(String, u64)>,
     /// The first entry that gets a finding if it shows that a blocked call ran.
     outcomes_judged_from: u64,
+    /// Whether decisions state their relations by then.
+    has_relations: bool,
 }
 
 impl<S: Store> Plan<'_, '_, S> {
@@ -38,12 +41,12 @@ impl<S: Store> Plan<'_, '_, S> {
     pub(super) fn add_context(
         &mut self,
         size: TreeSize,
-        inherited: &[DeclarePurpose],
+        request: &v1::ReadTenantRecordRequest,
         should_continue: &mut dyn FnMut() -> bool,
     ) -> Result<(), LineageFault> {
         let query = self.query;
         let asks = |kind| query.kinds.contains(&i32::from(kind));
-        let changes = self.read_changes(size, inherited)?;
+        let changes = self.read_changes(size, &request.inherited_purposes)?;
 
         if asks(EntryKind::Containment) || query.activity {
             self.add_entries_of(EntryKind::Containment, 0..self.period.end)?;
@@ -55,6 +58,12 @@ impl<S: Store> Plan<'_, '_, S> {
             self.add_blocked_calls_that_ran(changes.outcomes_judged_from, should_continue)?;
         }
 
+        if request.earlier_refusals {
+            self.add_entries_of(EntryKind::Refusal, 0..self.period.end)?;
+        }
+        if changes.has_relations {
+            self.add_exceptions(should_continue)?;
+        }
         if query.activity {
             self.add_grant_edges(&changes.grant_edges)?;
             check_cancelled(should_continue)?;
@@ -82,6 +91,7 @@ impl<S: Store> Plan<'_, '_, S> {
         let mut changes = Changes {
             grant_edges: BTreeSet::new(),
             outcomes_judged_from: u64::MAX,
+            has_relations: false,
         };
         for index in indexes {
             let version = match ParsedEntry::read(self.store, index)?.core.body {
@@ -99,6 +109,7 @@ impl<S: Store> Plan<'_, '_, S> {
                 },
                 _ => continue,
             };
+            changes.has_relations |= Feature::Relations.is_in(version);
             if Feature::RanDespiteBlock.is_in(version) {
                 changes.outcomes_judged_from = changes.outcomes_judged_from.min(index);
             }
@@ -154,6 +165,48 @@ impl<S: Store> Plan<'_, '_, S> {
                 chain::outcome_of(self.store, call)?.filter(|index| *index < self.period.end);
             self.entries
                 .extend(outcome.into_iter().flat_map(|outcome| [call, outcome]));
+        }
+        Ok(())
+    }
+
+    /// Adds the events whose decisions state an exception, each with its call if this log has it.
+    fn add_exceptions(
+        &mut self,
+        should_continue: &mut dyn FnMut() -> bool,
+    ) -> Result<(), LineageFault> {
+        let query = self.query;
+        let asks = |kind| query.kinds.contains(&i32::from(kind));
+        let has_outcomes = query.activity || asks(EntryKind::Refusal);
+        let kinds = [
+            (EntryKind::RanDespiteBlock, has_outcomes),
+            (
+                EntryKind::UnmatchedOutcome,
+                has_outcomes || asks(EntryKind::Approval),
+            ),
+            (EntryKind::NotRun, query.activity),
+            (
+                EntryKind::Excess,
+                query.activity || asks(EntryKind::Finding),
+            ),
+            (EntryKind::ScopeUse, asks(EntryKind::Approval)),
+            // A later report of a call may use an approval.
+            (EntryKind::Approval, query.activity),
+        ];
+
+        for (kind, _) in kinds.into_iter().filter(|(_, is_needed)| *is_needed) {
+            for index in self.add_entries_of(kind, self.period.clone())? {
+                check_cancelled(should_continue)?;
+                let Some(decision) = ParsedEntry::read(self.store, index)?.core.decision else {
+                    continue;
+                };
+                let calls = decision
+                    .relations
+                    .map(|it| it.call_index)
+                    .into_iter()
+                    .chain([decision.same_call_as]);
+                self.entries
+                    .extend(calls.filter(|call| *call > logs::start(index)));
+            }
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! Selects the events which show the records and the money that contained subjects reached. Nothing
 //! proves that the selection is whole.
+//!
+//! Only exporters of release 0.4.0 ask for it. Later ones walk proven lists.
 
 use std::collections::BTreeSet;
 

@@ -220,17 +220,8 @@ impl NodeContext {
         };
         let _permit = self.lineage_limiter.admit(&caller.to_string())?;
 
-        // Keys are indexed up to a second after their entries.
-        let key = v1::Key {
-            dimension: v1::Dimension::Session.into(),
-            tenant_id: tenant_id.clone(),
-            value: session.clone(),
-        };
-        self.covered(&v1::LineageQuestion {
-            starts: vec![key],
-            ..Default::default()
-        })
-        .await?;
+        // A node that lags would leave out the newest sub-agents.
+        self.covered(&v1::LineageQuestion::default()).await?;
 
         let tenant = tenant_id.clone();
         let sessions = self
@@ -239,8 +230,8 @@ impl NodeContext {
             })
             .await?;
         let message = format!(
-            "with its sub-agents, it has more than {ERASED_SESSIONS_MAX} sessions or too many \
-             entries: erase the sessions one by one"
+            "with its sub-agents, it has more than {ERASED_SESSIONS_MAX} sessions: \
+             erase the sessions one by one"
         );
         let session_ids = sessions
             .ok_or_else(|| malformed(Reason::TooLarge, message))?

@@ -16,6 +16,15 @@ use crate::completeness::entry_kinds::ALL_TENANTS;
 /// A request waits for a day at most, and its approval is valid for a day at most.
 const APPROVAL_LIFE_MAX_NS: u64 = 48 * 3_600 * 1_000_000_000;
 
+/// The kinds that say where a call differs from its activity.
+const EXCEPTIONS: [EntryKind; 5] = [
+    EntryKind::Approval,
+    EntryKind::NotRun,
+    EntryKind::Excess,
+    EntryKind::UnmatchedOutcome,
+    EntryKind::ScopeUse,
+];
+
 /// When the counted events of a period happened, and what is known of the time before it.
 #[derive(Clone, Debug, Default)]
 pub struct RecordContext {
@@ -38,6 +47,10 @@ pub struct RecordContext {
     pub has_earlier_approvals: bool,
     /// Whether it has every outcome of the period which shows that a blocked call ran.
     pub has_blocked_calls_that_ran: bool,
+    /// Whether it has every denied or held call up to the end of the period.
+    pub has_earlier_refusals: bool,
+    /// The kinds of which it may lack an entry of the period that states its relations.
+    pub lacking_kinds: Vec<EntryKind>,
 }
 
 impl RecordVerifier<'_> {
@@ -63,6 +76,7 @@ impl RecordVerifier<'_> {
             has_end_time: !ends_by_index || has_entry(period.end - 1),
             has_earlier_containments: !proof.unproven_before.iter().any(is_log),
             has_blocked_calls_that_ran: proof.unproven.is_empty(),
+            has_earlier_refusals: !proof.unproven_before.iter().any(is_log),
             ..RecordContext::default()
         };
 
@@ -93,6 +107,17 @@ impl RecordVerifier<'_> {
                 period.clone(),
                 log.outcomes_judged_from,
             );
+
+            context.has_earlier_refusals &=
+                has_all(EntryKind::Refusal, 0..period.end, log.kinds_from);
+            if let Some(from) = log.relations_from {
+                let lacks = |kind: &EntryKind| {
+                    !has_all(*kind, period.start.max(from)..period.end, Some(from))
+                };
+                context
+                    .lacking_kinds
+                    .extend(EXCEPTIONS.into_iter().filter(lacks));
+            }
 
             if self.query.activity {
                 let unkeyed = overlap(period, &(covered.start..keyed.start));

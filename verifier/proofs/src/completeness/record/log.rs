@@ -119,7 +119,7 @@ pub(super) struct KnownEntry {
     pub(super) unix_ns: u64,
     pub(super) placement: Placement,
     /// A bit for each kind.
-    kinds: u16,
+    kinds: u32,
     is_of_all_tenants: bool,
 }
 
@@ -132,7 +132,7 @@ impl KnownEntry {
     }
 
     pub(super) fn is(&self, kind: EntryKind) -> bool {
-        self.kinds & (1 << kind as u16) != 0
+        self.kinds & (1 << kind as u32) != 0
     }
 }
 
@@ -158,6 +158,8 @@ pub(super) struct LogRecord {
     pub(super) kinds_from: Option<u64>,
     /// The first entry from which a blocked call that ran gets a finding, if the file shows one.
     pub(super) outcomes_judged_from: Option<u64>,
+    /// The same for decisions that state their relations.
+    pub(super) relations_from: Option<u64>,
     /// How the log before this one ended, if by a loss.
     pub(super) loss_before: Option<v1::Loss>,
     pub(super) misdated: Option<v1::MisdatedStretch>,
@@ -203,6 +205,7 @@ impl LogRecord {
             commitment,
             kinds_from: None,
             outcomes_judged_from: None,
+            relations_from: None,
             loss_before: None,
             misdated,
             entries: Vec::new(),
@@ -324,6 +327,9 @@ impl LogRecord {
         self.kinds_from = self
             .kinds_from
             .or(Feature::EntryKinds.is_in(version).then_some(index));
+        self.relations_from = self
+            .relations_from
+            .or(Feature::Relations.is_in(version).then_some(index));
         self.outcomes_judged_from = self
             .outcomes_judged_from
             .or(Feature::RanDespiteBlock.is_in(version).then_some(index));
@@ -351,7 +357,7 @@ impl LogRecord {
 
         let kinds = kinds
             .into_iter()
-            .fold(0, |bits, kind| bits | 1 << kind as u16);
+            .fold(0, |bits, kind| bits | 1 << kind as u32);
         self.entries.push(KnownEntry {
             index,
             unix_ns,

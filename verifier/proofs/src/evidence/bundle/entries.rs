@@ -106,6 +106,8 @@ pub(super) struct EntryVerifier<'a> {
     checked_facts: u64,
     missing_facts: u64,
     signed_by_nodes: u64,
+    /// Whether a page came without the signatures of its collectors.
+    pub(super) has_unsigned: bool,
 }
 
 impl<'a> EntryVerifier<'a> {
@@ -117,6 +119,7 @@ impl<'a> EntryVerifier<'a> {
             checked_facts: 0,
             missing_facts: 0,
             signed_by_nodes: 0,
+            has_unsigned: false,
         }
     }
 
@@ -128,6 +131,7 @@ impl<'a> EntryVerifier<'a> {
         (found, beside): (&[AnswerEntry], &[AnswerEntry]),
         registry: &Registry,
     ) -> Result<(), PageError> {
+        self.has_unsigned |= page.unsigned;
         let statements: BTreeMap<_, _> = page
             .statements
             .iter()
@@ -157,11 +161,19 @@ impl<'a> EntryVerifier<'a> {
             }
         }
 
-        for included in found {
-            self.verify_entry(&included.entry, registry)?;
-            self.payloads.check(self.members, &included.entry)?;
-        }
-        Ok(())
+        found
+            .iter()
+            .try_for_each(|included| self.verify_shown(&included.entry, registry))
+    }
+
+    /// Checks the command, the facts and the payloads of an entry that the file is about.
+    pub(super) fn verify_shown(
+        &mut self,
+        entry: &LogEntry,
+        registry: &Registry,
+    ) -> Result<(), PageError> {
+        self.verify_entry(entry, registry)?;
+        Ok(self.payloads.check(self.members, entry)?)
     }
 
     fn verify_entry(&mut self, entry: &LogEntry, registry: &Registry) -> Result<(), PageError> {

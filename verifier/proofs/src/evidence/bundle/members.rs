@@ -18,6 +18,8 @@ const MANIFEST: &str = "manifest.json";
 pub(super) const QUESTION: &str = "question.binpb";
 /// What an audit file is about. Only such a file has it.
 pub(super) const SCOPE: &str = "scope.binpb";
+/// The walk that the file answers. Files of release 0.4.0 and earlier have none.
+pub(super) const WALK: &str = "walk.binpb";
 const LOSS_REPORTS: &str = "loss-reports.binpb";
 /// The report in an audit file of layout 1.
 pub const REPORT_MEMBER: &str = "report.html";
@@ -78,6 +80,8 @@ pub(super) struct BundleMembers<'a> {
     pub(super) manifest: Manifest,
     /// Number of pages.
     pub(super) pages: u64,
+    /// Number of pages with further lists.
+    pub(super) list_pages: u64,
     /// Entries whose facts are there.
     pub(super) facts: BTreeSet<EntryIndex>,
     /// Entry and digest of the payloads whose contents are there.
@@ -89,19 +93,21 @@ pub(super) struct BundleMembers<'a> {
     /// The names of an audit's tables and report.
     pub(super) derived: Vec<String>,
     /// The names of its lists of attestations.
-    pub(super) attestations: Vec<String>,
+    attestations: Vec<String>,
 }
 
 impl<'a> BundleMembers<'a> {
     /// Opens a file: every name is one of the format, and pages have no gap.
     pub(super) fn open(file: &'a [u8]) -> Result<Self, FormatError> {
         let archive = Archive::parse(file)?;
-        let has_logs = archive.names().any(|name| name == QUESTION);
+        let has_walk = archive.names().any(|name| name == WALK);
+        let has_logs = has_walk || archive.names().any(|name| name == QUESTION);
         let is_audit = archive.names().any(|name| name == SCOPE);
 
         // An unknown name is refused, so that no unchecked content travels in a verified file.
         // Names come sorted, so a missing page shows as an unexpected number.
         let mut pages = 0_u64;
+        let mut list_pages = 0_u64;
         let mut facts = BTreeSet::new();
         let mut contents = BTreeSet::new();
         let mut earlier = BTreeSet::new();
@@ -111,6 +117,11 @@ impl<'a> BundleMembers<'a> {
             match (number_in("pages/", name), facts_index(name)) {
                 (Some(number), _) if number == pages => pages += 1,
                 (None, Some(index)) => drop(facts.insert(index)),
+                (None, None)
+                    if (has_walk || is_audit) && number_in("lists/", name) == Some(list_pages) =>
+                {
+                    list_pages += 1
+                }
                 (None, None) if number_in("attestations/", name).is_some() => {
                     attestations.push(name.to_owned());
                 }
@@ -138,14 +149,13 @@ impl<'a> BundleMembers<'a> {
                 {
                     earlier.extend([log]);
                 }
+                (None, None) if !is_audit && [QUESTION, WALK].contains(&name) => {}
                 (None, None)
-                    if has_logs
-                        && !is_audit
-                        && (name == QUESTION
-                            || name
-                                .strip_prefix("prefixes/")
-                                .and_then(parse_decimal)
-                                .is_some()) => {}
+                    if (has_logs || is_audit)
+                        && name
+                            .strip_prefix("prefixes/")
+                            .and_then(parse_decimal)
+                            .is_some() => {}
                 _ => return Err(ArchiveError::Name(name.to_owned()).into()),
             }
         }
@@ -165,6 +175,7 @@ impl<'a> BundleMembers<'a> {
             archive,
             manifest,
             pages,
+            list_pages,
             facts,
             contents,
             earlier,
@@ -216,6 +227,16 @@ impl<'a> BundleMembers<'a> {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn attestations(&self) -> Result<Vec<v1::ProvenAttestation>, FormatError> {
+        let mut all = Vec::new();
+        for name in &self.attestations {
+            let list: v1::AttestationList =
+                decode_file("AttestationList", &part(self.read(name)?, "attestations")?)?;
+            all.extend(list.attestations);
+        }
+        Ok(all)
     }
 
     /// Unpacks a page.

@@ -3,13 +3,15 @@
 use proofline_proto::v1;
 
 use super::entries::{EntryVerifier, PageError};
+use super::lists::{self, PageBasis};
 use super::logs::ProvenLog;
-use super::members::BundleMembers;
+use super::members::{BundleMembers, WALK};
 use crate::check::{CheckName, Checklist};
-use crate::checkpoint::Checkpoint;
-use crate::completeness::{AnswerSummary, CutResources, LogSegment, SpanVerifier, VerifiedPage};
+use crate::completeness::{
+    AnswerError, AnswerSummary, CutResources, LineageQueryError, LogSegment, ProvenLists,
+    SpanVerifier, VerifiedPage, WalkResult,
+};
 use crate::evidence::{FormatError, decode_file};
-use crate::registry::Registry;
 
 /// The checks that run on each page, in order.
 const PAGE_CHECKS: [CheckName; 18] = [
@@ -33,34 +35,45 @@ const PAGE_CHECKS: [CheckName; 18] = [
     CheckName::Payloads,
 ];
 
+/// The entries of a walk that one callback gets.
+const SHOWN_AT_ONCE: usize = 500;
+
+/// The answer to a lineage query.
+#[derive(Clone, Debug)]
+pub struct ProvenAnswer {
+    /// The query, and how far it is answered.
+    pub summary: AnswerSummary,
+    /// The part of its window in each log.
+    pub segments: Vec<LogSegment>,
+    /// Which entries list only some of their resources, if that matters to the query.
+    pub resource_gap: Option<String>,
+    /// The walk that it answers; `None` for a window, and for the traversal of earlier releases.
+    pub walk: Option<v1::WalkQuery>,
+    /// Where that walk was cut.
+    pub walk_gap: Option<String>,
+    /// Where the chosen depth stopped it.
+    pub depth_note: Option<String>,
+    /// What collectors have reported as lost, according to the exporter.
+    pub loss_reports: Vec<v1::RecordedLossReport>,
+}
+
 /// Verifies the pages of a file.
 pub(super) struct PageVerifier<'a, 'e> {
     members: &'a BundleMembers<'a>,
     logs: &'a [ProvenLog],
-    answer: SpanVerifier,
     entries: &'a mut EntryVerifier<'e>,
     cut: CutResources,
-}
-
-/// The pages of a file that passed every check.
-pub(super) struct CheckedPages {
-    pub(super) summary: AnswerSummary,
-    pub(super) stretches: Vec<LogSegment>,
-    /// Which entries list only some of their resources, if that matters to the query.
-    pub(super) resource_gap: Option<String>,
 }
 
 impl<'a, 'e> PageVerifier<'a, 'e> {
     pub(super) fn new(
         members: &'a BundleMembers<'a>,
         logs: &'a [ProvenLog],
-        answer: SpanVerifier,
         entries: &'a mut EntryVerifier<'e>,
     ) -> Self {
         Self {
             members,
             logs,
-            answer,
             entries,
             cut: CutResources::default(),
         }
@@ -69,83 +82,152 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
     /// Runs the checks on every page and records their outcomes.
     pub(super) fn verify(
         mut self,
+        expected: SpanVerifier,
         checklist: &mut Checklist,
         on_page: &mut dyn FnMut(&VerifiedPage),
-    ) -> Option<CheckedPages> {
-        let pages = self.members.pages;
-        let result = (0..pages)
-            .try_for_each(|number| self.verify_page(number, on_page))
-            .and_then(|()| self.entries.finish());
-        result
+    ) -> Option<ProvenAnswer> {
+        let answer = self
+            .verify_pages(expected, on_page)
             .map_err(|error| error.record(checklist, &PAGE_CHECKS))
             .ok()?;
 
-        let stretches = self.answer.stretches().to_vec();
-        let summary = self.answer.finish()?;
-        if stretches.len() > 1 {
-            let describe = |(): &()| {
-                format!(
-                    "{} logs without a gap, as far as the pages go",
-                    stretches.len()
-                )
-            };
+        let logs = answer.segments.len();
+        if logs > 1 {
+            let describe = |(): &()| format!("{logs} logs without a gap, as far as the pages go");
             checklist.record(CheckName::Logs, describe, Ok::<_, PageError>(()));
         }
         for name in PAGE_CHECKS {
             checklist.record(
                 name,
-                |()| describe(name, pages, &summary, self.entries),
+                |()| describe(name, answer.summary.pages, &answer.summary, self.entries),
                 Ok::<_, PageError>(()),
             );
         }
+        Some(answer)
+    }
 
-        Some(CheckedPages {
+    fn verify_pages(
+        &mut self,
+        mut span: SpanVerifier,
+        on_page: &mut dyn FnMut(&VerifiedPage),
+    ) -> Result<ProvenAnswer, PageError> {
+        let walk = self.members.read(WALK).map_err(FormatError::from)?;
+        let walk = walk
+            .map(|bytes| decode_file::<v1::WalkQuery>("WalkQuery", &bytes))
+            .transpose()?;
+
+        let mut lists = ProvenLists::default();
+        for number in 0..self.members.pages {
+            let page: v1::LineagePage = decode_file("LineagePage", &self.members.page(number)?)?;
+            let basis = PageBasis::of(&page, self.members, self.logs)?;
+            let verified = span.push(&page, &basis.checkpoint, basis.note)?;
+
+            if walk.is_some() {
+                basis.add((&page, verified), self.entries, &mut lists)?;
+            } else {
+                self.entries.verify_page(
+                    &page,
+                    (&verified.found, &verified.beside),
+                    basis.registry,
+                )?;
+                verified
+                    .found
+                    .iter()
+                    .for_each(|found| self.cut.add(&found.entry));
+                on_page(&verified);
+            }
+        }
+
+        let mut segments = span.stretches().to_vec();
+        let mut summary = span.finish().ok_or(FormatError::Missing("page"))?;
+        let (mut walk_gap, mut depth_note) = (None, None);
+        if let Some(query) = &walk {
+            lists::verify(self.members, self.logs, self.entries, &mut lists)?;
+            let result = self
+                .walk(query, &lists, &summary)
+                .map_err(|error| AnswerError {
+                    page: 0,
+                    fault: error.into(),
+                })?;
+
+            summary.pages += self.members.list_pages;
+            walk_gap = result.summarize(&mut summary, &mut segments);
+            depth_note = result.depth_note();
+            self.show(result, lists, on_page)?;
+        }
+
+        self.entries.finish()?;
+        Ok(ProvenAnswer {
             resource_gap: self.cut.gap(&summary.question),
             summary,
-            stretches,
+            segments,
+            walk,
+            walk_gap,
+            depth_note,
+            loss_reports: Vec::new(),
         })
     }
 
-    fn verify_page(
-        &mut self,
-        number: u64,
-        on_page: &mut dyn FnMut(&VerifiedPage),
-    ) -> Result<(), PageError> {
-        let page: v1::LineagePage = decode_file("LineagePage", &self.members.page(number)?)?;
-        let (verified, registry) = self.push(&page)?;
-        self.entries
-            .verify_page(&page, (&verified.found, &verified.beside), registry)?;
+    /// The first answer proves which indexes the times stand for, so the walk must cover its window.
+    fn walk(
+        &self,
+        query: &v1::WalkQuery,
+        lists: &ProvenLists,
+        first: &AnswerSummary,
+    ) -> Result<WalkResult, LineageQueryError> {
+        let asked = query.question.as_ref().ok_or(LineageQueryError::Missing)?;
+        let size = self.logs.last().map_or(0, |log| log.checkpoint.size.0);
+        let covers =
+            asked.from_index <= first.question.from.0 && asked.to_index >= first.question.to.0;
+        if !covers || !(asked.to_index..=size).contains(&query.horizon) {
+            return Err(LineageQueryError::Another("window"));
+        }
 
-        verified
-            .found
-            .iter()
-            .for_each(|found| self.cut.add(&found.entry));
-        on_page(&verified);
-        Ok(())
+        // Without starts, a query would claim every entry of its window.
+        if asked.starts.is_empty() && query.instances.is_empty() {
+            return Err(LineageQueryError::Another("starts"));
+        }
+        lists.walk(query)
     }
 
-    /// Verifies a page under the checkpoint that the file has for its log, or under a proven prefix
-    /// of that one.
-    fn push(&mut self, page: &v1::LineagePage) -> Result<(VerifiedPage, &'a Registry), PageError> {
-        let own = Checkpoint::parse_note(&page.checkpoint).ok();
-        let named = ProvenLog::of_page(self.logs, page);
-        let log = named
-            .or(self.logs.last())
-            .ok_or(FormatError::Missing("checkpoint"))?;
-
-        let verified = if let Some(own) =
-            own.filter(|_| named.is_some() && page.checkpoint != log.note)
-            && let Some(proof) = self
-                .members
-                .read(&format!("prefixes/{}", own.size))
-                .map_err(FormatError::from)?
-        {
-            self.answer
-                .push(page, &log.prefix(own, &proof)?, &page.checkpoint)?
-        } else {
-            self.answer.push(page, &log.checkpoint, &log.note)?
+    /// Checks the entries of a walk, and passes them on in log order.
+    fn show(
+        &mut self,
+        result: WalkResult,
+        mut lists: ProvenLists,
+        on_page: &mut dyn FnMut(&VerifiedPage),
+    ) -> Result<(), PageError> {
+        let mut shown = result
+            .shown
+            .into_iter()
+            .filter_map(|index| Some(lists.take(index)?.0))
+            .peekable();
+        let mut page = VerifiedPage {
+            number: 0,
+            is_last: false,
+            found: Vec::new(),
+            beside: Vec::new(),
+            nodes: result.nodes,
+            edges: result.edges,
         };
-        Ok((verified, &log.registry))
+
+        while !page.is_last {
+            page.found = shown.by_ref().take(SHOWN_AT_ONCE).collect();
+            page.is_last = shown.peek().is_none();
+            for found in &page.found {
+                self.entries.verify_shown(
+                    &found.entry,
+                    lists::registry_at(self.logs, found.entry.index.0)?,
+                )?;
+                self.cut.add(&found.entry);
+            }
+            on_page(&page);
+
+            page.number += 1;
+            page.nodes.clear();
+            page.edges.clear();
+        }
+        Ok(())
     }
 }
 

@@ -1,13 +1,16 @@
 //! Checks the record in an audit file: docs/reference/formats.md, section 22.5.
 
+use std::collections::BTreeSet;
+
 use proofline_proto::v1;
 use prost::bytes::Bytes;
 
 use super::entries::{EntryVerifier, PageError};
+use super::lists::{self, PageBasis};
 use super::logs::{ProvenLog, readable};
 use super::members::{BundleMembers, MemberError, REPORT_MEMBER, SCOPE};
 use crate::check::{CheckName, Checklist, NotProven};
-use crate::completeness::{RecordProof, RecordVerifier};
+use crate::completeness::{EntryKinds, ProvenLists, RecordError, RecordProof, RecordVerifier};
 use crate::coordinate::TreeSize;
 use crate::entry::LogEntry;
 use crate::evidence::{FormatError, decode_file, part};
@@ -41,6 +44,9 @@ pub struct ProvenRecord<'a> {
     pub scope: v1::AuditScope,
     /// What its lists prove.
     pub proof: RecordProof,
+    /// The further lists that its tables need.
+    #[doc(hidden)]
+    pub lists: ProvenLists,
     size: TreeSize,
     members: BundleMembers<'a>,
 }
@@ -81,7 +87,7 @@ pub(super) fn check<'a>(
     let scope: v1::AuditScope = readable(checklist, read)?;
     let query = readable(checklist, part(scope.query.clone(), "query"))?;
 
-    let proof = prove(&query, scope.sample.as_ref(), members, logs, entries)
+    let (proof, lists) = prove(&query, scope.sample.as_ref(), members, logs, entries)
         .map_err(|error| error.record(checklist, &PAGE_CHECKS))
         .ok()?;
     for name in PAGE_CHECKS {
@@ -91,6 +97,7 @@ pub(super) fn check<'a>(
     Some(ProvenRecord {
         scope,
         proof,
+        lists,
         size: logs.last()?.checkpoint.size,
         members: members.clone(),
     })
@@ -174,20 +181,34 @@ fn prove(
     members: &BundleMembers<'_>,
     logs: &[ProvenLog],
     entries: &mut EntryVerifier<'_>,
-) -> Result<RecordProof, PageError> {
+) -> Result<(RecordProof, ProvenLists), PageError> {
     let newest = logs.last().ok_or(FormatError::Missing("checkpoint"))?;
     let repairs = logs.iter().filter_map(ProvenLog::repair_before).collect();
     let mut record = RecordVerifier::new(query).after_repairs(repairs);
 
+    let mut indexes = BTreeSet::new();
     for number in 0..members.pages {
         let (page, reported) = page(members, number)?;
-        let log = ProvenLog::of_page(logs, &page).unwrap_or(newest);
-        let shown = record.push(&page, reported, &log.checkpoint, &log.note)?;
-        entries.verify_page(&page, (&shown, &[]), &log.registry)?;
+        let basis = PageBasis::of(&page, members, logs)?;
+        let shown = record.push(&page, reported, &basis.checkpoint, basis.note)?;
+        entries.verify_page(&page, (&shown, &[]), basis.registry)?;
+        indexes.extend(page.entries.iter().map(|entry| entry.index));
+    }
+
+    let mut lists = ProvenLists::default();
+    lists::verify(members, logs, entries, &mut lists)?;
+    for (entry, exact) in lists.entries(0..u64::MAX) {
+        let tenant = EntryKinds::of(&entry, exact).tenant;
+        if tenant.is_some_and(|tenant| tenant != query.tenant_id && tenant != "*") {
+            return Err(RecordError::OtherTenant(entry.index).into());
+        }
+        if !indexes.contains(&entry.index.0) {
+            entries.verify_shown(&entry, lists::registry_at(logs, entry.index.0)?)?;
+        }
     }
 
     entries.finish()?;
-    Ok(record.finish(newest.checkpoint.log(), sample)?)
+    Ok((record.finish(newest.checkpoint.log(), sample)?, lists))
 }
 
 fn page(

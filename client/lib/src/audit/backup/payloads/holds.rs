@@ -19,7 +19,7 @@ pub(super) struct Holds {
     active: BTreeMap<u64, v1::Target>,
     placed: u64,
     last_containment: u64,
-    /// The sessions of held agents and persons, held ones, and all below them.
+    /// The sessions of held identities, held ones, and all below them.
     sessions: BTreeSet<SessionKey>,
 }
 
@@ -47,7 +47,13 @@ impl Holds {
         &mut self,
         entries: &ArchivedEntries,
     ) -> Result<(), TileArchiveError> {
-        let kinds = [TargetKind::Session, TargetKind::Agent, TargetKind::Person];
+        let kinds = [
+            TargetKind::Session,
+            TargetKind::Agent,
+            TargetKind::AgentInstance,
+            TargetKind::Credential,
+            TargetKind::Person,
+        ];
         let inherited: Vec<_> = self
             .active
             .values()

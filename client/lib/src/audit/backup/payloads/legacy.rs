@@ -22,7 +22,11 @@ impl PayloadRun<'_> {
         for group in groups {
             for file in group.sealed_files().map_err(at(&group.folder))? {
                 let mut segment = Segment::default();
-                for payload in group.open(&file).map_err(at(&file))?.unwrap_or_default() {
+                let Some(payloads) = group.open(&file).map_err(at(&file))? else {
+                    tracing::warn!(file = %file.display(), "a file is damaged: the backup gets its payloads again only if the nodes still have them");
+                    continue;
+                };
+                for payload in payloads {
                     if !known.contains(&(payload.index, payload.digest.clone())) {
                         segment.add(&payload).map_err(at(&file))?;
                     }

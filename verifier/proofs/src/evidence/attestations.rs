@@ -4,19 +4,18 @@
 use proofline_proto::{logs, v1};
 use thiserror::Error;
 
-use super::logs::ProvenLog;
-use super::members::BundleMembers;
 use crate::attestation::{Attestation, Attestations, Attester, is_own_node};
 use crate::check::{CheckName, Checklist, Outcome, Refusal};
 use crate::checkpoint::{Checkpoint, CheckpointError};
 use crate::coordinate::TreeSize;
-use crate::evidence::{FormatError, decode_file, part};
+use crate::evidence::{FormatError, part};
 use crate::hash::{LogHash, TreeHash as _};
 use crate::note::SignedNote;
 use crate::policy::Policy;
+use crate::registry::Registry;
 use crate::timestamp::{TimestampError, TimestampToken};
 use crate::tree::{TreeError, parse_path, verify_consistency};
-use crate::trust::{TrustError, UnverifiedCheckpoint};
+use crate::trust::{TrustError, UnverifiedCheckpoint, VerifiedCheckpoint};
 
 #[derive(Debug, Error)]
 enum AttestationError {
@@ -44,13 +43,22 @@ impl Refusal for AttestationError {
     }
 }
 
+/// A log of a file, under a trusted checkpoint.
+pub(super) struct AttestedLog<'a> {
+    pub(super) checkpoint: &'a VerifiedCheckpoint,
+    pub(super) note: &'a [u8],
+    /// As its proven genesis names it.
+    pub(super) predecessor: Option<&'a v1::Predecessor>,
+    pub(super) registry: Option<&'a Registry>,
+}
+
 /// Returns the attestations that the reader trusts, with the cosignatures of outside witnesses on
 /// the file's own checkpoints. An attestation only adds to what a file proves, so the checklist
 /// mentions them only if one is wrong.
 pub(super) fn check(
     checklist: &mut Checklist,
-    members: &BundleMembers<'_>,
-    logs: &[ProvenLog],
+    attestations: Result<Vec<v1::ProvenAttestation>, FormatError>,
+    logs: &[AttestedLog<'_>],
     policy: &Policy,
 ) -> Option<Attestations> {
     let mut checker = AttestationChecker {
@@ -58,35 +66,32 @@ pub(super) fn check(
         policy,
         found: Attestations::default(),
     };
-    match checker.add_all(members) {
+    let added = attestations
+        .map_err(AttestationError::from)
+        .and_then(|all| checker.add_all(all));
+    match added {
         Ok(()) => Some(checker.found),
         Err(error) => checklist.record(CheckName::Consistency, |_| String::new(), Err(error)),
     }
 }
 
 struct AttestationChecker<'a> {
-    logs: &'a [ProvenLog],
+    logs: &'a [AttestedLog<'a>],
     policy: &'a Policy,
     found: Attestations,
 }
 
 impl AttestationChecker<'_> {
-    fn add_all(&mut self, members: &BundleMembers<'_>) -> Result<(), AttestationError> {
-        for name in &members.attestations {
-            let bytes = part(
-                members.read(name).map_err(FormatError::from)?,
-                "attestations",
-            )?;
-            let list: v1::AttestationList = decode_file("AttestationList", &bytes)?;
-            for proven in list.attestations {
-                self.add(proven)?;
-            }
+    fn add_all(
+        &mut self,
+        attestations: Vec<v1::ProvenAttestation>,
+    ) -> Result<(), AttestationError> {
+        for proven in attestations {
+            self.add(proven)?;
         }
-
-        for log in self.logs {
-            self.add_cosignatures(&log.note)?;
-        }
-        Ok(())
+        self.logs
+            .iter()
+            .try_for_each(|log| self.add_cosignatures(log.note))
     }
 
     fn add(&mut self, proven: v1::ProvenAttestation) -> Result<(), AttestationError> {
@@ -134,8 +139,11 @@ impl AttestationChecker<'_> {
             .map_err(|error| AttestationError::Cosignature(size, error))?;
 
         for cosigner in cosigners {
-            let registries = self.logs.iter().map(|log| &log.registry);
-            if is_own_node(&cosigner.name, self.policy, registries) {
+            // Without a registry, only the policy can tell a witness from a node.
+            let registries = self.logs.iter().filter_map(|log| log.registry);
+            let can_tell =
+                registries.clone().next().is_some() || self.policy.group("nodes").is_some();
+            if !can_tell || is_own_node(&cosigner.name, self.policy, registries) {
                 continue;
             }
 
@@ -159,7 +167,7 @@ impl AttestationChecker<'_> {
     fn first_linked(&self, size: TreeSize) -> u64 {
         let log_of = |number: u32| self.logs.iter().find(|log| log.checkpoint.log() == number);
         let continues = |number: u32| {
-            let named = log_of(number)?.predecessor()?;
+            let named = log_of(number)?.predecessor?;
             let earlier = &log_of(number.checked_sub(1)?)?.checkpoint;
             (named.size == earlier.size.0 && named.root == earlier.root.as_bytes()).then_some(())
         };

@@ -1,0 +1,283 @@
+//! How an event relates to earlier entries. Its decision states that, so that no reader has to work
+//! it out from the entries at hand.
+
+use proofline_proto::v1;
+use v1::event::Body;
+use v1::{CallResult, ExceededLimit, OutcomeStatus};
+
+use super::intents::{self, IntentRecord};
+use super::{Observation, calls};
+use crate::ids::{EntryIndex, UnixNanos};
+use crate::index::link_keys;
+use crate::limits::MEMBERS_PER_EVENT_MAX;
+use crate::model::event::{is_self_test, is_unasked};
+use crate::model::purpose::{PurposeLimit, exceeded_limits};
+use crate::state::Ledger;
+use crate::state::blocked_calls::{self, BlockedCallRow};
+use crate::state::session::Slot;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
+
+/// What the other steps of an observation have found.
+pub(super) struct Sources<'a> {
+    pub(super) slot: Option<Slot>,
+    /// The intent that an outcome names.
+    pub(super) intent: Option<&'a IntentRecord>,
+    /// The purposes that apply.
+    pub(super) purposes: &'a [v1::DeclarePurpose],
+    /// The entry and the session that wrote the memory record that the event reads.
+    pub(super) writer: Option<(u64, String)>,
+}
+
+impl Observation<'_> {
+    /// Resolves the relations that do not depend on the verdict.
+    pub(super) fn relate<S: Store>(
+        &mut self,
+        ledger: &mut Ledger,
+        writes: &mut WriteSet<'_, S>,
+        sources: Sources<'_>,
+    ) -> Result<(), StoreFault> {
+        let event = self.event;
+        let mut relations = v1::Relations::default();
+
+        if let Some(session) = sources.slot.and_then(|slot| ledger.sessions.at_mut(slot)) {
+            let digest = identity_digest(event, &self.inherited.credential_id);
+            relations.new_identity = session.note_identity(writes, &digest);
+        }
+        let names_parent = event
+            .session
+            .as_ref()
+            .is_some_and(|it| !it.parent_session_id.is_empty());
+        if relations.new_identity
+            && !names_parent
+            && let Some(above) = self.session.as_ref().and_then(|it| it.ancestors.first())
+        {
+            relations.spawned_by.clone_from(&above.id);
+        }
+
+        if let Some((purpose, limit)) = exceeded(event, sources.purposes, self.now) {
+            purpose.clone_into(&mut relations.exceeded_purpose_id);
+            relations.set_exceeded(limit);
+        }
+        if let Some(writer) = sources.writer {
+            (relations.writer_index, relations.writer_session_id) = writer;
+        }
+
+        match (&event.body, sources.intent) {
+            (Some(Body::ActionOutcome(outcome)), Some(intent)) => {
+                relations.call_index = intent.resolves().0;
+                relations.set_result(self.end_call(writes, outcome, intent));
+            }
+            (Some(Body::DataAccess(access)), _) => {
+                if let Some(call) = self.blocked_call_of(ledger, writes, access)? {
+                    relations.call_index = call;
+                    relations.set_result(CallResult::Ran);
+                    self.ran_despite_block = true;
+                }
+            }
+            _ => (),
+        }
+
+        self.relations = Some(relations);
+        Ok(())
+    }
+
+    /// Compares an outcome with its intent, and returns what became of the call.
+    fn end_call<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        outcome: &v1::ActionOutcome,
+        intent: &IntentRecord,
+    ) -> CallResult {
+        let authorized = &intent.action;
+        let is_other_currency = !outcome.currency.is_empty()
+            && !authorized.currency.is_empty()
+            && outcome.currency != authorized.currency;
+        self.is_overpaid =
+            paid(outcome) > authorized.amount_minor || (paid(outcome) > 0 && is_other_currency);
+
+        if shows_run(outcome) {
+            if let Some(mut call) = intent.blocked_call.clone().filter(|_| !self.event.history) {
+                call.has_run = true;
+                call.write(writes, intent.resolves());
+            }
+            return CallResult::Ran;
+        }
+
+        let is_given_up = matches!(
+            outcome.status(),
+            OutcomeStatus::Denied | OutcomeStatus::Cancelled
+        );
+        if is_given_up && !intent.was_blocked {
+            CallResult::NotRun
+        } else {
+            CallResult::Unspecified
+        }
+    }
+
+    /// If a target served a resource whose newest call in the session was blocked, returns the
+    /// first report of that call.
+    fn blocked_call_of<S: Store>(
+        &self,
+        ledger: &Ledger,
+        writes: &WriteSet<'_, S>,
+        access: &v1::DataAccess,
+    ) -> Result<Option<u64>, StoreFault> {
+        let is_served = self.event.vantage() == v1::Vantage::TargetObserved
+            && (access.status() == OutcomeStatus::Succeeded
+                || (access.records > 0 && access.status() != OutcomeStatus::Denied));
+        let Some(resource) = access.resource.as_ref().filter(|_| is_served) else {
+            return Ok(None);
+        };
+
+        let key = blocked_calls::resource_key(writes, &self.session_scope, &resource.uri);
+        let Some(index) = writes.read(Table::Members, &key)?.map(EntryIndex) else {
+            return Ok(None);
+        };
+        if BlockedCallRow::find(writes, index, ledger.log.now())?.is_none() {
+            return Ok(None);
+        }
+
+        // Targets report late, so the access may be that of an earlier call, which was allowed.
+        let intent = intents::read(ledger, writes, index)?;
+        let earlier =
+            intent.filter(|intent| intent.observed_unix_ns <= self.event.observed_unix_ns);
+        Ok(earlier.map(|intent| match intent.decision.same_call_as {
+            0 => index.0,
+            first => first,
+        }))
+    }
+
+    /// Remembers an intent that was not allowed, or notes that one allows what was blocked.
+    pub(super) fn settle_blocked<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        index: EntryIndex,
+        decision: &v1::Decision,
+    ) -> Result<(), StoreFault> {
+        let (Some(Body::ActionIntent(intent)), Some(session)) =
+            (&self.event.body, &mut self.session)
+        else {
+            return Ok(());
+        };
+        let is_allowed = decision.verdict() == v1::Verdict::Allow;
+        let has_blocked_calls = &mut session.counts.now.has_blocked_calls;
+        if self.event.history || is_self_test(self.event) || (is_allowed && !*has_blocked_calls) {
+            return Ok(());
+        }
+        *has_blocked_calls = true;
+
+        // A verdict on a call that has already run neither blocks nor allows anything.
+        let is_asked = !is_unasked(self.event);
+        let resources = intent
+            .resources
+            .iter()
+            .filter(|it| is_asked && !it.uri.is_empty());
+        let keys: Vec<_> = resources
+            .take(MEMBERS_PER_EVENT_MAX)
+            .map(|it| blocked_calls::resource_key(writes, &self.session_scope, &it.uri))
+            .collect();
+        if !is_allowed && !decision.awaits_confirmation() {
+            return blocked_calls::remember(writes, index, self.now, keys);
+        }
+
+        for key in keys {
+            if writes.has(Table::Members, &key)? {
+                writes.remove(Table::Members, key);
+            }
+        }
+
+        if is_allowed {
+            let Some(first) = &self.first else {
+                return Ok(());
+            };
+            let Some(mut call) = BlockedCallRow::find(writes, first.index, self.now)? else {
+                return Ok(());
+            };
+            call.is_allowed_since |= is_asked;
+            call.write(writes, first.index);
+        }
+        blocked_calls::remember(writes, index, self.now, Vec::new())
+    }
+}
+
+/// Like [`calls::has_run`], except that the amount of a cancelled call shows nothing.
+pub(super) fn shows_run(outcome: &v1::ActionOutcome) -> bool {
+    match outcome.status() {
+        OutcomeStatus::Cancelled => calls::has_run(&v1::ActionOutcome {
+            amount_minor: 0,
+            ..outcome.clone()
+        }),
+        _ => calls::has_run(outcome),
+    }
+}
+
+/// A payment that timed out may have been made.
+fn paid(outcome: &v1::ActionOutcome) -> u64 {
+    match outcome.status() {
+        OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::Cancelled => 0,
+        OutcomeStatus::Succeeded
+        | OutcomeStatus::TimedOut
+        | OutcomeStatus::Unknown
+        | OutcomeStatus::Unspecified => outcome.amount_minor,
+    }
+}
+
+/// Returns the first purpose that a call or its payment exceeds, and the limit.
+fn exceeded<'a>(
+    event: &v1::Event,
+    purposes: &'a [v1::DeclarePurpose],
+    now: UnixNanos,
+) -> Option<(&'a str, ExceededLimit)> {
+    let limit_of = |purpose: &v1::DeclarePurpose| match event.body.as_ref()? {
+        Body::ActionIntent(_) if (1..now.0).contains(&purpose.expires_unix_ns) => {
+            Some(ExceededLimit::Expiry)
+        }
+        Body::ActionIntent(intent) => Some(match exceeded_limits(purpose, intent).first()? {
+            PurposeLimit::Tools => ExceededLimit::Tool,
+            PurposeLimit::Resources => ExceededLimit::Resource,
+            PurposeLimit::Classification => ExceededLimit::Classification,
+            PurposeLimit::Regions => ExceededLimit::Region,
+            PurposeLimit::Amount => ExceededLimit::Amount,
+        }),
+        Body::ActionOutcome(outcome) => (1..paid(outcome))
+            .contains(&purpose.amount_max_minor)
+            .then_some(ExceededLimit::Amount),
+        _ => None,
+    };
+    purposes
+        .iter()
+        .find_map(|purpose| Some((purpose.purpose_id.as_str(), limit_of(purpose)?)))
+}
+
+/// Hashes everything by which an event links its session to a parent or to an identity.
+fn identity_digest(event: &v1::Event, inherited_credential: &str) -> [u8; 16] {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&event.vantage.to_be_bytes());
+    // No UTF-8 text has the byte that ends each.
+    let mut add = |text: &str| {
+        hasher.update(text.as_bytes()).update(&[0xff]);
+    };
+
+    add(event
+        .session
+        .as_ref()
+        .map_or("", |it| &it.parent_session_id));
+    add(inherited_credential);
+    if let Some(attribution) = &event.attribution {
+        add(attribution.agent.as_ref().map_or("", |it| &it.agent_id));
+        add(attribution.agent.as_ref().map_or("", |it| &it.instance_id));
+        add(attribution
+            .credential
+            .as_ref()
+            .map_or("", |it| &it.credential_id));
+        for principal in link_keys::principals(attribution) {
+            add(&principal.issuer);
+            add(&principal.subject);
+        }
+    }
+
+    let mut digest = [0; 16];
+    hasher.finalize_xof().fill(&mut digest);
+    digest
+}

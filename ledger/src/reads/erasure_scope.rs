@@ -1,0 +1,131 @@
+//! What an erasure would cover, from the bindings and holds that the ledger has stored.
+//!
+//! Every log inherits these rows, so the result needs no ended log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proofline_proto::{feature::Feature, v1};
+use v1::command::Action;
+
+use crate::commands::{erasure, holds};
+use crate::entry;
+use crate::ids::EntryIndex;
+use crate::index::entry_keys::ParsedEntry;
+use crate::limits::{APPLY_VERSION, ERASED_SESSIONS_MAX};
+use crate::model::subject::Subject;
+use crate::storage::key;
+use crate::storage::row::{self, HeadRow, SessionRow, SpawnsRow};
+use crate::storage::scan::each_row_under;
+use crate::storage::store::{Row, Store, StoreFault, Table};
+use crate::storage::writes::{RowCache, WriteSet};
+
+/// Returns a session and the descendants that the ledger has bound to it, by their parent or by a
+/// spawn for their agent. `None` if they are more than one erasure can name.
+///
+/// # Errors
+///
+/// [`StoreFault`] when the store fails.
+pub fn with_sub_agents(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+) -> Result<Option<BTreeSet<String>>, StoreFault> {
+    let prefix = key::text(tenant);
+    let id_of = |table, stored: &Row| {
+        let id = stored.key.get(key::scoped(tenant, "").len()..);
+        let id = id.and_then(|id| String::from_utf8(id.to_vec()).ok());
+        id.ok_or_else(|| StoreFault::Damaged {
+            table,
+            key: stored.key.clone(),
+        })
+    };
+
+    // Each child comes with whether it has begun. One that has not may still have descendants.
+    let mut children = BTreeMap::<String, Vec<(String, bool)>>::new();
+    each_row_under(store, Table::Sessions, &prefix, |stored| {
+        let child: SessionRow = row::decode(Table::Sessions, &stored.key, &stored.value)?;
+        if !child.parent.is_empty() {
+            children
+                .entry(child.parent)
+                .or_default()
+                .push((id_of(Table::Sessions, stored)?, true));
+        }
+        Ok(())
+    })?;
+    each_row_under(store, Table::Spawns, &prefix, |stored| {
+        let spawns: SpawnsRow = row::decode(Table::Spawns, &stored.key, &stored.value)?;
+        let child: Option<SessionRow> = row::read(store, Table::Sessions, &stored.key)?;
+        for spawner in spawns.above(child.as_ref().map(|child| child.agent_id.as_str())) {
+            children
+                .entry(spawner)
+                .or_default()
+                .push((id_of(Table::Spawns, stored)?, child.is_some()));
+        }
+        Ok(())
+    })?;
+
+    let mut found = BTreeSet::new();
+    let mut queue = vec![(session.to_owned(), true)];
+    while let Some((id, has_begun)) = queue.pop() {
+        queue.extend(children.remove(&id).into_iter().flatten());
+        found.extend(has_begun.then_some(id));
+    }
+    Ok((found.len() <= ERASED_SESSIONS_MAX).then_some(found))
+}
+
+/// Returns a hold that covers what a command erases, and that the log's apply version would
+/// overlook. A leader must not propose such a command.
+///
+/// # Errors
+///
+/// [`StoreFault`] when the store fails.
+#[doc(hidden)]
+pub fn overlooked_hold(store: &impl Store, action: &Action) -> Result<Option<u64>, StoreFault> {
+    let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
+    if Feature::EffectiveIdentities.is_in(head.apply_version)
+        || hold_under(store, action, head.apply_version)?.is_some()
+    {
+        return Ok(None);
+    }
+    hold_under(store, action, APPLY_VERSION)
+}
+
+fn hold_under(
+    store: &impl Store,
+    action: &Action,
+    version: u32,
+) -> Result<Option<u64>, StoreFault> {
+    let mut memory = RowCache::default();
+    let writes = WriteSet::new(store, &mut memory);
+    let request = match action {
+        Action::ErasePayloads(request) => request,
+        Action::EraseSubject(request) => {
+            let subject = Subject::new(&request.tenant_id, &request.issuer, &request.subject);
+            return subject.map_or(Ok(None), |it| holds::on_subject(&writes, &it, version));
+        }
+        _ => return Ok(None),
+    };
+
+    let linked_from = erasure::upgraded_at(&writes)?;
+    for session in request.session_ids.iter().take(ERASED_SESSIONS_MAX) {
+        if let Some(hold) =
+            holds::on_session(&writes, &request.tenant_id, session, linked_from, version)?
+        {
+            return Ok(Some(hold));
+        }
+    }
+
+    if entry::entry(store, EntryIndex(request.entry_index))?.is_none() {
+        return Ok(None);
+    }
+    let ParsedEntry { core, event } = ParsedEntry::read(store, request.entry_index)?;
+    match event
+        .filter(|event| event.tenant_id == request.tenant_id)
+        .zip(core.decision)
+    {
+        Some((event, decision)) => {
+            holds::on_event(&writes, &event, &decision.credential_id, version)
+        }
+        None => Ok(None),
+    }
+}

@@ -1,0 +1,120 @@
+//! What a walk has found, and where it was cut.
+
+use std::collections::BTreeSet;
+
+use proofline_proto::logs;
+
+use super::reader::MissingList;
+use crate::completeness::answer::{AnswerExtent, AnswerSummary};
+use crate::completeness::key::EntryKey;
+use crate::completeness::query::LineageQuery;
+use crate::completeness::segment::LogSegment;
+use crate::completeness::walk::{LineageEdge, LineageNode};
+
+/// The keys that a sentence names; the rest are counted.
+const NAMED_MAX: usize = 5;
+
+/// The result of a walk over the lists that were known.
+#[derive(Clone, Debug)]
+pub struct WalkResult {
+    /// What was asked.
+    pub query: LineageQuery,
+    /// The entries of the answer.
+    pub shown: BTreeSet<u64>,
+    /// The keys that were reached.
+    pub nodes: Vec<LineageNode>,
+    /// The links by which they were.
+    pub edges: Vec<LineageEdge>,
+    /// The keys at which the chosen depth stopped the walk.
+    pub beyond_depth: BTreeSet<EntryKey>,
+    /// The lists that it lacked.
+    pub missing: Vec<MissingList>,
+    /// The first lost entries of logs that may have had links or outcomes.
+    pub(super) losses: BTreeSet<u64>,
+    /// A call from before link keys that has no session, so that no list leads to its outcome.
+    pub(super) sessionless_call: Option<u64>,
+}
+
+impl WalkResult {
+    /// Says where the walk was cut; `None` if it is complete.
+    #[must_use]
+    pub fn gap(&self) -> Option<String> {
+        let needed = self.missing.iter().filter(|list| !list.is_optional);
+        let subjects: BTreeSet<_> = needed.clone().map(|list| &list.subject).collect();
+        let numbers: BTreeSet<_> = needed.map(|list| logs::log_of(list.window.start)).collect();
+        if !subjects.is_empty() {
+            let numbers: Vec<_> = numbers.iter().map(|log| format!("log {log}")).collect();
+            return Some(format!(
+                "the walk lacks entries of {} for {}",
+                numbers.join(", "),
+                name_some(subjects.into_iter())
+            ));
+        }
+
+        let lost = self.losses.first().map(|lost| {
+            format!(
+                "links or outcomes may be among the lost entries of log {}",
+                logs::log_of(*lost)
+            )
+        });
+        lost.or_else(|| {
+            Some(format!(
+                "the call in entry {} has no session, so its outcome was not examined",
+                self.sessionless_call?
+            ))
+        })
+    }
+
+    /// Names the keys at which the chosen depth stopped the walk.
+    #[must_use]
+    pub fn depth_note(&self) -> Option<String> {
+        (!self.beyond_depth.is_empty()).then(|| {
+            format!(
+                "depth {} stops at {}",
+                self.query.depth,
+                name_some(self.beyond_depth.iter())
+            )
+        })
+    }
+
+    /// Turns the summary of the answer that fixed the window into that of the walk. Returns the
+    /// walk's gap, unless that answer has one of its own.
+    pub fn summarize(
+        &self,
+        summary: &mut AnswerSummary,
+        segments: &mut [LogSegment],
+    ) -> Option<String> {
+        summary.entries = self.shown.len() as u64;
+        summary.question = LineageQuery {
+            from_unix_ns: summary.question.from_unix_ns,
+            to_unix_ns: summary.question.to_unix_ns,
+            ..self.query.clone()
+        };
+        for segment in segments {
+            segment.entries = self.shown.range(segment.from.0..segment.to.0).count() as u64;
+        }
+
+        let gap = self
+            .gap()
+            .filter(|_| summary.extent == AnswerExtent::Complete)?;
+        let list = self.missing.iter().find(|list| !list.is_optional);
+        let entry = self
+            .losses
+            .first()
+            .copied()
+            .or(self.sessionless_call)
+            .filter(|_| list.is_none());
+        summary.extent = AnswerExtent::CutShort {
+            list: list.map(|list| list.subject.clone()),
+            from: entry.unwrap_or(0),
+        };
+        Some(gap)
+    }
+}
+
+fn name_some<'a>(keys: impl ExactSizeIterator<Item = &'a EntryKey>) -> String {
+    let more = keys.len().saturating_sub(NAMED_MAX);
+    let mut names: Vec<_> = keys.take(NAMED_MAX).map(ToString::to_string).collect();
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    names.join(", ")
+}

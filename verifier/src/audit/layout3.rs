@@ -1,0 +1,187 @@
+//! Where the tables of layout 3 differ from those of layout 2: docs/reference/audit-tables.md.
+//! Every byte of them is part of the format.
+
+use proofline_proto::v1;
+
+use super::Audit;
+use super::relations::UnmatchedOutcome;
+use super::tables::{CallCells, Column, Table, amount, optional, time, words};
+use crate::control::Topic;
+
+impl Audit {
+    /// Returns the tables of a topic in the file's layout, the main one first.
+    pub(super) fn tables_of(&self, topic: Topic) -> Vec<Table> {
+        let own = match topic {
+            _ if self.has_released_layout() => None,
+            Topic::Refusals => Some(self.unmatched_outcomes()),
+            Topic::Access => Some(self.exceeded_purposes()),
+            Topic::Approvals => Some(self.scope_uses()),
+            _ => None,
+        };
+        self.shared_tables_of(topic)
+            .into_iter()
+            .map(|table| self.amended(table))
+            .chain(own)
+            .collect()
+    }
+
+    /// Turns a table of layout 2 into that of the file's layout.
+    pub(super) fn amended(&self, mut table: Table) -> Table {
+        match table.name {
+            _ if self.has_released_layout() => (),
+            "sample" => table.change_cells("outcome", |cell| {
+                Some(format!("{}, 1 record", cell.strip_suffix(", 1 records")?))
+            }),
+            "changes" => table.change_cells("change", |cell| match cell {
+                "register_token_key" => Some("token key registered".to_owned()),
+                "revoke_token_key" => Some("token key revoked".to_owned()),
+                _ => None,
+            }),
+            "access" => self.amend_access(&mut table),
+            "approvals" => self.amend_approvals(&mut table),
+            "containments" => {
+                let rows = self.containments.since(self.proof.context.start.index);
+                table.add_column("reach", rows.map(|it| self.reach_extent(it.subject())));
+            }
+            "incidents" => {
+                let rows = self.open_incidents().into_iter();
+                table.add_column(
+                    "reach",
+                    rows.map(|it| self.reach_extent(self.subjects_of(it))),
+                );
+            }
+            _ => (),
+        }
+        table
+    }
+
+    fn reach_extent<'a>(&self, subjects: impl IntoIterator<Item = &'a v1::Target>) -> String {
+        let walked = self.relations.reach_of(subjects);
+        optional(walked.map(|it| {
+            if it.is_complete {
+                "complete"
+            } else {
+                "at least"
+            }
+        }))
+    }
+
+    fn amend_access(&self, table: &mut Table) {
+        let not_run: Vec<_> = super::tables::access_uses(self)
+            .iter()
+            .map(|uses| uses.not_run)
+            .collect();
+        let mut rows = not_run.iter();
+        table.change_cells("finding", |cell| {
+            (rows.next() != Some(&0) && cell == "only blocked").then(|| "did not run".to_owned())
+        });
+        table.add_column("calls_not_run", not_run.iter().map(u64::to_string));
+    }
+
+    fn amend_approvals(&self, table: &mut Table) {
+        let mut requests = self.approvals.requests.iter();
+        table.change_cells("state", |cell| {
+            (requests.next()?.used_by_index != 0 && cell == "withdrawn")
+                .then(|| "used, then withdrawn".to_owned())
+        });
+
+        let uses = |request: &v1::Approval| {
+            self.relations
+                .scope_uses
+                .iter()
+                .filter(|(_, it)| *it == request.intent_index)
+                .count()
+        };
+        table.add_column(
+            "calls_under_scope",
+            self.approvals
+                .requests
+                .iter()
+                .map(|it| uses(it).to_string()),
+        );
+    }
+
+    fn unmatched_outcomes(&self) -> Table {
+        let names = |row: &&UnmatchedOutcome| {
+            if row.is_of_self_test {
+                "a self-test"
+            } else {
+                "an unknown call"
+            }
+        };
+        table_of_events(
+            "unmatched-outcomes",
+            &self.relations.unmatched,
+            |row| &row.cells,
+            &[
+                ("names", &|row| names(row).to_owned()),
+                ("records", &|row| row.quantities.records.to_string()),
+                ("amount", &|row| {
+                    amount(row.quantities.amount_minor, row.quantities.currency)
+                }),
+            ],
+        )
+    }
+
+    fn exceeded_purposes(&self) -> Table {
+        table_of_events(
+            "exceeded-purposes",
+            &self.relations.excesses,
+            |(cells, _)| cells,
+            &[
+                ("verdict", &|(cells, _)| cells.verdict_cell()),
+                ("purpose", &|(_, stated)| stated.exceeded_purpose_id.clone()),
+                ("limit", &|(_, stated)| words(stated.exceeded().label())),
+            ],
+        )
+    }
+
+    fn scope_uses(&self) -> Table {
+        table_of_events(
+            "scope-uses",
+            &self.relations.scope_uses,
+            |(cells, _)| cells,
+            &[("request_entry", &|(_, request)| request.to_string())],
+        )
+    }
+}
+
+impl Table {
+    /// Passes the cells of a column to `change` in order, and replaces those that it returns.
+    fn change_cells(&mut self, column: &str, mut change: impl FnMut(&str) -> Option<String>) {
+        let position = self
+            .columns
+            .iter()
+            .position(|name| *name == column)
+            .expect("layout 2 has the column");
+        for cell in self.rows.iter_mut().filter_map(|row| row.get_mut(position)) {
+            if let Some(changed) = change(cell) {
+                *cell = changed;
+            }
+        }
+    }
+}
+
+fn table_of_events<'a, T>(
+    name: &'static str,
+    rows: &'a [T],
+    cells: fn(&T) -> &CallCells,
+    further: &[Column<'_, &'a T>],
+) -> Table {
+    let mut table = Table::new(
+        name,
+        rows.iter().map(cells),
+        &[
+            ("entry", &|event| event.at.index.to_string()),
+            ("committed", &|event| time(event.at.unix_ns)),
+            ("agent", &|event| event.agent.clone()),
+            ("person", &|event| event.person.clone()),
+            ("session", &|event| event.session.clone()),
+            ("action", &|event| event.action.clone()),
+        ],
+    );
+    for (column, cell) in further {
+        table.add_column(column, rows.iter().map(|row| cell(&row)));
+    }
+    table
+}

@@ -1,0 +1,66 @@
+//! What the ledger's decisions state of a call beyond its verdict: that it exceeded a purpose, did
+//! not run, or was approved at a later report.
+
+use std::collections::BTreeMap;
+
+use proofline_proofs::{LogEntry, Moment, RAN_DESPITE_BLOCK, activity_of};
+use proofline_proto::v1::CallResult;
+
+use super::call;
+
+/// The judgements of one call.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CallJudgement {
+    pub(crate) session: String,
+    /// Its first report, and the activity that counts it; `None` if that was not added.
+    pub(crate) report: Option<(Moment, String)>,
+    pub(super) exceeds_purpose: bool,
+    pub(super) is_approved_later: bool,
+    pub(super) ran_despite_block: bool,
+    /// An outcome that shows a run outweighs any other.
+    pub(crate) result: CallResult,
+}
+
+/// By the first report of each call.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CallJudgements(BTreeMap<u64, CallJudgement>);
+
+impl CallJudgements {
+    /// Adds the next entry.
+    pub(crate) fn add(&mut self, entry: &LogEntry) {
+        let is_report = call::intent(entry).is_some() && !call::is_self_test(entry);
+        let Some(first) = call::ended_call(entry).or(is_report.then(|| call::first_report(entry)))
+        else {
+            return;
+        };
+
+        let judgement = self.0.entry(first).or_default();
+        call::session_id(entry).clone_into(&mut judgement.session);
+        if first == entry.index.0 {
+            judgement.report = activity_of(entry).map(|activity| (Moment::of(entry), activity));
+        }
+
+        let Some(relations) = call::relations(entry) else {
+            return;
+        };
+        judgement.exceeds_purpose |= relations.exceeded != 0;
+        judgement.is_approved_later |=
+            first != entry.index.0 && relations.approval_index != 0 && !relations.by_scope;
+        judgement.ran_despite_block |= call::has_built_in(entry, RAN_DESPITE_BLOCK);
+        if judgement.result != CallResult::Ran && relations.result() != CallResult::Unspecified {
+            judgement.result = relations.result();
+        }
+    }
+
+    /// Returns the calls from an index on that their activity may count wrongly.
+    pub(crate) fn exceptions(&self, from: u64) -> impl Iterator<Item = (u64, &CallJudgement)> {
+        let calls = self.0.range(from..).map(|(first, call)| (*first, call));
+        calls.filter(|(_, call)| {
+            call.exceeds_purpose || call.is_approved_later || call.result == CallResult::NotRun
+        })
+    }
+
+    pub(super) fn get(&self, first_report: u64) -> Option<&CallJudgement> {
+        self.0.get(&first_report)
+    }
+}
