@@ -88,8 +88,7 @@ async fn list_after(
         .await?;
 
     for request in &mut requests {
-        crate::entry::fill_inherited(&mut request.resolution, request.resolved_index, connection)
-            .await;
+        fill_signers(request, connection).await;
     }
 
     Ok(connection.reported(ApprovalList {
@@ -111,11 +110,20 @@ pub async fn find(
         .client
         .call(|link| list_page(link, tenant, listing, intent.saturating_sub(1), 1))
         .await?;
-    let request = page
+    let mut request = page
         .approvals
         .into_iter()
         .find(|request| request.intent_index == intent);
+    if let Some(request) = &mut request {
+        fill_signers(request, connection).await;
+    }
     Ok(connection.reported(request.map(Approval::new).transpose()?))
+}
+
+async fn fill_signers(request: &mut v1::Approval, connection: &Connection) {
+    crate::entry::fill_inherited(&mut request.resolution, request.resolved_index, connection).await;
+    crate::entry::fill_inherited(&mut request.withdrawal, request.withdrawn_index, connection)
+        .await;
 }
 
 async fn list_page(

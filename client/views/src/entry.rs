@@ -291,7 +291,7 @@ pub(crate) async fn fill_inherited(
     index: u64,
     connection: &Connection,
 ) {
-    if decision.is_none() && index != 0 && logs::log_of(index) < connection.client.newest_log() {
+    if decision.is_none() && index != 0 {
         let exact = connection.client.entry(EntryIndex(index)).await.ok();
         *decision = exact.and_then(|exact| operator_decision(&LogEntry::parse(&exact).ok()?));
     }

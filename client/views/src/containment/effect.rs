@@ -197,7 +197,15 @@ impl ContainmentEffect {
             };
             let page = connection.client.call(call).await?;
 
-            self.containment = page.containment.unwrap_or_default().into();
+            let mut summary = page.containment.unwrap_or_default();
+            crate::entry::fill_inherited(&mut summary.order, summary.cause_index, connection).await;
+            crate::entry::fill_inherited(
+                &mut summary.release,
+                summary.released_by_index,
+                connection,
+            )
+            .await;
+            self.containment = summary.into();
             self.rejected_unknown = page.rejected_unknown;
             let mut entries = page.entries;
             self.undecided

@@ -239,40 +239,41 @@ mod tests {
     }
 
     proptest! {
-        /// The lengths lie on both sides of those whose varints need another byte.
-        #[test]
-        fn entry_encoding_matches_protobuf(
-            length in prop_oneof![0..300_usize, 16_000..16_500_usize],
-            names in prop::collection::vec("[a-z]{0,140}", 3..7),
-            [one, two, three] in prop::array::uniform3(prop_oneof![0..2_u64, any::<u64>()]),
-            [lane, offset, count] in prop::array::uniform3(0..300_u32),
-            [has_session, continues, has_rules] in any::<[bool; 3]>(),
-        ) {
-            let [tenant, session, collector, rules @ ..] = names.as_slice() else { unreachable!() };
-            let continues = continues.then(|| Box::new(v1::EarlierSession { last_index: one, entries: two, root: vec![1; length % 2 * 32] }));
-            let position = || has_session.then(|| Position { tenant, session, position: three, continues: continues.clone() });
-            let finding = |rule: &String| v1::Finding { rule_id: rule.clone(), severity: 2, kind: 1, containment_id: two };
-            let decision = v1::Decision {
-                verdict: 3,
-                findings: rules.iter().map(finding).collect(),
-                facts_digest: DIGEST.0.to_vec(),
-                rule_set_digest: vec![6; usize::from(has_rules) * 32],
-                action_digest: vec![8; length % 2 * 32],
-                same_call_as: one,
-                purpose_id: session.clone(),
-                credential_id: collector.clone(),
-                token: has_session.then(|| Box::new(v1::TokenGrant { token_id: tenant.clone(), index: one, ..Default::default() })),
-            };
-            let at = v1::BatchPosition { collector_id: collector.clone(), lane, epoch: one, sequence: three, offset, count };
-            let statement = v1::BatchStatement { collector_id: collector.clone(), lane, epoch: one, sequence: three, event_count: count, ..Default::default() };
-            let exact = vec![4; length];
-            let body = Some(Body::Event(v1::RecordedEvent { at: Some(at), event: exact.clone().into() }));
-            let session = position().map(Position::into_message);
-            let core = v1::EntryCore { tenant_id: String::new(), index: two, committed_unix_ns: one, session, decision: Some(decision.clone()), body };
-            let (facts, rule_set) = (&v1::Facts::default(), has_rules.then_some(Hash([6; 32])));
-            let recorded = EventEntry { event: &v1::Event::default(), exact: &exact, statement: &statement, offset, decision: &decision, facts, rule_set };
-            compare(&core, |out| event(out, (EntryIndex(two), UnixNanos(one)), position().as_ref(), &recorded));
-            compare(&core, |out| other(out, &core));
-        }
-    }
+           /// The lengths lie on both sides of those whose varints need another byte.
+           #[test]
+           fn entry_encoding_matches_protobuf(
+               length in prop_oneof![0..300_usize, 16_000..16_500_usize],
+               names in prop::collection::vec("[a-z]{0,140}", 3..7),
+               [one, two, three] in prop::array::uniform3(prop_oneof![0..2_u64, any::<u64>()]),
+               [lane, offset, count] in prop::array::uniform3(0..300_u32),
+               [has_session, continues, has_rules] in any::<[bool; 3]>(),
+           ) {
+               let [tenant, session, collector, rules @ ..] = names.as_slice() else { unreachable!() };
+               let continues = continues.then(|| Box::new(v1::EarlierSession { last_index: one, entries: two, root: vec![1; length % 2 * 32] }));
+               let position = || has_session.then(|| Position { tenant, session, position: three, continues: continues.clone() });
+               let finding = |rule: &String| v1::Finding { rule_id: rule.clone(), severity: 2, kind: 1, containment_id: two };
+               let decision = v1::Decision {
+    relations: Some(v1::Relations { new_identity: true, call_index: 7, ..Default::default() }),
+                   verdict: 3,
+                   findings: rules.iter().map(finding).collect(),
+                   facts_digest: DIGEST.0.to_vec(),
+                   rule_set_digest: vec![6; usize::from(has_rules) * 32],
+                   action_digest: vec![8; length % 2 * 32],
+                   same_call_as: one,
+                   purpose_id: session.clone(),
+                   credential_id: collector.clone(),
+                   token: has_session.then(|| Box::new(v1::TokenGrant { token_id: tenant.clone(), index: one, ..Default::default() })),
+               };
+               let at = v1::BatchPosition { collector_id: collector.clone(), lane, epoch: one, sequence: three, offset, count };
+               let statement = v1::BatchStatement { collector_id: collector.clone(), lane, epoch: one, sequence: three, event_count: count, ..Default::default() };
+               let exact = vec![4; length];
+               let body = Some(Body::Event(v1::RecordedEvent { at: Some(at), event: exact.clone().into() }));
+               let session = position().map(Position::into_message);
+               let core = v1::EntryCore { tenant_id: String::new(), index: two, committed_unix_ns: one, session, decision: Some(decision.clone()), body };
+               let (facts, rule_set) = (&v1::Facts::default(), has_rules.then_some(Hash([6; 32])));
+               let recorded = EventEntry { event: &v1::Event::default(), exact: &exact, statement: &statement, offset, decision: &decision, facts, rule_set };
+               compare(&core, |out| event(out, (EntryIndex(two), UnixNanos(one)), position().as_ref(), &recorded));
+               compare(&core, |out| other(out, &core));
+           }
+       }
 }
