@@ -2,7 +2,7 @@
 
 import copy
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -40,13 +40,22 @@ def check_attestations(
     files: dict[str, bytes], logs: list[tuple[Checkpoint, Registry]], policy: Policy
 ) -> list[Attestation]:
     """Returns the attestations of a file, with the outside cosignatures on its own checkpoints."""
+    return check_listed(read_lists(files), logs, policy)
+
+
+def check_listed(
+    listed: Iterable[dict[str, Any]], logs: list[tuple[Checkpoint, Registry | None]], policy: Policy
+) -> list[Attestation]:
     checkpoints = {checkpoint.origin: checkpoint for checkpoint, _ in logs}
-    node_keys = {key for _, registry in logs for key in registry.node_keys}
+    node_keys = {key for _, registry in logs if registry for key in registry.node_keys}
     nodes = {member for name, _, members in policy.groups if name == "nodes" for member in members}
+    # Without a registry, only that group tells a witness from a node.
+    if not nodes and not any(registry for _, registry in logs):
+        nodes = set(policy.witnesses)
     nodes |= {name for name, key in policy.witnesses.items() if key.public in node_keys}
 
     found = []
-    for proven in read_lists(files):
+    for proven in listed:
         note, token = AttestedNote(proven["attestation"]["checkpoint"]), proven["attestation"]["timestamp_token"]
         check_prefix(note, checkpoints.get(note.origin), proven["path"])
         if token:

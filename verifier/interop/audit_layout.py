@@ -7,18 +7,18 @@ from logs import Message
 from verify_tlog_proof import Undecided, Wrong
 
 CHECKOUT = pathlib.Path(__file__).resolve().parents[2]
-RELEASED_LAYOUT, TABLES_LAYOUT = 1, 2
+RELEASED_LAYOUT, TABLES_LAYOUT, RELATIONS_LAYOUT = 1, 2, 3
 
 
 def check_layout(scope: Message, derived: set[str]) -> None:
     """Checks the names of the tables and the report. Those of layout 1 are not specified."""
     layout = scope["layout"]
-    if layout > TABLES_LAYOUT:
+    if layout > RELATIONS_LAYOUT:
         raise Undecided("manifest", f"the layout {layout} is unknown")
     if layout == RELEASED_LAYOUT:
         return
 
-    expected = table_members(scope) if layout == TABLES_LAYOUT else set()
+    expected = table_members(scope) if layout >= TABLES_LAYOUT else set()
     if stray := derived - expected:
         raise Wrong("manifest", f"{min(stray)} does not belong in this file of layout {layout}")
     if missing := expected - derived:
@@ -27,6 +27,9 @@ def check_layout(scope: Message, derived: set[str]) -> None:
 
 def table_members(scope: Message) -> set[str]:
     tables = tables_by_topic()
+    if scope["layout"] == RELATIONS_LAYOUT:
+        for name, topic in added_tables():
+            tables[topic].append(name)
     topics = tables if scope["pack"] else topics_of(scope["controls"])
     names = {name for topic in topics for name in tables[topic]} | ({"sample"} if scope["sample"] else set())
     return {f"tables/{name}.csv" for name in names}
@@ -37,6 +40,13 @@ def tables_by_topic() -> dict[str, list[str]]:
     section = page.split("\n## Which tables a file has\n")[1].split("\n## ")[0]
     rows = re.findall(r"^\| `(\w+)` \|([^|]*)\|", section, re.MULTILINE)
     return {topic: re.findall(r"`([\w-]+)`", tables) for topic, tables in rows}
+
+
+def added_tables() -> list[tuple[str, str]]:
+    """Returns the tables that layout 3 adds, each with its topic."""
+    page = (CHECKOUT / "docs/reference/audit-tables.md").read_text(encoding="utf-8")
+    rows = page.split("\n## Layout 3\n")[1].split("\n| table | topic |")[1].split("\n\n")[0]
+    return re.findall(r"^\| `([\w-]+)` \| (\w+) \|", rows, re.MULTILINE)
 
 
 def topics_of(controls: list[str]) -> set[str]:

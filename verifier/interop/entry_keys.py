@@ -16,6 +16,7 @@ from protobuf import NotCanonical, decode
     COLLECTOR,
     RULE,
 ) = range(1, 12)
+LINK = 14
 NOWHERE, UP, DOWN, BOTH = range(4)
 TARGETS = {1: SESSION, 2: AGENT, 3: AGENT, 4: CREDENTIAL, 5: SERVER, 7: PRINCIPAL}
 
@@ -212,8 +213,11 @@ def next_nodes(keys, node, way, list_dimension):
     return sorted(found)
 
 
-def walk(question, lists, known):
-    """Yields the lists that a question leads to. `lists` gives the entries of a list once it was yielded, `known` their keys."""
+def walk(question, lists, known, pending=None):
+    """Yields the lists that a question leads to. `lists` gives the entries of a list once it was yielded, `known` their keys.
+
+    `pending` is set to the current and the waiting states before each list.
+    """
     ways = [UP, DOWN] if question["direction"] == BOTH else [question["direction"]]
     starts = [
         (key["dimension"], key["tenant_id"], key["value"]) for key in question["starts"]
@@ -231,6 +235,8 @@ def walk(question, lists, known):
         for one in own:
             if one not in given:
                 given.add(one)
+                if pending is not None:
+                    pending[:] = states[at - 1 :]
                 yield one
             for index in lists[one]:
                 for key in next_nodes(known[index], node, way, one[0]):

@@ -26,6 +26,10 @@ class Kind(IntEnum):
     READ = 12
     RAN_DESPITE_BLOCK = 13
     ATTESTATION = 14
+    NOT_RUN = 15
+    EXCESS = 16
+    UNMATCHED_OUTCOME = 17
+    SCOPE_USE = 18
 
 
 ALL_TENANTS = "*"
@@ -35,6 +39,9 @@ FINDING_BUILT_IN, FINDING_APPROVED = 4, 5
 ACCESS_TENANT_RECORD, ACCESS_ATTESTATION = 8, 9
 RAN_DESPITE_BLOCK = "built-in/ran-despite-block"
 AWAITS_CONFIRMATION = "built-in/awaits-confirmation"
+PAID_ABOVE_AUTHORIZATION = "built-in/paid-above-authorization"
+UNMATCHED_OUTCOME = "built-in/unmatched-outcome"
+RESULT_NOT_RUN = 2
 SELF_TEST = "built-in/self-test"
 CONFIRMED = ("built-in/confirmed-in-agent", "built-in/confirmed-with-passkey")
 VERDICTS = {1: "ALLOW", 2: "DENY", 3: "REQUIRE_APPROVAL", 4: "STEP_UP"}
@@ -155,6 +162,10 @@ def event_kinds(event: Message, decision: Message) -> set[Kind]:
             (finding["kind"], finding["rule_id"]) == (FINDING_BUILT_IN, RAN_DESPITE_BLOCK)
             for finding in decision["findings"]
         ),
+        Kind.NOT_RUN: part(decision, "relations", "result") == RESULT_NOT_RUN,
+        Kind.EXCESS: part(decision, "relations", "exceeded") or has_built_in(decision, PAID_ABOVE_AUTHORIZATION),
+        Kind.UNMATCHED_OUTCOME: has_built_in(decision, UNMATCHED_OUTCOME),
+        Kind.SCOPE_USE: part(decision, "relations", "by_scope"),
     }
     return {kind for kind, holds in conditions.items() if holds}
 

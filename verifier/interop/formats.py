@@ -9,7 +9,7 @@ U, F64, S, B, M = "varint", "fixed64", "string", "bytes", "message"
 SCALARS = {"u32": U, "u64": U, "uint64": U, "bool": U, "enum": U, "f64": F64, "string": S, "bytes": B}
 ROLES = {"REGISTRAR": 1, "RESPONDER": 2}
 ONE_OF = "one of: "
-FIELD = re.compile(r"(\d+) (?:(\w+): )?(repeated )?(\w+)(?:\[\d+\])?(?:,? [^\d].*)?")
+FIELD = re.compile(r"(\d+) (?:(\w+): )?(repeated )?(optional )?(\w+)(?:\[\d+\])?(?:,? [^\d].*)?")
 
 
 def snake(name):
@@ -38,7 +38,7 @@ def fields(name):
 
 @functools.cache
 def message(name):
-    """Returns name, kind and the rest of each field, by its number. The rest: its message, "repeated" or "packed", "one of"."""
+    """Returns name, kind and the rest of each field, by its number. The rest: its message, "repeated" or "packed", "optional", "one of"."""
     said = re.search(rf"fields (\d+) to (\d+) of `{name}` are one `oneof`", PAGE)
     choice = range(int(said[1]), int(said[2]) + 1) if said else ()
     schema = {}
@@ -46,12 +46,14 @@ def message(name):
         parts = FIELD.fullmatch(text)
         if not parts:
             raise ValueError(f"docs/FORMATS.md: {text!r} of {name} is not a field")
-        number, field, repeated, of = parts.groups()
+        number, field, repeated, optional, of = parts.groups()
         # The values of an enum have no types.
         kind = SCALARS.get(of) or (M if ":" in listed(of)[0] else U)
         rest = [schema if of == name else message(of)] if kind == M else []
         if repeated:
             rest.append("packed" if kind == U else "repeated")
+        if optional:
+            rest.append("optional")
         if is_choice or int(number) in choice:
             rest.append("one of")
         schema[int(number)] = (field or snake(of), kind, rest)

@@ -22,7 +22,7 @@ DEFAULTS = {U: 0, F64: 0, S: "", B: b"", M: None}
 
 def decode(schema, data):
     """Returns the fields by name, defaults filled in. Raises NotCanonical."""
-    fields = {name: [] if is_list(rest) else DEFAULTS[kind] for name, kind, rest in schema.values()}
+    fields = {name: [] if is_list(rest) else None if "optional" in rest else DEFAULTS[kind] for name, kind, rest in schema.values()}
     at, highest, one_of = 0, 0, None
     while at < len(data):
         tag, at = varint(data, at)
@@ -40,7 +40,7 @@ def decode(schema, data):
         if repeats:
             fields[name].append(value)
             continue
-        if kind != M and (value == DEFAULTS[kind] or value == []):
+        if kind != M and "optional" not in rest and (value == DEFAULTS[kind] or value == []):
             raise NotCanonical(f"field {number} is written though it is the default")
         if "one of" in rest:
             if one_of is not None:

@@ -4,6 +4,7 @@
                                              4 undecided or incomplete
     verify_audit.py --vectors DIRECTORY      compares with DIRECTORY/index.json
 
+FILE may also be a .dated-proof around an audit file.
 The content of tables and of report.html is not checked: an edited table passes. `not_checked` says so.
 """
 
@@ -15,6 +16,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 import attestations
+import dated_proof
+import proven_lists
 import verify_evidence as evidence
 from audit_layout import RELEASED_LAYOUT, TABLES_LAYOUT, check_layout
 from entry_kinds import ALL_TENANTS, Kind, kinds_of, tenant_of
@@ -37,7 +40,9 @@ from verify_tlog_proof import Policy, Stop, Undecided, Wrong, decimal
 FORMAT = "proofline/audit/v1"
 DERIVED_NAMES = re.compile(r"report\.html|tables/[^/]+\.csv")
 LOG_NAMES = re.compile(r"logs/(0|[1-9][0-9]{0,3})/(?:checkpoint|registrations\.binpb)")
-NAMES = re.compile(rf"{evidence.NAMES.pattern}|{DERIVED_NAMES.pattern}|{LOG_NAMES.pattern}|scope\.binpb")
+NAMES = re.compile(
+    rf"{evidence.NAMES.pattern}|{DERIVED_NAMES.pattern}|{LOG_NAMES.pattern}|{proven_lists.NAMES.pattern}|scope\.binpb"
+)
 MAX_MEMBER_BYTES, MAX_TABLE_BYTES = 8 << 20, 256 << 20
 PACK_KINDS = {kind for kind in Kind if Kind.FINDING <= kind <= Kind.GAP}
 EXIT_INCOMPLETE = 4
@@ -56,9 +61,18 @@ class Report:
 
 def verify(data: bytes, policy: LedgerPolicy) -> Report:
     try:
+        if data.startswith(dated_proof.HEADER):
+            return verify_dated(dated_proof.check(data, policy))
         return verify_audit(data, policy)
     except Stop as stop:
         return Report(stop.exit_code or 1, failing_check=stop.check, detail=str(stop))
+
+
+def verify_dated(dated: dated_proof.DatedProof) -> Report:
+    report = verify_audit(dated.proof, dated.policy)
+    report.facts["attestations"] += [vars(one) for one in dated.attested]
+    report.not_checked = dated.not_checked(report.not_checked)
+    return report
 
 
 def verify_audit(data: bytes, policy: LedgerPolicy) -> Report:
@@ -80,12 +94,20 @@ def verify_audit(data: bytes, policy: LedgerPolicy) -> Report:
         check_succession(checkpoint, registry.genesis)
         logs.append(LogPages(checkpoint, registry, facts, scope["query"]["tenant_id"]))
         erasures.update(erased)
-    record = Record(scope["query"], read_pages(pages, logs))
+    file = proven_lists.FileLogs(files, [(log.checkpoint, log.registry) for log in logs])
+    present = read_pages(pages, logs, file)
+    answers = file.list_answers()
+    listed = {index: entry for answer in answers for index, entry in answer.entries.items()}
+    for entry in listed.values():
+        if tenant_of(entry) not in ("", ALL_TENANTS, scope["query"]["tenant_id"]):
+            raise Wrong("page-entries", f"entry {entry.index} is of the tenant {tenant_of(entry)}")
+    file.check_entries(listed, facts)
+    record = Record(scope["query"], present)
     sample = record.check_sample(scope["sample"]) if scope["sample"] else None
     if facts:
         raise Wrong("facts", f"no decision in the file is at index {min(facts)}")
-    evidence.check_payloads(files, record.entries, erasures)
-    attested = attestations.check_attestations(files, [(log.checkpoint, log.registry) for log in logs], policy.policy)
+    evidence.check_payloads(files, record.entries | listed, erasures)
+    attested = attestations.check_attestations(files, file.logs, policy.policy)
     check_layout(scope, set(filter(DERIVED_NAMES.fullmatch, files)))
     counts = {"tree_size": newest.first + newest.size, "pages": len(pages)}
     if scope["layout"]:
@@ -98,13 +120,14 @@ def verify_audit(data: bytes, policy: LedgerPolicy) -> Report:
     reasons = [*coverage_gaps(record, newest, scope), *scope_gaps(record, scope, made_unix_ns)]
     has_end = scope["query"]["to_unix_ns"] or scope["query"]["to_index"]
     is_open = has_end and record.period.stop > record.logs[-1].end
+    unchecked = dict.fromkeys([*not_checked(record, scope), *proven_lists.not_checked(answers)])
     return Report(
         EXIT_INCOMPLETE if reasons else 0,
         completeness="incomplete" if reasons else "open_ended" if is_open else "complete",
         detail="verified, except for what not_checked names",
         facts={**facts_of(record, sample), "attestations": [vars(one) for one in attested]},
         incomplete_because=reasons,
-        not_checked=[*not_checked(record, scope), *attestations.not_checked(attested)],
+        not_checked=[*unchecked, *attestations.not_checked(attested)],
     )
 
 
@@ -137,15 +160,18 @@ def earlier_checkpoints(files: dict[str, bytes], newest: LogCheckpoint) -> dict[
     return checkpoints
 
 
-def read_pages(pages: list[bytes], logs: list[LogPages]) -> list[LogPages]:
+def read_pages(pages: list[bytes], logs: list[LogPages], file: proven_lists.FileLogs) -> list[LogPages]:
     """Gives each page to the log of its checkpoint, and returns the logs that have pages."""
-    by_note, current = {log.note: log for log in logs}, logs[0]
+    by_origin, current = {log.checkpoint.origin: log for log in logs}, logs[0]
     for data in pages:
         proof = evidence.decoded(message("TenantRecordPage"), data)["proof"]
         if proof is None:
             raise Undecided("format", "a page without a proof")
-        log = by_note.get(proof["checkpoint"])
-        if log is None or log.checkpoint.number < current.checkpoint.number:
+        checkpoint, _ = file.basis(proof)
+        log = by_origin[checkpoint.origin]
+        if not log.pages:
+            log.checkpoint, log.note = checkpoint, checkpoint.note
+        if log.note != proof["checkpoint"] or log.checkpoint.number < current.checkpoint.number:
             raise Wrong("page-order", "a page is of an unknown checkpoint, or follows a later log")
         current = log
         log.push(proof)
@@ -160,7 +186,7 @@ def coverage_gaps(record: Record, newest: LogCheckpoint, scope: Message) -> Iter
     policy, period = newest.ledger_policy, record.period
     ends = policy.ends_of(newest.ledger)
     present = {log.pages.checkpoint.number for log in record.logs}
-    for number in range(policy.newest_log(newest.ledger) + 1):
+    for number in range(newest.number):
         indexes = range(number * LOG_STRIDE, ends[number].size if number in ends else (number + 1) * LOG_STRIDE)
         if number not in present and overlap(indexes, period):
             yield f"log {number} overlaps the period and is not in the file"
@@ -204,7 +230,7 @@ def scope_gaps(record: Record, scope: Message, exported_unix_ns: int) -> Iterato
 def not_checked(record: Record, scope: Message) -> Iterator[str]:
     if scope["layout"] == RELEASED_LAYOUT:
         yield "tables and report.html are not checked, and are those of release 0.3.0, whose figures can be wrong"
-    if scope["layout"] == TABLES_LAYOUT:
+    if scope["layout"] >= TABLES_LAYOUT:
         yield "the content of the tables is not checked, only their names: they may differ from the entries"
     yield "the manifest's count of entries is not checked"
     yield "whether the controls are known, and whether the file asks for the kinds that they need, is not checked"
@@ -212,6 +238,9 @@ def not_checked(record: Record, scope: Message) -> Iterator[str]:
         yield "whether a control without evidence had a collector and a rule for its findings is not checked"
     else:
         yield "whether a pack without events had a collector is not checked"
+    newest = record.logs[-1].pages.checkpoint
+    if newest.ledger_policy.newest_log(newest.ledger) > newest.number and record.period.stop > record.logs[-1].end:
+        yield f"the file ends with log {newest.number}, and says nothing about the later logs of the ledger"
     before = range(record.period.start)
     earlier_logs = set(range(record.period.start // LOG_STRIDE)) - {log.pages.checkpoint.number for log in record.logs}
     if earlier_logs or not all(log.has_unkeyed_whole(before) for log in record.logs):

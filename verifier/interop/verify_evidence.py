@@ -2,6 +2,8 @@
 
     verify_evidence.py FILE --policy POLICY     prints the verdicts; exits 0 verified, 3 proven wrong, 4 undecided
     verify_evidence.py --vectors DIRECTORY      compares with every line of DIRECTORY/index.json, whatever the kind
+
+FILE may also be a proof that verify_tlog_proof.py takes, or a .dated-proof around either.
 """
 import hashlib
 import io
@@ -14,9 +16,12 @@ import zipfile
 import blake3
 
 import attestations
+import dated_proof
 import entry_keys
 import protobuf
 import verify_tlog_proof as base
+from event_links import link_keys
+from logs import LedgerPolicy
 from protobuf import NotCanonical, decode
 from verify_receipt import PREFIX, verify_receipt
 from verify_tlog_proof import BadPath, ContentTree, Entry, LogTree, Policy, Registry, Stop, Undecided, Wrong, derive, text
@@ -122,6 +127,9 @@ def open_file(data, expected_format=FORMAT, allowed_names=NAMES):
         pages = sorted(name for name in files if name.startswith("pages/"))
         if manifest["format"] != expected_format or set(manifest) != known or pages != [f"pages/{i:06}.binpb" for i in range(len(pages))]:
             raise ValueError("manifest or pages")
+        lists = sorted(name for name in files if name.startswith("lists/"))
+        if lists != [f"lists/{i:06}.binpb" for i in range(len(lists))]:
+            raise ValueError("a page of lists/ is missing")
         if not pages:
             raise ValueError("no page")
         note, registrations = files["checkpoint"], files["registrations.binpb"]
@@ -268,8 +276,10 @@ class Answer:
         if of is None:
             raise Undecided("question", "missing")
         starts = [key_of(key) for key in of["starts"]]
-        if any(key[0] not in range(1, 12) or key[0] == 2 or not key[2] for key in starts) or of["direction"] > 3 or 2 in of["kinds"]:
+        if any(key[0] not in (*range(1, 12), entry_keys.LINK) or key[0] == 2 or not key[2] for key in starts) or of["direction"] > 3 or 2 in of["kinds"]:
             raise Undecided("question", "a key or direction of another version")
+        if entry_keys.LINK in of["kinds"]:
+            raise Undecided("question", "LINK is no kind")
         if len(starts) > 64 or len(set(starts)) != len(starts) or of["depth"] > 32 or of["from_index"] > of["to_index"]:
             raise Wrong("question", "beyond the limits")
         self.question, self.commitment_index, self.next = of, page["commitment_index"], of["from_index"]
@@ -298,7 +308,7 @@ class Answer:
             self.size, self.map_root = entry.body["size"], entry.body["map_root"]
         elif page["ranges"] or self.question["starts"]:
             raise Wrong("commitment", "keys or lists without one")
-        self.limit = self.size if self.size is not None and self.question["starts"] else self.checkpoint.size
+        self.limit = self.size if self.size is not None and self.question["starts"] else self.checkpoint.first + self.checkpoint.size
         if self.question["to_index"] > self.limit:
             raise Wrong("commitment", "the window reaches beyond it")
 
@@ -306,7 +316,7 @@ class Answer:
         of, low, high = self.question, self.question["from_index"], self.question["to_index"]
         if not of["from_unix_ns"] and not of["to_unix_ns"]:
             return set()
-        bounds = {i for i in (low - 1, low, high - 1, high) if 0 <= i < self.checkpoint.size}
+        bounds = {i for i in (low - 1, low, high - 1, high) if 0 <= i - self.checkpoint.first < self.checkpoint.size}
         if not bounds <= set(entries):
             raise Wrong("window-bounds", "an end is missing")
         time = lambda i: entries[i].core["committed_unix_ns"] if i in bounds else None
@@ -338,6 +348,8 @@ class Answer:
         if any(index in self.known for index in inside):
             raise Wrong("page-entries", "an entry stood on an earlier page")
         self.known.update((index, entry_keys.Keys(entries[index])) for index in inside)
+        for index in inside:
+            self.known[index].carried |= link_keys(entries[index])
         listed = set()
         for one in page["ranges"]:
             self.take_range(one, listed)
@@ -487,7 +499,34 @@ class Answer:
         return any(kind == entry_keys.RESOURCE and value.startswith("[cut: ") and value.endswith(" more]") for kind, _, value in keys)
 
 
+def has_walk(data: bytes) -> bool:
+    try:
+        return "walk.binpb" in zipfile.ZipFile(io.BytesIO(data)).namelist()
+    except (ValueError, zipfile.BadZipFile, NotImplementedError):
+        return False
+
+
+def verify_over_logs(data, policy, held, not_checked: list[str]):
+    # That module builds on this one.
+    import walk_evidence
+
+    return walk_evidence.verify(data, policy, held, not_checked)
+
+
+def verify_dated(data, policy, held, not_checked: list[str]):
+    dated, own = dated_proof.check(data, LedgerPolicy(policy)), []
+    if dated.proof.startswith(dated_proof.ZIP_PREFIX):
+        result = 0, None, verify_over_logs(dated.proof, dated.policy, held, own)
+    else:
+        result = base.verify(dated.proof, policy, held, read_checkpoint=dated.checkpoint)
+    if result[0] == 0:
+        not_checked += dated.not_checked(own)
+    return result
+
+
 def verify_evidence(data, policy, held, not_checked: list[str]):
+    if has_walk(data):
+        return verify_over_logs(data, LedgerPolicy(policy), held, not_checked)
     files, manifest, pages, note, registrations = open_file(data)
     if held and held[1] is None:
         held = (held[0], files.get("consistency-proof"))
@@ -516,9 +555,11 @@ def verify_evidence(data, policy, held, not_checked: list[str]):
 
 def verify(data, policy, held=None, entry=None, not_checked: list[str] | None = None):
     """Returns the exit code, for refused files the check that decides, and the completeness of what is verified."""
-    if not data.startswith((b"PK\x03\x04", PREFIX)):
+    if not data.startswith((b"PK\x03\x04", PREFIX, dated_proof.HEADER)):
         return base.verify(data, policy, held)
     try:
+        if data.startswith(dated_proof.HEADER):
+            return verify_dated(data, policy, held, [] if not_checked is None else not_checked)
         if data.startswith(PREFIX):
             verify_receipt(data, entry, policy, held)
             return 0, None, "not_claimed"

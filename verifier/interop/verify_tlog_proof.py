@@ -303,8 +303,8 @@ class Checkpoint:
             raise Wrong(check, "another root")
 
 
-def trust(note, policy, held):
-    checkpoint = Checkpoint(note, policy)
+def trust(note, policy, held, read_checkpoint=Checkpoint):
+    checkpoint = read_checkpoint(note, policy)
     if held:
         compare(checkpoint, policy, *held)
     return checkpoint
@@ -359,7 +359,7 @@ class Entry:
 
 # Section 9
 
-def verify_tlog_proof(data, policy, held):
+def verify_tlog_proof(data, policy, held, read_checkpoint):
     try:
         text = data.decode("utf-8")
         head, separator, note = text.partition("\n\n")
@@ -374,9 +374,9 @@ def verify_tlog_proof(data, policy, held):
             raise ValueError("a line is malformed")
     except (ValueError, IndexError, AttributeError) as error:
         raise Undecided("format", error) from error
-    checkpoint = trust(note.encode(), policy, held)
+    checkpoint = trust(note.encode(), policy, held, read_checkpoint)
     checkpoint.include("log-inclusion", entry, index, path)
-    Entry("entries", entry, index)
+    Entry("entries", entry, checkpoint.first + index)
 
 
 def decode_file(schema, data):
@@ -389,9 +389,9 @@ def decode_file(schema, data):
     return decoded
 
 
-def verify_session_proof(data, policy, held):
+def verify_session_proof(data, policy, held, read_checkpoint):
     proof = decode_file(protobuf.SESSION_PROOF, data)
-    checkpoint = trust(proof["checkpoint"], policy, held)
+    checkpoint = trust(proof["checkpoint"], policy, held, read_checkpoint)
     last = proof["last"]
     checkpoint.include("last-inclusion", last["entry"], last["index"], last["log_path"])
     entry, last = Entry("entries", proof["entry"]), Entry("entries", last["entry"], last["index"])
@@ -517,13 +517,13 @@ class Registry:
             raise Wrong(self.CHECK, "revoked, another key, or another role")
 
 
-def verify_session_evidence(data, policy, held):
+def verify_session_evidence(data, policy, held, read_checkpoint):
     file = decode_file(protobuf.SESSION_EVIDENCE, data)
     if file["format"] != FORMAT:
         raise Undecided("format", "unknown version")
     if file["unsigned"] or file["earlier"]:
         raise Undecided("format", "evidence of ended logs is not checked")
-    checkpoint = trust(file["checkpoint"], policy, held)
+    checkpoint = trust(file["checkpoint"], policy, held, read_checkpoint)
     if file["origin"] != checkpoint.origin:
         raise Wrong("origin", "another origin")
     last = file["last"]
@@ -664,15 +664,15 @@ def check_collectors(file, events, registry):
 
 # Section 11
 
-def verify(data, policy, held=None, entry=None):
+def verify(data, policy, held=None, entry=None, read_checkpoint=Checkpoint):
     """Returns the exit code and, for refused files, the check that decides."""
     try:
         if data.startswith(b"c2sp.org/tlog-proof@"):
-            verify_tlog_proof(data, policy, held)
+            verify_tlog_proof(data, policy, held, read_checkpoint)
         elif data[:1] == b"\x0a" and data[2:].startswith(b"proofline/session-evidence/"):
-            verify_session_evidence(data, policy, held)
+            verify_session_evidence(data, policy, held, read_checkpoint)
         elif data[:1] == b"\x0a":
-            verify_session_proof(data, policy, held)
+            verify_session_proof(data, policy, held, read_checkpoint)
         else:
             raise Undecided("format", "no known form")
     except Stop as stop:
