@@ -281,6 +281,22 @@ pub async fn entries(
     entries_of_query(window.entries_of(keys), window, connection).await
 }
 
+/// Like [`entries`], without the outcomes that are outside the window or carry none of the keys.
+pub(crate) async fn listed_entries(
+    keys: Vec<v1::Key>,
+    window: &Window,
+    connection: &Connection,
+) -> Result<(Vec<LogEntry>, QueryResult)> {
+    let (mut entries, result) = entries(keys, window, connection).await?;
+    let query = &result.summary.question;
+    let starts: BTreeSet<_> = query.starts.iter().cloned().collect();
+    entries.retain(|entry| {
+        query.contains(entry.index)
+            && (starts.is_empty() || !EntryKeys::of(entry).carried.is_disjoint(&starts))
+    });
+    Ok((entries, result))
+}
+
 /// Returns the verified entries of a query, in log order. `window` gives the query's purpose.
 pub async fn entries_of_query(
     query: v1::LineageQuestion,

@@ -62,6 +62,15 @@ impl Kit {
         Self::prepared(Tls::Mutual, |_| enter_small_limits(limits))
     }
 
+    /// Like [`Self::with_limits`], under an apply version.
+    #[must_use]
+    pub fn with_version_and_limits(version: u32, limits: SmallLimits) -> Self {
+        Self::prepared(Tls::Mutual, |plan| {
+            plan.begin_under(version).unwrap();
+            enter_small_limits(limits);
+        })
+    }
+
     /// Like [`Self::start`], for a test that speaks to the node without TLS.
     #[must_use]
     pub fn without_tls() -> Self {

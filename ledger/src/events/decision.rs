@@ -120,6 +120,8 @@ pub(crate) fn decide<S: Store>(
             .filter(|_| is_newly_allowed && needs_scope(ledger, &observed.facts));
         relations.approval_index = scope.unwrap_or(builder.approval_index);
         relations.by_scope = scope.is_some();
+        relations.lifts_hold =
+            verdict == Verdict::Allow && first.is_some_and(|it| it.is_held_action);
     }
 
     Ok(v1::Decision {

@@ -261,7 +261,7 @@ pub(crate) fn observe<'a, S: Store>(
         let sources = relations::Sources {
             slot,
             intent: intent.as_ref(),
-            purposes: &purposes,
+            purposes,
             writer,
         };
         observation.relate(ledger, writes, sources)?;

@@ -131,6 +131,7 @@ fn kinds_of_relations(decision: &v1::Decision) -> KindSet {
             decision.has_built_in(UNMATCHED_OUTCOME),
         )
         .with(EntryKind::ScopeUse, relations.by_scope)
+        .with(EntryKind::HoldLifted, relations.lifts_hold)
 }
 
 pub(crate) fn is_ran_despite_block(finding: &v1::Finding) -> bool {

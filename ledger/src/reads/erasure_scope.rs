@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::{feature::Feature, v1};
 use v1::command::Action;
 
-use crate::commands::{erasure, holds};
+use crate::commands::{check_signers, erasure, holds};
 use crate::entry;
 use crate::ids::EntryIndex;
 use crate::index::entry_keys::ParsedEntry;
 use crate::limits::{APPLY_VERSION, ERASED_SESSIONS_MAX};
+use crate::model::apply_error::ApplyError;
 use crate::model::subject::Subject;
+use crate::prepare::PreparedCommand;
 use crate::storage::key;
 use crate::storage::row::{self, HeadRow, SessionRow, SpawnsRow};
 use crate::storage::scan::each_row_under;
@@ -80,14 +82,30 @@ pub fn with_sub_agents(
 ///
 /// [`StoreFault`] when the store fails.
 #[doc(hidden)]
-pub fn overlooked_hold(store: &impl Store, action: &Action) -> Result<Option<u64>, StoreFault> {
+pub fn overlooked_hold(
+    store: &impl Store,
+    command: v1::SignedCommand,
+) -> Result<Option<u64>, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    if Feature::EffectiveIdentities.is_in(head.apply_version)
-        || hold_under(store, action, head.apply_version)?.is_some()
-    {
+    let version = head.apply_version;
+    if Feature::EffectiveIdentities.is_in(version) {
         return Ok(None);
     }
-    hold_under(store, action, APPLY_VERSION)
+
+    // Apply refuses a command without authority, and its sender must learn nothing of holds.
+    let Ok(command) = PreparedCommand::new(command, &head.origin) else {
+        return Ok(None);
+    };
+    match check_signers(
+        &WriteSet::new(store, &mut RowCache::default()),
+        &command,
+        version,
+    ) {
+        Err(ApplyError::Store(fault)) => Err(fault),
+        Err(ApplyError::Refused(_)) => Ok(None),
+        Ok(()) if hold_under(store, &command.action, version)?.is_some() => Ok(None),
+        Ok(()) => hold_under(store, &command.action, APPLY_VERSION),
+    }
 }
 
 fn hold_under(

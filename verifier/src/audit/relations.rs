@@ -254,7 +254,7 @@ impl Audit {
         let first_event = self.proof.context.events.first().map(|run| run.first.index);
         self.relations.has_judged_calls = first_event
             .is_none_or(|index| index >= lists.links_from())
-            && self.has_kinds(&[EntryKind::Excess, EntryKind::NotRun, EntryKind::Approval])
+            && self.has_kinds(&[EntryKind::Excess, EntryKind::NotRun, EntryKind::HoldLifted])
             && self.missing_for_judgements(&lists).is_empty();
 
         let walked = self.subject_groups().into_iter().filter_map(|group| {

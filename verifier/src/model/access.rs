@@ -123,7 +123,7 @@ impl AgentAccess {
 
             let judgement = judgements.get(entry.index.0);
             let is_allowed = has_run(class)
-                || judgement.is_some_and(|it| it.is_approved_later && !it.ran_despite_block);
+                || judgement.is_some_and(|it| it.is_allowed_later && !it.ran_despite_block);
             if is_allowed && judgement.is_none_or(|it| it.result != v1::CallResult::NotRun) {
                 access.add_details(entry, grants);
             } else {
@@ -160,7 +160,7 @@ impl AgentAccess {
         if call.result == v1::CallResult::NotRun {
             uses.not_run += 1;
             uses.last = uses.last.filter(|_| uses.ran() > 0);
-        } else if is_counted_as_run || call.is_approved_later {
+        } else if is_counted_as_run || call.is_allowed_later {
             uses.add(
                 &one,
                 if call.exceeds_purpose {

@@ -1,5 +1,5 @@
 //! What the ledger's decisions state of a call beyond its verdict: that it exceeded a purpose, did
-//! not run, or was approved at a later report.
+//! not run, or was allowed at a later report.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct CallJudgement {
     /// Its first report, and the activity that counts it; `None` if that was not added.
     pub(crate) report: Option<(Moment, String)>,
     pub(super) exceeds_purpose: bool,
-    pub(super) is_approved_later: bool,
+    pub(super) is_allowed_later: bool,
     pub(super) ran_despite_block: bool,
     /// An outcome that shows a run outweighs any other.
     pub(crate) result: CallResult,
@@ -44,8 +44,7 @@ impl CallJudgements {
             return;
         };
         judgement.exceeds_purpose |= relations.exceeded != 0;
-        judgement.is_approved_later |=
-            first != entry.index.0 && relations.approval_index != 0 && !relations.by_scope;
+        judgement.is_allowed_later |= relations.lifts_hold;
         judgement.ran_despite_block |= call::has_built_in(entry, RAN_DESPITE_BLOCK);
         if judgement.result != CallResult::Ran && relations.result() != CallResult::Unspecified {
             judgement.result = relations.result();
@@ -56,7 +55,7 @@ impl CallJudgements {
     pub(crate) fn exceptions(&self, from: u64) -> impl Iterator<Item = (u64, &CallJudgement)> {
         let calls = self.0.range(from..).map(|(first, call)| (*first, call));
         calls.filter(|(_, call)| {
-            call.exceeds_purpose || call.is_approved_later || call.result == CallResult::NotRun
+            call.exceeds_purpose || call.is_allowed_later || call.result == CallResult::NotRun
         })
     }
 

@@ -373,10 +373,7 @@ impl IncidentScreen {
             params.and(name, &key.value)
         });
 
-        Some(match question.direction() {
-            v1::LineageDirection::Down => trace::below(params),
-            _ => params.and("data", "none"),
-        })
+        Some(trace::below(params))
     }
 
     fn containments(&self) -> Vec<&Containment> {

@@ -282,7 +282,10 @@ impl Walk {
         };
         asked.to_index = summary.question.to.0;
         (asked.from_unix_ns, asked.to_unix_ns) = (0, 0);
-        self.query.horizon = asked.to_index;
+        self.query.horizon = summary
+            .commitment
+            .map_or(0, |(_, size)| size.0)
+            .max(asked.to_index);
 
         self.summary = Some(WalkSummary {
             opening: summary.question.to_message(),

@@ -172,7 +172,9 @@ pub async fn access(
 ) -> Result<WithBasis<AccessReport>> {
     let purposes = TenantGrants::load(tenant, &window.purpose, connection).await?;
     let key = lineage::key(tenant, Dimension::Agent, agent);
-    let (entries, summary) = lineage::entries(vec![key], window, connection).await?;
+    let (mut entries, summary) = lineage::entries(vec![key], window, connection).await?;
+    // As in a pack, a blocked call that ran counts in the period of its outcome.
+    entries.retain(|entry| summary.summary.question.contains(entry.index));
     let entries = with_earlier_calls(entries, tenant, window, connection).await?;
     let review = AccessReview::of(&entries, &purposes.grants, end_of(&summary, window));
     let access = AgentAccess::of_entries(&entries, &purposes.grants);

@@ -84,7 +84,7 @@ pub async fn coverage(
         reported = Some(collectors.basis);
     }
 
-    let (entries, summary) = lineage::entries(keys, window, connection).await?;
+    let (entries, summary) = lineage::listed_entries(keys, window, connection).await?;
     let counts = coverage_of(&entries);
 
     let events = entries.iter().filter_map(|entry| entry.event.as_ref());
@@ -188,7 +188,7 @@ pub async fn collector_gaps(
     connection: &Connection,
 ) -> Result<WithBasis<CollectorReport>> {
     let key = lineage::key("", Dimension::Collector, id);
-    let (entries, summary) = lineage::entries(vec![key], window, connection).await?;
+    let (entries, summary) = lineage::listed_entries(vec![key], window, connection).await?;
     let numbering = numbering_of(&entries, silence_s.saturating_mul(SECOND_NS));
 
     let epochs = numbering

@@ -2,11 +2,13 @@
 
 mod across_logs;
 mod altered;
+mod judgements;
 mod months;
 mod quarter;
 mod stage;
 mod statements;
 mod under_writes;
+mod walks;
 
 use std::process::Output;
 

@@ -2,6 +2,7 @@
 //! the times.
 
 mod authority;
+mod dated;
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 

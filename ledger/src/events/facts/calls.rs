@@ -119,6 +119,8 @@ pub(crate) struct FirstReport {
     /// That decision was ALLOW and the call has not run yet, so rules that only this report matches
     /// can still stop it.
     pub(crate) can_be_stopped: bool,
+    /// It was held, and this report asks again for exactly that action.
+    pub(crate) is_held_action: bool,
     /// The call's token, if it has one and this report requests one.
     pub(crate) token: Option<EarlierToken>,
 }
@@ -185,6 +187,7 @@ fn first_of_outcome<S: Store>(
         index: first,
         decision: None,
         can_be_stopped: false,
+        is_held_action: false,
         token: None,
     }))
 }
@@ -453,8 +456,17 @@ impl FirstReport {
             && decision.verdict() == v1::Verdict::Allow
             && !is_telemetry(event);
 
+        let was_held = matches!(
+            decision.verdict(),
+            v1::Verdict::RequireApproval | v1::Verdict::StepUp
+        ) && !decision.awaits_confirmation();
+        let is_held_action = was_held
+            && !is_telemetry(event)
+            && (&again.action_digest, again.amount_minor, &again.resources)
+                == (&first.action_digest, first.amount_minor, &first.resources);
         Ok(Some(Self {
             index,
+            is_held_action,
             decision: still_applies.then_some(decision),
             can_be_stopped,
             token: None,

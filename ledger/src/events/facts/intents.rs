@@ -20,6 +20,8 @@ pub(super) struct IntentRecord {
     /// The entry of the call's first report; 0 if this was the first.
     pub(super) same_call_as: u64,
     pub(super) action: v1::ActionIntent,
+    /// The purpose that applied.
+    pub(super) purpose: String,
     /// Whether the ledger denied or held the call before it ran.
     pub(super) was_blocked: bool,
     /// Whether it was left to the agent to ask its user. Such a call is not blocked.
@@ -36,6 +38,7 @@ pub(super) struct StoredIntent {
     pub(super) action: v1::ActionIntent,
     pub(super) token_request: Option<v1::TokenRequest>,
     pub(super) observed_unix_ns: u64,
+    named_purpose: String,
     is_unasked: bool,
 }
 
@@ -111,6 +114,9 @@ pub(super) fn of_outcome<S: Store>(
         teaches_baseline: teaches_baseline(ledger, &intent.decision),
         same_call_as,
         action: intent.action,
+        purpose: Some(intent.decision.purpose_id)
+            .filter(|id| !id.is_empty())
+            .unwrap_or(intent.named_purpose),
         was_blocked: was_blocked && !is_allowed_since,
     }))
 }
@@ -148,6 +154,7 @@ pub(super) fn read<S: Store>(
             decision: core.decision.unwrap_or_default(),
             action,
             token_request: event.token_request,
+            named_purpose: event.attribution.unwrap_or_default().purpose_id,
             observed_unix_ns: event.observed_unix_ns,
             is_unasked,
         })),

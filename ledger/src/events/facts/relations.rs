@@ -15,6 +15,7 @@ use crate::model::purpose::{PurposeLimit, exceeded_limits};
 use crate::state::Ledger;
 use crate::state::blocked_calls::{self, BlockedCallRow};
 use crate::state::session::Slot;
+use crate::storage::key;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
@@ -24,7 +25,7 @@ pub(super) struct Sources<'a> {
     /// The intent that an outcome names.
     pub(super) intent: Option<&'a IntentRecord>,
     /// The purposes that apply.
-    pub(super) purposes: &'a [v1::DeclarePurpose],
+    pub(super) purposes: Vec<v1::DeclarePurpose>,
     /// The entry and the session that wrote the memory record that the event reads.
     pub(super) writer: Option<(u64, String)>,
 }
@@ -55,7 +56,19 @@ impl Observation<'_> {
             relations.spawned_by.clone_from(&above.id);
         }
 
-        if let Some((purpose, limit)) = exceeded(event, sources.purposes, self.now) {
+        // A gateway may have begun another task since the intent, whose own purpose still counts.
+        let mut purposes = sources.purposes;
+        if let Some(intent) = sources
+            .intent
+            .filter(|it| self.amount > 0 && it.purpose != self.facts.purpose)
+        {
+            purposes.retain(|purpose| purpose.purpose_id != self.facts.purpose);
+            purposes.extend(writes.read(
+                Table::Purposes,
+                &key::scoped(&event.tenant_id, &intent.purpose),
+            )?);
+        }
+        if let Some((purpose, limit)) = exceeded(event, &purposes, self.now) {
             purpose.clone_into(&mut relations.exceeded_purpose_id);
             relations.set_exceeded(limit);
         }
@@ -140,8 +153,10 @@ impl Observation<'_> {
 
         // Targets report late, so the access may be that of an earlier call, which was allowed.
         let intent = intents::read(ledger, writes, index)?;
-        let earlier =
-            intent.filter(|intent| intent.observed_unix_ns <= self.event.observed_unix_ns);
+        let earlier = intent.filter(|intent| {
+            intent.observed_unix_ns <= self.event.observed_unix_ns
+                && may_cause(&intent.action, access)
+        });
         Ok(earlier.map(|intent| match intent.decision.same_call_as {
             0 => index.0,
             first => first,
@@ -194,11 +209,22 @@ impl Observation<'_> {
             let Some(mut call) = BlockedCallRow::find(writes, first.index, self.now)? else {
                 return Ok(());
             };
-            call.is_allowed_since |= is_asked;
+            call.is_allowed_since |= first.is_held_action;
             call.write(writes, first.index);
         }
         blocked_calls::remember(writes, index, self.now, Vec::new())
     }
+}
+
+/// A call that only reads causes no write, and one that writes or deletes explains no read.
+fn may_cause(intent: &v1::ActionIntent, access: &v1::DataAccess) -> bool {
+    use v1::ActionVerb::{ResourceDelete, ResourceRead, ResourceWrite};
+
+    !matches!(
+        (intent.verb(), access.verb()),
+        (ResourceRead, ResourceWrite | ResourceDelete)
+            | (ResourceWrite | ResourceDelete, ResourceRead)
+    )
 }
 
 /// Like [`calls::has_run`], except that the amount of a cancelled call shows nothing.

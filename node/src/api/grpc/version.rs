@@ -11,14 +11,13 @@ use super::{NodeContext, status::refused};
 impl NodeContext {
     /// Refuses an erasure under a hold that the log's apply version would overlook.
     pub(super) async fn check_holds(&self, command: &v1::SignedCommand) -> Result<(), Status> {
-        let Ok(action @ (Action::ErasePayloads(_) | Action::EraseSubject(_))) =
-            command.decode_action()
-        else {
+        let Ok(Action::ErasePayloads(_) | Action::EraseSubject(_)) = command.decode_action() else {
             return Ok(());
         };
 
+        let command = command.clone();
         let hold = self.read_applied(move |state| {
-            proofline_ledger::payloads::overlooked_hold(&state.frozen(), &action)
+            proofline_ledger::payloads::overlooked_hold(&state.frozen(), command)
         });
         let Some(hold) = hold.await? else {
             return Ok(());

@@ -222,6 +222,7 @@ fn kinds_of_event(body: &EventBody, decision: &v1::Decision) -> Vec<EntryKind> {
             decision.has_built_in(UNMATCHED_OUTCOME),
         ),
         (EntryKind::ScopeUse, relations.by_scope),
+        (EntryKind::HoldLifted, relations.lifts_hold),
     ];
     kinds
         .into_iter()

@@ -31,6 +31,7 @@ class EntryKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ENTRY_KIND_EXCESS: _ClassVar[EntryKind]
     ENTRY_KIND_UNMATCHED_OUTCOME: _ClassVar[EntryKind]
     ENTRY_KIND_SCOPE_USE: _ClassVar[EntryKind]
+    ENTRY_KIND_HOLD_LIFTED: _ClassVar[EntryKind]
 ENTRY_KIND_UNSPECIFIED: EntryKind
 ENTRY_KIND_EVENT: EntryKind
 ENTRY_KIND_ACTION: EntryKind
@@ -50,6 +51,7 @@ ENTRY_KIND_NOT_RUN: EntryKind
 ENTRY_KIND_EXCESS: EntryKind
 ENTRY_KIND_UNMATCHED_OUTCOME: EntryKind
 ENTRY_KIND_SCOPE_USE: EntryKind
+ENTRY_KIND_HOLD_LIFTED: EntryKind
 
 class TenantQuery(_message.Message):
     __slots__ = ("tenant_id", "from_unix_ns", "to_unix_ns", "from_index", "to_index", "kinds", "activity")

@@ -1,7 +1,10 @@
 //! Random months of two tenants. Packs, commands and the console must agree with a plain list of
 //! what happened.
 
+mod oracle;
 mod play;
+mod relations;
+mod story;
 mod truth;
 
 use std::collections::BTreeMap;

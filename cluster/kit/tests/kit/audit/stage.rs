@@ -35,7 +35,10 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) fn found(apply_version: u32) -> Self {
-        let kit = Kit::with_apply_version(apply_version);
+        Self::on(Kit::with_apply_version(apply_version))
+    }
+
+    pub(super) fn on(kit: Kit) -> Self {
         // At least a day is left for what precedes the quarter.
         let soon = OffsetDateTime::now_utc().date() + Duration::days(2);
         let first_day = std::iter::successors(Some(soon), |day| day.next_day());
@@ -122,7 +125,7 @@ impl Stage {
         let key = SigningKey::from_bytes(blake3::hash(tenant.as_bytes()).as_bytes());
         let public_key = hex::encode(key.verifying_key().to_bytes());
         let identity = format!(
-            "--public-key {public_key} --spiffe-id {} --vantage gateway-observed",
+            "--public-key {public_key} --spiffe-id {} --vantage gateway-observed --vantage target-observed --vantage self-reported",
             spiffe(&collector)
         );
         self.sign(

@@ -189,8 +189,7 @@ impl<S: Store> Plan<'_, '_, S> {
                 query.activity || asks(EntryKind::Finding),
             ),
             (EntryKind::ScopeUse, asks(EntryKind::Approval)),
-            // A later report of a call may use an approval.
-            (EntryKind::Approval, query.activity),
+            (EntryKind::HoldLifted, query.activity),
         ];
 
         for (kind, _) in kinds.into_iter().filter(|(_, is_needed)| *is_needed) {

@@ -18,7 +18,7 @@ const APPROVAL_LIFE_MAX_NS: u64 = 48 * 3_600 * 1_000_000_000;
 
 /// The kinds that say where a call differs from its activity.
 const EXCEPTIONS: [EntryKind; 5] = [
-    EntryKind::Approval,
+    EntryKind::HoldLifted,
     EntryKind::NotRun,
     EntryKind::Excess,
     EntryKind::UnmatchedOutcome,

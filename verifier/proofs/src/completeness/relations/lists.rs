@@ -112,7 +112,7 @@ impl ProvenLists {
         &self,
         key: &EntryKey,
         window: Range<u64>,
-    ) -> impl Iterator<Item = u64> + use<'_> {
+    ) -> impl DoubleEndedIterator<Item = u64> + use<'_> {
         let list = self.lists.get(key).filter(|_| !window.is_empty());
         list.map(|list| list.indexes.range(window))
             .into_iter()

@@ -47,6 +47,12 @@ impl<'a> ListReader<'a> {
 
     /// Returns the known indexes of a list in a window, for a session or another subject.
     pub fn read(&mut self, subject: &EntryKey, key: &EntryKey, window: Range<u64>) -> Vec<u64> {
+        self.require(subject, key, &window);
+        self.lists.indexes(key, window).collect()
+    }
+
+    /// Notes the parts of a window in which a list is not proven.
+    pub(super) fn require(&mut self, subject: &EntryKey, key: &EntryKey, window: &Range<u64>) {
         let first_log = self
             .lists
             .beginnings
@@ -70,7 +76,6 @@ impl<'a> ListReader<'a> {
                 });
             }
         }
-        self.lists.indexes(key, window).collect()
     }
 
     /// Returns the outcomes in a window of some calls of one session. `calls` has the event id of

@@ -41,16 +41,9 @@ pub fn walk_of_subjects<'a>(
         });
     }
 
-    // A server has no descendants: the sessions that used it are found upwards.
-    let has_server = starts.iter().any(|key| key.dimension == Dimension::Server);
-    let direction = if has_server {
-        LineageDirection::Both
-    } else {
-        LineageDirection::Down
-    };
     let question = v1::LineageQuestion {
         starts: starts.iter().map(EntryKey::to_message).collect(),
-        direction: direction.into(),
+        direction: LineageDirection::Down.into(),
         depth: DEPTH_MAX,
         ..Default::default()
     };
@@ -228,13 +221,19 @@ impl<'a> RelationWalk<'a> {
                 events.sort_by_key(|(index, _)| *index);
                 self.sessions_of_identity(state, &events);
             }
-            (Collector | Rule, Visit::Up | Visit::Down)
-            | (Resource | Tool | Server | System, Visit::Up) => {
+            (Collector | Rule | Server, Visit::Up | Visit::Down)
+            | (Resource | Tool | System, Visit::Up) => {
                 for (index, event) in events {
                     self.step(state, &event.session, state.visit, index);
                 }
             }
             (Resource, Visit::Down) if self.data != DataLinks::Unspecified => {
+                // A reader that is followed counts at any time.
+                if self.may_leave(0)
+                    && (self.data == DataLinks::All || key.value.starts_with("memory:"))
+                {
+                    events = self.read(key, key, 0..self.horizon);
+                }
                 for (index, event) in events {
                     if event.record.as_ref().is_some_and(|record| !record.is_write) {
                         self.step(state, &event.session, Visit::Down, index);
@@ -496,7 +495,6 @@ impl<'a> RelationWalk<'a> {
         } else {
             let accesses = self.record_accesses(state, write, later);
             accesses
-                .into_iter()
                 .take_while(|(_, event)| !writes_record(event))
                 .collect()
         };
@@ -518,26 +516,29 @@ impl<'a> RelationWalk<'a> {
             return self.step(state, session, Visit::Up, read);
         }
 
-        let accesses = self.record_accesses(state, read, 0..read.min(lists.links_from()));
-        if let Some((_, writer)) = accesses
-            .into_iter()
-            .rfind(|(_, event)| writes_record(event))
-        {
+        let mut accesses = self.record_accesses(state, read, 0..read.min(lists.links_from()));
+        if let Some((_, writer)) = accesses.rfind(|(_, event)| writes_record(event)) {
             self.step(state, &writer.session, Visit::Up, read);
         }
     }
 
     /// Returns the accesses of a memory record that are history if the entry `like` is. With a gap
     /// in the list there are none, because it may hide a write.
-    fn record_accesses(&mut self, state: &State, like: u64, window: Range<u64>) -> Events<'a> {
+    fn record_accesses(
+        &mut self,
+        state: &State,
+        like: u64,
+        window: Range<u64>,
+    ) -> impl DoubleEndedIterator<Item = (u64, &'a EventLinks)> + use<'a> {
         let lists = self.reader.lists;
         let is_history = |event: &EventLinks| event.record.as_ref().map(|it| it.is_history);
         let wanted = lists.event(like).and_then(is_history);
         let is_whole = lists.gaps(&state.key, window.clone()).is_empty();
 
-        let mut events = self.read(&state.key, &state.key, window);
-        events.retain(|(_, event)| is_whole && is_history(event) == wanted);
-        events
+        self.reader.require(&state.key, &state.key, &window);
+        let indexes = lists.indexes(&state.key, if is_whole { window } else { 0..0 });
+        let events = indexes.filter_map(move |index| Some((index, lists.event(index)?)));
+        events.filter(move |(_, event)| is_history(event) == wanted)
     }
 
     fn add_outcomes(&mut self) {
@@ -557,6 +558,7 @@ impl<'a> RelationWalk<'a> {
                 self.result.sessionless_call = Some(earliest);
             }
             let from = logs::start(earliest).max(self.window.start);
+            let from = calls.iter().map(|(_, first)| *first).fold(from, u64::min);
             self.result
                 .shown
                 .extend(self.reader.outcomes(session, &calls, from..self.horizon));

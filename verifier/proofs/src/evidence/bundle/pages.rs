@@ -179,7 +179,9 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
         let size = self.logs.last().map_or(0, |log| log.checkpoint.size.0);
         let covers =
             asked.from_index <= first.question.from.0 && asked.to_index >= first.question.to.0;
-        if !covers || !(asked.to_index..=size).contains(&query.horizon) {
+        // An earlier horizon would hide outcomes that the answer's own commitment lists.
+        let listed = first.commitment.map_or(0, |(_, size)| size.0);
+        if !covers || !(asked.to_index.max(listed)..=size).contains(&query.horizon) {
             return Err(LineageQueryError::Another("window"));
         }
 

@@ -222,14 +222,22 @@ async fn survivor_answers_fully_unserved_log_fails() {
     world.cluster.start_all().await.unwrap();
     for line in [
         "checkpoint",
-        "lineage --session s TENANT --from 1000000000000",
+        "log query --session s TENANT --from 1000000000000",
         "archive tiles",
         "node policy --out next.policy",
     ] {
         audit(&world, line, DONE, "");
     }
+    for window in ["", " --from 1000000000000"] {
+        let line = format!("lineage --session s TENANT{window}");
+        audit(
+            &world,
+            &line,
+            UNDECIDED,
+            "lacks entries of log 0 for session \"s\"",
+        );
+    }
     for line in [
-        "lineage --session s TENANT",
         "session show s TENANT",
         "session list TENANT",
         "entry 1",
