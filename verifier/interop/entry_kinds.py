@@ -30,6 +30,7 @@ class Kind(IntEnum):
     EXCESS = 16
     UNMATCHED_OUTCOME = 17
     SCOPE_USE = 18
+    HOLD_LIFTED = 19
 
 
 ALL_TENANTS = "*"
@@ -166,6 +167,7 @@ def event_kinds(event: Message, decision: Message) -> set[Kind]:
         Kind.EXCESS: part(decision, "relations", "exceeded") or has_built_in(decision, PAID_ABOVE_AUTHORIZATION),
         Kind.UNMATCHED_OUTCOME: has_built_in(decision, UNMATCHED_OUTCOME),
         Kind.SCOPE_USE: part(decision, "relations", "by_scope"),
+        Kind.HOLD_LIFTED: part(decision, "relations", "lifts_hold"),
     }
     return {kind for kind, holds in conditions.items() if holds}
 

@@ -142,7 +142,8 @@ class LogAnswer(Answer):
 class ProvenLists:
     """What verified answers show of the key lists, over all logs."""
 
-    def __init__(self, answers: list[LogAnswer]) -> None:
+    def __init__(self, answers: list[LogAnswer], reported_logs: set[int]) -> None:
+        self.reported_logs = reported_logs
         self.entries = {index: entry for answer in answers for index, entry in answer.entries.items()}
         self.events = {index: EventLinks(entry) for index, entry in self.entries.items() if entry.event}
         stated = (entry.body["links_from"] for entry in self.entries.values() if entry.kind == "state_commitment")
@@ -166,7 +167,7 @@ class ProvenLists:
         window = answer.window
         if answer.ended and answer.reaches_log_end():
             window = range(window.start, answer.checkpoint.first + LOG_STRIDE)
-            if answer.checkpoint.end.lost_entries:
+            if answer.checkpoint.end.lost_entries or (answer.checkpoint.end.map_root and answer.checkpoint.number in self.reported_logs):
                 self.losses.add(answer.checkpoint.end.size)
 
         for key, indexes in answer.lists.items():

@@ -3,12 +3,13 @@
 It finds the shown entries and the gaps. A step that only names a key changes neither, and is left out.
 """
 
+import re
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from enum import Enum, auto
 from typing import NamedTuple
 
-from entry_keys import AGENT, BOTH, COLLECTOR, CREDENTIAL, DOWN, NOWHERE, PARENT_SESSION, RESOURCE, RULE, SESSION, UP, leads, part
+from entry_keys import AGENT, BOTH, COLLECTOR, CREDENTIAL, DOWN, NOWHERE, PARENT_SESSION, RESOURCE, RULE, SERVER, SESSION, UP, leads, part
 from event_links import IDENTITY_LINKS, EventLinks, Key, link_key, outcomes_key, readers_key
 from logs import LOG_STRIDE, Message
 from proven_lists import ProvenLists
@@ -17,6 +18,7 @@ from verify_evidence import key_of
 
 UNLIMITED_DEPTH = 32
 ALL_DATA = 2
+CUT_RESOURCE = re.compile(r"\[cut: .* more\]")
 
 
 class Action(Enum):
@@ -124,6 +126,8 @@ class Walk:
                 self.step(visit, event.written_record, Action.RECORD_READERS, event.index)
             for key in event.may_write:
                 self.step(visit, key, Action.LATER_READERS, event.index)
+                if event.index not in self.window and CUT_RESOURCE.fullmatch(key[2]):
+                    self.gaps.add(f"entry {event.index} lists only some of its resources")
 
     def start(self, visit: Visit) -> None:
         key, dimension, action = visit.key, visit.key[0], visit.action
@@ -136,10 +140,12 @@ class Walk:
             for event in self.events(shown + self.links_outside(visit, [key], names)):
                 if key in event.acts_as or (action == Action.UP and event.issued == key):
                     self.step(visit, event.session, action)
-        elif (action == Action.UP and leads(dimension, UP)) or (action == Action.DOWN and dimension in (COLLECTOR, RULE)):
+        elif (action == Action.UP and leads(dimension, UP)) or (action == Action.DOWN and dimension in (COLLECTOR, RULE, SERVER)):
             for event in self.events(shown):
                 self.step(visit, event.session, action)
         elif action == Action.DOWN and dimension == RESOURCE and self.data:
+            if self.is_below_depth(0) and (self.data == ALL_DATA or key[2].startswith("memory:")):
+                shown = self.read(key, key, range(self.horizon))
             for event in self.events(shown):
                 if event.read_record or (self.data == ALL_DATA and key in event.may_read):
                     self.step(visit, event.session, Action.DOWN)
@@ -242,7 +248,7 @@ class Walk:
             if not session[2] and earliest in self.lists.unlinked:
                 self.gaps.add(f"the call in entry {earliest} has no session")
             calls = {intent.first_report for intent in intents}
-            window = range(max(earliest - earliest % LOG_STRIDE, self.window.start), self.horizon)
+            window = range(min(max(earliest - earliest % LOG_STRIDE, self.window.start), *calls), self.horizon)
             events = self.outcome_candidates(session, calls, window)
 
             reports = (event for event in intents + events if event.kind == "action_intent")

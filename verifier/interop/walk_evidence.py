@@ -10,7 +10,7 @@ from entry_keys import AGENT, BOTH, COLLECTOR, DOWN, LINK, PARENT_SESSION, RESOU
 from formats import message
 from logs import LedgerPolicy, LogCheckpoint, LogRegistry, Message, check_succession
 from proven_lists import FileLogs, ProvenLists
-from relation_walk import ALL_DATA, UNLIMITED_DEPTH, Walk
+from relation_walk import ALL_DATA, CUT_RESOURCE, UNLIMITED_DEPTH, Walk
 from verify_audit import LOG_NAMES, earlier_checkpoints
 from verify_tlog_proof import Entry, Undecided, Wrong, compare
 
@@ -19,7 +19,6 @@ Held = tuple[bytes, bytes | None]
 OWN_NAMES = re.compile(r"(?:walk|question|loss-reports)\.binpb")
 NAMES = re.compile("|".join(names.pattern for names in (evidence.NAMES, LOG_NAMES, proven_lists.NAMES, OWN_NAMES)))
 NODE_DIMENSIONS = set(range(SESSION, RULE + 1)) - {PARENT_SESSION}
-CUT_RESOURCE = re.compile(r"\[cut: .* more\]")
 
 
 def verify(data: bytes, policy: LedgerPolicy, held: Held | None, not_checked: list[str]) -> str:
@@ -47,11 +46,11 @@ def verify(data: bytes, policy: LedgerPolicy, held: Held | None, not_checked: li
     query = evidence.decoded(message("WalkQuery"), files["walk.binpb"]) if "walk.binpb" in files else None
     first = AnswerParts(file, pages)
     answers = first.parts + file.list_answers()
-    lists = ProvenLists(answers)
+    lists = ProvenLists(answers, {report["log"] for report in reports})
     is_complete = first.is_complete({report["log"] for report in reports})
 
     if query:
-        check_query(query, first.window, newest.first + newest.size)
+        check_query(query, first.window, range(first.newest.size or 0, newest.first + newest.size + 1))
         walk = Walk(query, lists)
         question = dict(query["question"], starts=query["question"]["starts"] + query["instances"])
         indexes, is_complete = walk.shown, is_complete and not walk.gaps
@@ -80,11 +79,11 @@ def verify(data: bytes, policy: LedgerPolicy, held: Held | None, not_checked: li
     return "complete" if is_complete and not lacks_resources(question, shown) else "incomplete"
 
 
-def check_query(query: Message, answered: range, size: int) -> None:
+def check_query(query: Message, answered: range, horizons: range) -> None:
     question = query["question"]
     if question is None:
         raise Undecided("question", "the walk has no query")
-    if not question["from_index"] <= answered.start <= answered.stop <= question["to_index"] <= query["horizon"] <= size:
+    if not question["from_index"] <= answered.start <= answered.stop <= question["to_index"] <= query["horizon"] or query["horizon"] not in horizons:
         raise Wrong("question", "the window or the horizon of the walk does not fit the file")
 
     starts, instances = ([evidence.key_of(key) for key in keys] for keys in (question["starts"], query["instances"]))

@@ -9,14 +9,13 @@ mod result;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
-use proofline_client::{CallError, WalkPage, WalkSummary};
+use proofline_client::{CallError, WalkPage};
 use proofline_proto::{
     cut, logs,
     v1::{self, Dimension, LineageDirection},
 };
 use proofline_verifier::{
-    Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEnd, LogEntry, LogSegment,
-    VerifiedPage,
+    Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEntry, LogSegment, VerifiedPage,
     describe::{QuantityTally, reported_loss},
     dimension_name,
 };
@@ -233,40 +232,16 @@ async fn read_pages(
         compared = note;
     }
 
-    let WalkSummary {
-        summary,
-        mut segments,
-        gap,
-        depth_note,
-        ..
-    } = walk.finish().context("the ledger's answer has no page")?;
-    segments.retain(LogSegment::is_one_of_several);
-
-    let ends = segments
-        .iter()
-        .filter_map(LogSegment::passed_end)
-        .filter(LogEnd::is_loss);
-    let lost: Vec<_> = ends.map(|end| logs::log_of(end.size().0)).collect();
-    let reports = if lost.is_empty() {
-        Vec::new()
-    } else {
-        connection
-            .client
-            .loss_reports_for(&summary.question.to_message())
-            .await?
-    };
-    let reported_losses = reports
-        .iter()
-        .filter(|report| lost.contains(&report.log))
-        .map(reported_loss)
-        .collect();
+    let mut walk = walk.finish().context("the ledger's answer has no page")?;
+    walk.segments.retain(LogSegment::is_one_of_several);
+    let reports = connection.client.loss_reports_of(&walk).await?;
 
     Ok(QueryResult {
-        summary,
-        segments,
-        gap,
-        depth_note,
-        reported_losses,
+        summary: walk.summary,
+        segments: walk.segments,
+        gap: walk.gap,
+        depth_note: walk.depth_note,
+        reported_losses: reports.iter().map(reported_loss).collect(),
         other_issuers: Vec::new(),
     })
 }

@@ -103,8 +103,8 @@ pub fn overlooked_hold(
     ) {
         Err(ApplyError::Store(fault)) => Err(fault),
         Err(ApplyError::Refused(_)) => Ok(None),
-        Ok(()) if hold_under(store, &command.action, version)?.is_some() => Ok(None),
-        Ok(()) => hold_under(store, &command.action, APPLY_VERSION),
+        Ok(_) if hold_under(store, &command.action, version)?.is_some() => Ok(None),
+        Ok(_) => hold_under(store, &command.action, APPLY_VERSION),
     }
 }
 

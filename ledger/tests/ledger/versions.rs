@@ -66,8 +66,8 @@ fn new_features_are_refused_until_the_upgrade() {
         Err(Refusal::SecondOperatorNeeded)
     );
     assert!(matches!(
-        world.command(&[ALICE, BOB], raise(5)),
-        Err(Refusal::UnknownVersion { asked: 5, known: 4 })
+        world.command(&[ALICE, BOB], raise(6)),
+        Err(Refusal::UnknownVersion { asked: 6, known: 5 })
     ));
     let raised = world.command(&[ALICE, BOB], raise(2)).unwrap();
     assert_eq!(world.ledger.apply_version(), 2);

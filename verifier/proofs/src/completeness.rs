@@ -16,6 +16,7 @@ mod entry_kinds;
 mod fault;
 mod key;
 mod key_range;
+mod links;
 mod map;
 mod page_entries;
 mod query;

@@ -7,9 +7,7 @@ use std::{
 };
 
 use proofline_proto::{durable::IfExists, logs, v1};
-use proofline_verifier::{
-    AnswerSummary, EVIDENCE_FORMAT, LogEnd, LogSegment, Manifest, Policy, TreeSize,
-};
+use proofline_verifier::{AnswerSummary, EVIDENCE_FORMAT, Manifest, Policy, TreeSize};
 use prost::Message as _;
 
 use super::walk::{WalkPage, WalkSummary};
@@ -124,31 +122,18 @@ impl Client {
             progress(traced.verified.found.len() as u64);
         }
 
+        let walk = walk.finish().ok_or(EvidenceExportError::NoPage)?;
+        let reports = self.loss_reports_of(&walk).await?;
         let WalkSummary {
             summary,
-            segments,
             opening,
             query,
             ..
-        } = walk.finish().ok_or(EvidenceExportError::NoPage)?;
+        } = walk;
         if let Some(query) = query {
             file.add("walk.binpb", &query.encode_to_vec())?;
         }
 
-        // A collector's loss report matters only if the answer passes the end of a log that ended
-        // in a loss.
-        let ends = segments
-            .iter()
-            .filter_map(LogSegment::passed_end)
-            .filter(LogEnd::is_loss);
-        let lost: Vec<_> = ends.map(|end| logs::log_of(end.size().0)).collect();
-        let mut reports = if lost.is_empty() {
-            Vec::new()
-        } else {
-            self.loss_reports_for(&summary.question.to_message())
-                .await?
-        };
-        reports.retain(|report| lost.contains(&report.log));
         if !reports.is_empty() {
             file.add(
                 "loss-reports.binpb",

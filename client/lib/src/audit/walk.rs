@@ -46,6 +46,8 @@ pub struct WalkSummary {
     pub gap: Option<String>,
     /// Where the chosen depth stopped it.
     pub depth_note: Option<String>,
+    /// The logs that ended in a loss within the window, or where links and outcomes were read.
+    loss_logs: BTreeSet<u32>,
     /// The first query, as it was answered.
     pub(super) opening: v1::LineageQuestion,
     /// With its window and its horizon; `None` for every entry of a window.
@@ -117,6 +119,25 @@ impl Client {
             returned_pages: 0,
             is_done: false,
         })
+    }
+
+    /// Returns what collectors have reported as lost where a walk has read.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn loss_reports_of(
+        &self,
+        walk: &WalkSummary,
+    ) -> Result<Vec<v1::RecordedLossReport>, CallError> {
+        if walk.loss_logs.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let mut reports = self
+            .loss_reports_for(&walk.summary.question.to_message())
+            .await?;
+        reports.retain(|report| walk.loss_logs.contains(&report.log));
+        Ok(reports)
     }
 
     /// Returns the newest log of a window that nobody serves, apart from the window's last.
@@ -287,7 +308,12 @@ impl Walk {
             .map_or(0, |(_, size)| size.0)
             .max(asked.to_index);
 
+        let losses = segments
+            .iter()
+            .filter_map(LogSegment::passed_end)
+            .filter(|end| end.is_loss());
         self.summary = Some(WalkSummary {
+            loss_logs: losses.map(|end| logs::log_of(end.size().0)).collect(),
             opening: summary.question.to_message(),
             summary,
             segments,
@@ -319,6 +345,7 @@ impl Walk {
         walk.gap = result
             .summarize(&mut walk.summary, &mut walk.segments)
             .map(|gap| gap + cause);
+        walk.loss_logs.extend(&result.loss_logs);
         walk.depth_note = result.depth_note();
         walk.query = Some(self.query.clone());
 

@@ -107,7 +107,7 @@ impl Window {
 }
 
 /// Narrows an export that names no direction to its sessions and those below them. Both ways,
-/// sessions lead to their siblings.
+/// sessions lead to their siblings, and a credential that one hands on may have other users.
 pub fn default_export_scope(query: &mut v1::LineageQuestion) {
     if query
         .starts
@@ -115,6 +115,12 @@ pub fn default_export_scope(query: &mut v1::LineageQuestion) {
         .all(|start| start.dimension() == Dimension::Session)
     {
         query.set_direction(LineageDirection::Down);
+        if query.kinds.is_empty() {
+            use Dimension::{Resource, Server, Session, System, Tool};
+            query.kinds = [Session, Resource, Tool, Server, System]
+                .map(i32::from)
+                .into();
+        }
     }
 }
 

@@ -79,7 +79,7 @@ impl QueryResult {
         }
 
         let reported = (!self.reported_losses.is_empty())
-            .then(|| "collectors report that events of the window are lost".to_owned());
+            .then(|| "collectors report that events are lost".to_owned());
         match reported.or_else(|| self.gap.clone()) {
             Some(detail) => QuerySummary {
                 completeness: Completeness::Incomplete,
@@ -153,7 +153,7 @@ pub struct QuerySummary {
     /// entries are not in the result.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     other_issuers: Vec<Namesake>,
-    /// The claims of collectors that events of the window are lost.
+    /// The claims of collectors that events are lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reported_losses: Vec<String>,
 }

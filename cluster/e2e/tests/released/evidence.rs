@@ -3,8 +3,10 @@
 
 use std::{path::Path, process::Command};
 
+use proofline_cluster::{Plan, Tls};
 use proofline_verifier::Policy;
 
+use crate::mixed::{Mixed, release_with_a_key};
 use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
 
 /// Each file with a policy for it, and whether that verifies it.
@@ -50,17 +52,27 @@ fn verify(version: Version, program: &Path, file: &str, policy: &str) -> Said {
     say(&mut command)
 }
 
-/// Removes the one warning that a pack of 0.3.0 must get in addition to its own.
-fn without_warning_of_release(output: &str) -> String {
-    let mut output: serde_json::Value = serde_json::from_str(output).unwrap();
-    let added = output["files"][0]["warnings"]
-        .as_array_mut()
-        .unwrap()
-        .pop()
-        .unwrap();
+/// Removes the warnings that a released file must get in addition to its own.
+fn without_warnings_of_release(version: Version, file: &str, mut said: Said) -> Said {
+    let mut output = said.json().remove(0);
+    let is_old_pack = version == Version::V0_3 && file.ends_with(".audit.zip");
 
-    assert!(added.as_str().unwrap().contains("release 0.3.0"), "{added}");
-    output.to_string()
+    for (release, is_due) in [
+        ("release 0.4.0", file.ends_with(".zip")),
+        ("release 0.3.0", is_old_pack),
+    ] {
+        if is_due {
+            let warnings = output["files"][0]["warnings"].as_array_mut().unwrap();
+            let position = warnings
+                .iter()
+                .position(|it| it.as_str().unwrap().contains(release));
+            warnings.remove(
+                position.unwrap_or_else(|| panic!("{file} has no warning about {release}")),
+            );
+        }
+    }
+    said.out = output.to_string();
+    said
 }
 
 for_each_release!(released_evidence_gets_the_same_verdict);
@@ -79,10 +91,8 @@ fn released_evidence_gets_the_same_verdict(version: Version) {
             "cosigners of the policy signed",
         );
 
-        let mut new = verify(version, &today("proofline-verify"), file, policy);
-        if version == Version::V0_3 && file.ends_with(".audit.zip") {
-            new.out = without_warning_of_release(&new.out);
-        }
+        let new = verify(version, &today("proofline-verify"), file, policy);
+        let new = without_warnings_of_release(version, file, new);
 
         // Scripts go by the name of what is not proven. Its sentence is for people.
         assert_says_as_much_except(&old, &new, &["sentence"], file);
@@ -104,6 +114,7 @@ fn timestamps_verify_as_before(version: Version) {
                     .current_dir(version.folder()),
             )
         });
+        let new = without_warnings_of_release(version, file, new);
         assert_says_as_much_except(&old, &new, &["sentence"], file);
     }
 }
@@ -151,6 +162,32 @@ fn archive_is_checked_and_replayed_as_before(version: Version) {
         let before = run(&old, command, for_old);
         for path in paths {
             assert_says_as_much(&before, &run(&new, command, path), path);
+        }
+    }
+}
+
+/// Even about entries that they know, and although they know most members of these files.
+#[tokio::test(flavor = "multi_thread")]
+async fn released_verifiers_leave_new_files_undecided() {
+    let release = release_with_a_key(Version::V0_4);
+    let plan = Plan::create(&release.path("cluster"), 1, Tls::Off).unwrap();
+    plan.begin_under(4).unwrap();
+    let mixed = Mixed::found(plan, release, None).await;
+    let new = today("proofline");
+    mixed.append_in(0, &new, "s");
+
+    for export in [
+        "evidence export --session s",
+        "evidence prove --session s --dated",
+        "audit --from 0",
+    ] {
+        mixed.done(&new, &format!("{export} --out file --force"));
+        let line = format!("file --policy {}", mixed.cluster.plan.policy().display());
+        mixed.done(&today("proofline-verify"), &line);
+
+        for version in Version::ALL {
+            let said = mixed.run(&version.program("proofline-verify"), &line);
+            assert_eq!(said.code, Some(4), "{version:?}, {export}: {said:?}");
         }
     }
 }

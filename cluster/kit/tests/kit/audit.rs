@@ -80,7 +80,7 @@ fn assert_tables(pack: &AuditFile, quarter: &Quarter) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pack_holds_one_tenants_quarter_and_proves_it() {
-    let quarter = Quarter::staged(4).await;
+    let quarter = Quarter::staged(5).await;
     let (stage, period) = (&quarter.stage, quarter.stage.quarter());
     let (pack, output) = export(
         stage,

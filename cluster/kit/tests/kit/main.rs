@@ -19,6 +19,7 @@ mod drill;
 mod extreme_values;
 mod governing;
 mod histories;
+mod interop;
 mod lineage;
 mod membership;
 mod operating;

@@ -7,14 +7,13 @@
 //! - A window selects the entries that are shown. Links and outcomes are read at all times.
 //! - A result is complete only if no list that the walk read has a gap.
 
-mod links;
 mod lists;
 mod reader;
 mod result;
 mod walk;
 
-pub use self::links::link_keys;
 pub use self::lists::ProvenLists;
 pub use self::reader::{ListReader, MissingList};
 pub use self::result::WalkResult;
 pub use self::walk::walk_of_subjects;
+pub use super::links::link_keys;

@@ -8,8 +8,8 @@ use thiserror::Error;
 
 use super::entry_keys::EntryKeys;
 use super::key::EntryKey;
+use super::links::link_keys;
 use super::query::{Direction, LineageQuery};
-use super::relations::link_keys;
 use crate::check::{Outcome, Refusal};
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;

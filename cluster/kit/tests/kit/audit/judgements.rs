@@ -130,7 +130,7 @@ impl Scene {
 
 fn call(event: &mut v1::Event) -> &mut v1::ActionIntent {
     let Some(Body::ActionIntent(intent)) = &mut event.body else {
-        panic!("{event:?}")
+        panic!("not an intent")
     };
     intent
 }

@@ -39,7 +39,7 @@ async fn refund(stage: &mut Stage, amount_minor: u64, currency: &str) {
 
     let outcome = v1::ActionOutcome {
         intent_event_id: intent.event_id,
-        status: v1::OutcomeStatus::Failed.into(),
+        status: v1::OutcomeStatus::Succeeded.into(),
         amount_minor,
         currency: currency.to_owned(),
         ..Default::default()
@@ -176,7 +176,7 @@ async fn incident_without_containment_has_no_known_reach() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bound_without_a_time_proves_no_duration() {
-    let stage = denied_refund(4, "").await;
+    let stage = denied_refund(5, "").await;
     stage.go_to(30, 9);
     let foreign = stage.sign(
         "alice",

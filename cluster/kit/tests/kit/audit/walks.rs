@@ -11,6 +11,7 @@ use proofline_proto::{
 use proofline_verifier::{AnswerVerifier, internal::ProvenLists};
 
 use super::judgements::Scene;
+use crate::interop;
 
 /// Returns the entries in the CSV of a query.
 pub(super) fn indexes(output: &Output) -> BTreeSet<u64> {
@@ -229,6 +230,13 @@ async fn walk_that_its_limit_cuts_says_where() {
             "lacks entries of log 0 for session \"middle\"",
         );
     }
+
+    interop::assert_verifies(
+        &scene.stage.kit,
+        "verify_evidence.py",
+        "cut.zip",
+        "incomplete",
+    );
 
     scene.sign("rita", "contain suspend top --reason test");
     assert_eq!(scene.pack().table("containments", "reach"), ["at least"]);

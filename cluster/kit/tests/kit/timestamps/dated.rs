@@ -6,6 +6,7 @@ use proofline_kit::{Kit, expect, prelude::*, program};
 use proofline_verifier::internal::DatedProof;
 
 use super::{HOUR, Stamped, assert_says, facts};
+use crate::interop;
 
 impl Stamped {
     fn prove(&self, what: &[&str], out: &str) {
@@ -53,6 +54,8 @@ async fn proof_says_who_dates_it_and_doubt_can_fail_a_script() {
     for file in ["entry", "session"] {
         stamped.expect_strictly(file, 0, "according to the timestamp authority");
     }
+
+    interop::assert_verifies(&stamped.kit, "verify_evidence.py", "entry", "not_claimed");
 
     stamped.work(5 * 24 * HOUR).await;
     stamped.prove(&["--session", "run", "--dated"], "late");

@@ -6,9 +6,9 @@ use std::ops::Range;
 use proofline_proto::{logs, v1};
 use prost::bytes::Bytes;
 
-use super::links::{EventLinks, Key, KeyInterner};
 use crate::completeness::answer::VerifiedPage;
 use crate::completeness::key::EntryKey;
+use crate::completeness::links::{EventLinks, Key, KeyInterner};
 use crate::completeness::page_entries::AnswerEntry;
 use crate::entry::{LogEntry, continued_by};
 use crate::hash::{LogHash, TreeHash};
@@ -28,8 +28,10 @@ pub struct ProvenLists {
     links_from: Option<u64>,
     /// The first entry of each session that the pages have it of.
     pub(super) beginnings: BTreeMap<Key, u64>,
-    /// The first lost index of each log that has lost entries.
+    /// The size of each log that ended in a loss.
     pub(super) losses: BTreeSet<u64>,
+    /// Those of them beyond which a checkpoint shows entries.
+    pub(super) proven_losses: BTreeSet<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -85,7 +87,9 @@ impl ProvenLists {
             .filter(|end| window.end >= end.window_end(true))
         {
             window.end = logs::first(checkpoint.log() + 1);
-            self.losses.extend(end.lost().next());
+            self.losses.extend(end.is_loss().then(|| end.size().0));
+            self.proven_losses
+                .extend(end.lost().next().map(|_| end.size().0));
         }
         for key in std::mem::take(&mut self.unfinished) {
             let windows = &mut self.lists.entry(key).or_default().windows;

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use proofline_proto::logs;
 
-use super::links::{CallPart, link_key, outcomes_key};
 use super::lists::ProvenLists;
 use crate::completeness::key::EntryKey;
+use crate::completeness::links::{CallPart, link_key, outcomes_key};
 
 /// A part of a list, within one log, that was needed and is not proven.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,6 +31,10 @@ pub struct WalkResult {
     pub missing: Vec<MissingList>,
     /// The first lost entries of logs that may have had links or outcomes.
     pub(super) losses: BTreeSet<u64>,
+    /// The logs that ended in a loss where the walk read. A collector's loss report cuts it too.
+    pub loss_logs: BTreeSet<u32>,
+    /// A followed write outside the window that lists only some of its resources.
+    pub(super) cut_write: Option<u64>,
     /// A call from before link keys that has no session, so that no list leads to its outcome.
     pub(super) sessionless_call: Option<u64>,
 }
@@ -57,7 +61,10 @@ impl WalkResult {
                 logs::log_of(*lost)
             )
         });
-        lost.or_else(|| {
+        let cut = self
+            .cut_write
+            .map(|index| format!("entry {index} lists only some of the resources that it wrote"));
+        lost.or(cut).or_else(|| {
             Some(format!(
                 "the call in entry {} has no session, so its outcome was not examined",
                 self.sessionless_call?
@@ -102,6 +109,7 @@ impl WalkResult {
             .losses
             .first()
             .copied()
+            .or(self.cut_write)
             .or(self.sessionless_call)
             .filter(|_| list.is_none());
         summary.extent = AnswerExtent::CutShort {

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
+use proofline_proto::cut;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, DataLinks, Dimension, LineageDirection, TargetKind};
 
-use super::links::{CallPart, EventLinks, Key, link_key, link_name, readers_key};
 use super::lists::ProvenLists;
 use super::reader::{ListReader, overlap};
 use super::result::WalkResult;
 use crate::completeness::key::EntryKey;
+use crate::completeness::links::{CallPart, EventLinks, Key, link_key, link_name, readers_key};
 use crate::completeness::query::{
     DEPTH_MAX, Direction, LineageQuery, LineageQueryError, STARTS_MAX,
 };
@@ -74,7 +75,9 @@ impl ProvenLists {
             .iter()
             .map(EntryKey::parse)
             .collect::<Option<Vec<_>>>();
-        let instances = instances.ok_or(LineageQueryError::Unknown("start"))?;
+        let instances = instances
+            .filter(|keys| keys.iter().all(|key| key.dimension == Dimension::Agent))
+            .ok_or(LineageQueryError::Unknown("start"))?;
 
         let mut walk = RelationWalk {
             reader: ListReader::new(self),
@@ -93,6 +96,8 @@ impl ProvenLists {
                 beyond_depth: BTreeSet::new(),
                 missing: Vec::new(),
                 losses: BTreeSet::new(),
+                loss_logs: BTreeSet::new(),
+                cut_write: None,
                 sessionless_call: None,
             },
         };
@@ -127,6 +132,10 @@ fn parse(question: &v1::LineageQuestion) -> Result<LineageQuery, LineageQueryErr
     for starts in question.starts.chunks(STARTS_MAX) {
         part.starts = starts.to_vec();
         query.starts.extend(LineageQuery::parse(&part)?.starts);
+    }
+
+    if BTreeSet::from_iter(&query.starts).len() < query.starts.len() {
+        return Err(LineageQueryError::Another("starts"));
     }
     Ok(query)
 }
@@ -196,7 +205,8 @@ impl<'a> RelationWalk<'a> {
 
         WalkResult {
             missing: self.reader.missing,
-            losses: self.reader.losses,
+            losses: &self.reader.losses & &self.reader.lists.proven_losses,
+            loss_logs: self.reader.losses.into_iter().map(logs::log_of).collect(),
             ..self.result
         }
     }
@@ -421,6 +431,15 @@ impl<'a> RelationWalk<'a> {
                 .map(|it| &it.key);
             self.step_to_each(state, written, Visit::RecordReaders(index), index);
             self.step_to_each(state, &event.writes, Visit::LaterReaders(index), index);
+
+            if !self.window.contains(&index)
+                && event
+                    .writes
+                    .iter()
+                    .any(|key| cut::is_placeholder(&key.value))
+            {
+                self.result.cut_write.get_or_insert(index);
+            }
         }
     }
 

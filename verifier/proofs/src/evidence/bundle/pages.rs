@@ -152,6 +152,19 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
 
             summary.pages += self.members.list_pages;
             walk_gap = result.summarize(&mut summary, &mut segments);
+            let reported = self.members.loss_reports()?.reports;
+            let is_outside = |log| {
+                !segments
+                    .iter()
+                    .filter_map(LogSegment::passed_end)
+                    .any(|end| proofline_proto::logs::log_of(end.size().0) == log)
+            };
+            if let Some(report) = reported
+                .iter()
+                .find(|it| result.loss_logs.contains(&it.log) && is_outside(it.log))
+            {
+                walk_gap.get_or_insert(format!("links or outcomes may be among the events of log {} that collectors report as lost", report.log));
+            }
             depth_note = result.depth_note();
             self.show(result, lists, on_page)?;
         }

@@ -16,6 +16,7 @@ use super::{
     sorted,
     story::{Story, intent},
 };
+use crate::interop;
 
 const NO_TAIL: SmallLimits = &[(Limit::RecentEntriesInherited, 0)];
 
@@ -131,6 +132,12 @@ fn compare_queries(story: &mut Story) {
                 number(&AuditFile::read(&story.stage.path("walk.zip")).manifest["entries"]),
                 expected.len() as u64
             );
+            interop::assert_verifies(
+                &story.stage.kit,
+                "verify_evidence.py",
+                "walk.zip",
+                "complete",
+            );
         }
     }
 }
@@ -227,6 +234,7 @@ fn compare_packs(story: &Story) {
     export("evidence export --control EU-AI-ACT-14");
     let (plain, _) = export("audit");
     let (sampled, file) = export("audit --sample 100 --seed test");
+    interop::assert_verifies(&stage.kit, "verify_audit.py", "pack.zip", "complete");
     assert!(plain.is_subset(&sampled), "{plain:?} became {sampled:?}");
     assert!(
         plain.contains(&format!("\"Ran despite the block\": \"{}\"", ran.len())),
