@@ -101,6 +101,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".proofline.v1.Genesis.predecessor")
         .boxed(".proofline.v1.SessionPosition.continues")
         .boxed(".proofline.v1.EndLog.loss")
+        .boxed(".proofline.v1.Event.request")
         .boxed(".proofline.v1.Decision.token")
         .boxed(".proofline.v1.EventReceipt.token")
         .boxed(".proofline.v1.ProposeResponse.token")

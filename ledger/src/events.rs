@@ -14,4 +14,5 @@ pub(crate) mod facts;
 pub(crate) mod loss_reports;
 pub(crate) mod notices;
 mod quota;
+mod requests;
 pub(crate) mod tokens;

@@ -189,6 +189,10 @@ pub const SUCCESSOR_KEYS_BYTES_MAX: usize = 32 * 1024;
 /// The last entries of a log that its successor inherits even if nothing refers to them, so that
 /// late reports still find their intents.
 pub const RECENT_ENTRIES_INHERITED: u64 = 20_000;
+/// How long the ledger remembers a relay's event, or a call after its outcome.
+pub const REQUEST_KEPT_NS: u64 = 24 * 3_600 * 1_000_000_000;
+/// The same for a call whose end is not known.
+pub const OPEN_REQUEST_KEPT_NS: u64 = 7 * REQUEST_KEPT_NS;
 /// How long the ledger remembers a denied or held call beyond the end of its log, from the call on.
 pub const BLOCKED_CALL_KEPT_NS: u64 = 30 * 24 * 3_600 * 1_000_000_000;
 /// The newest events whose facts a node keeps, for a simulation of rules without a replay.

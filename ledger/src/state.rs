@@ -4,6 +4,8 @@ pub(crate) mod approval_scope;
 pub(crate) mod blocked_calls;
 pub(crate) mod idle_sessions;
 pub(crate) mod log;
+pub(crate) mod products;
+pub(crate) mod requests;
 pub(crate) mod session;
 
 use std::sync::Arc;

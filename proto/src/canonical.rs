@@ -19,6 +19,12 @@ pub trait Refill: Default {
     fn refill(&mut self, bytes: &[u8]) -> Option<()>;
 }
 
+impl<T: Refill> Refill for Box<T> {
+    fn refill(&mut self, bytes: &[u8]) -> Option<()> {
+        T::refill(self, bytes)
+    }
+}
+
 const fn key(number: u32, wire_type: WireType) -> u64 {
     (number as u64) << 3 | wire_type as u64
 }

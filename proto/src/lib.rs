@@ -31,6 +31,8 @@ mod outline;
 mod passkey;
 mod reason;
 #[doc(hidden)]
+pub mod relayed;
+#[doc(hidden)]
 pub mod shell;
 #[doc(hidden)]
 pub mod terminal;

@@ -95,6 +95,7 @@ def link_keys(entry: Entry) -> set[Key]:
     if relations["new_identity"]:
         named += [("session", event.session), ("session", event.parent)]
         named += [(IDENTITY_LINKS[key[0]], key) for key in event.identities]
+        named += [("product", event.key(AGENT, key[2].rpartition("~")[0])) for key in event.identities if key[0] == AGENT]
     if event.kind in ("sub_agent_spawned", "handed_off", "credential_issued") or event.issued[2]:
         named += [("session", event.session), ("session", event.next)]
     if event.kind == "action_outcome" and not relations["call_index"]:

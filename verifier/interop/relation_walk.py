@@ -140,6 +140,9 @@ class Walk:
             for event in self.events(shown + self.links_outside(visit, [key], names)):
                 if key in event.acts_as or (action == Action.UP and event.issued == key):
                     self.step(visit, event.session, action)
+            if dimension == AGENT and self.is_below_depth(0):
+                for event in self.events(self.links(key, [], ["product"], range(self.horizon))):
+                    self.step(visit, event.session, action)
         elif (action == Action.UP and leads(dimension, UP)) or (action == Action.DOWN and dimension in (COLLECTOR, RULE, SERVER)):
             for event in self.events(shown):
                 self.step(visit, event.session, action)
@@ -185,7 +188,7 @@ class Walk:
                 self.step(visit, event.session, Action.UP)
 
     def uses(self, visit: Visit) -> None:
-        start = 0 if self.lists.events[visit.index].is_of_target else visit.index
+        start = visit.index if self.lists.events[visit.index].is_spawn else 0
         indexes = self.read(visit.key, visit.key, range(start, self.horizon))
         self.show(indexes)
 

@@ -65,6 +65,8 @@ pub struct Audit {
     founded_unix_ns: u64,
     has_own_entry: bool,
     has_collector: bool,
+    /// Whether the ledger knew products at the end of the period.
+    has_products: bool,
     /// The entries that the tables are about.
     evidence: Vec<EntryIndex>,
     with_content: Vec<EntryIndex>,

@@ -4,24 +4,26 @@
 //! [`Authorizer::attempt`] lists the steps. The relay evaluates no rules: it describes the call
 //! as an intent, and the ledger decides.
 //!
-//! Requests are idempotent for `ids_kept_s`: a retry under the same id gets the same response, also
-//! after a crash of either side, unless an approval or a sign-in has changed the verdict. Allowed
-//! requests are recovered from the lanes' journals; other responses are written to the relay's disk
-//! before they are sent.
+//! Requests are idempotent for `ids_kept_s`, through any relay: a retry under the same id gets the same
+//! response, unless an approval, a sign-in, a containment or the end of the call has changed that.
 
 mod action_retry;
 mod approvals;
 mod dependencies;
 mod fail_open;
-mod idempotency;
+mod hook_reports;
 mod intent;
 mod legacy;
+mod logged;
 mod messages;
 mod open_requests;
 mod outcome;
 mod pending;
+mod proofs;
 mod provenance;
+mod repeats;
 mod reported;
+mod stored_outcomes;
 mod verdicts;
 
 use std::{sync::Arc, time::Duration};
@@ -33,17 +35,20 @@ use tokio::time::Instant;
 use self::{
     approvals::ApprovalTracker,
     intent::{ClassifiedCall, Intent, IntentBuilder, ValidRequest},
+    logged::{LoggedCalls, logged_fingerprint},
     open_requests::{OpenRequests, RequestLookup},
     pending::PendingRequest,
     verdicts::{Attempt, VerdictResolver},
 };
 pub(crate) use self::{
     dependencies::Dependencies,
-    idempotency::{intents_with_stored_outcome, stored_outcome},
+    hook_reports::HookReport,
     outcome::OutcomeRecorder,
+    proofs::ProofSubject,
+    stored_outcomes::{intents_with_stored_outcome, stored_outcome},
 };
 use crate::{
-    delivery::circuit_breaker::UNREACHABLE_TIMEOUT,
+    delivery::{circuit_breaker::UNREACHABLE_TIMEOUT, registration::Registration},
     identity::caller::Caller,
     issuing::TokenIssuer,
     protocol::{
@@ -51,7 +56,11 @@ use crate::{
         response::{ApiError, AuthorizationResponse},
     },
     recording::{Recorder, event::request_id, telemetry::TelemetryReceiver},
-    sessions::judged_calls::{CallerRecords, JudgedCall},
+    sessions::{
+        Sessions,
+        judged_calls::{CallerRecords, VIA_HOOK},
+        prompts::SessionLocks,
+    },
     storage::{TenantStorage, fault::Fault},
 };
 
@@ -69,6 +78,11 @@ pub(crate) struct Authorizer {
     recorder: Arc<Recorder>,
     telemetry: Arc<TelemetryReceiver>,
     storage: TenantStorage,
+    sessions: Arc<Sessions>,
+    registration: Arc<Registration>,
+    logged: LoggedCalls,
+    outcomes: Arc<OutcomeRecorder>,
+    report_locks: SessionLocks,
 }
 
 impl Authorizer {
@@ -76,11 +90,11 @@ impl Authorizer {
     pub(crate) fn open(
         tenant: &Dependencies,
         proposer: Proposer,
-    ) -> Result<(Self, OutcomeRecorder), Fault> {
+    ) -> Result<(Self, Arc<OutcomeRecorder>), Fault> {
         let approvals = Arc::new(ApprovalTracker::open(tenant)?);
         let requests = Arc::new(OpenRequests::new(Arc::clone(&tenant.storage.store)));
         let verdicts = VerdictResolver::new(tenant, proposer, &requests, &approvals);
-        let outcomes = OutcomeRecorder::new(tenant, &requests);
+        let outcomes = Arc::new(OutcomeRecorder::new(tenant, &requests));
 
         let authorizer = Self {
             intents: IntentBuilder::new(tenant),
@@ -91,6 +105,11 @@ impl Authorizer {
             recorder: Arc::clone(&tenant.recorder),
             telemetry: Arc::clone(&tenant.telemetry),
             storage: tenant.storage.clone(),
+            sessions: Arc::clone(&tenant.sessions),
+            registration: Arc::clone(&tenant.registration),
+            logged: LoggedCalls::new(tenant),
+            outcomes: Arc::clone(&outcomes),
+            report_locks: SessionLocks::default(),
         };
         Ok((authorizer, outcomes))
     }
@@ -117,15 +136,22 @@ impl Authorizer {
         credential: Option<v1::Credential>,
         deadline: Instant,
     ) -> Result<AuthorizationResponse, ApiError> {
-        let first = ValidRequest::new(request.clone(), caller, deadline)?;
-        match self.attempt(first, credential.clone()).await {
-            Err(problem) if problem.is_stale_memory() => {
-                self.intents.recall(&request, caller, deadline).await?;
-                let second = ValidRequest::new(request, caller, deadline)?;
-                self.attempt(second, credential).await
+        let (request, credential) = (&request, &credential);
+        let mut is_first = true;
+        until_current(|| {
+            let is_recalled = std::mem::take(&mut is_first);
+            async move {
+                if !is_recalled {
+                    self.intents.recall(request, caller, deadline).await?;
+                }
+                self.attempt(
+                    ValidRequest::new(request.clone(), caller, deadline)?,
+                    credential.clone(),
+                )
+                .await
             }
-            answer => answer,
-        }
+        })
+        .await
     }
 
     async fn attempt(
@@ -142,6 +168,14 @@ impl Authorizer {
 
         // A retry gets the first answer, even if the tool map has changed since.
         let earlier = self.earlier_attempt(&request, &call, &mut intent).await?;
+        let earlier = self
+            .recheck(
+                &request.key,
+                earlier,
+                request.body.via == VIA_HOOK,
+                request.deadline,
+            )
+            .await?;
         let recipient = request.body.token_recipient;
         let token_requested = self.request_token(&call, &mut intent, recipient);
         let finish = |answer| {
@@ -160,13 +194,14 @@ impl Authorizer {
             .await?;
 
         let deadline = request.deadline;
-        let judged = JudgedCall::of(&request.body, &intent.event, &self.storage.content)?;
+        self.records_of(caller)
+            .remember_call(&request.body, &intent.event, &self.storage.content)
+            .await?;
         let pending = self
             .intents
             .pending_request(request, &call, intent, targets)?;
         let answer = self.decide(pending, earlier, recipient, deadline).await?;
 
-        self.remember_verdict(judged, &answer, caller).await;
         Ok(finish(answer))
     }
 
@@ -190,7 +225,24 @@ impl Authorizer {
         recipient: TokenRecipient,
         wait: Duration,
     ) -> Result<AuthorizationResponse, ApiError> {
-        let open = match self.requests.find(&request_id(caller, id))? {
+        let key = request_id(caller, id);
+        let mut found = self
+            .recheck(
+                &key,
+                self.requests.find(&key)?,
+                false,
+                self.logged.deadline(false),
+            )
+            .await?;
+        if matches!(found, RequestLookup::NotFound) {
+            let answer = until_current(|| self.take_over(id, caller, recipient)).await?;
+            if answer.wait.is_none() {
+                return Ok(answer);
+            }
+            found = self.requests.find(&key)?;
+        }
+
+        let open = match found {
             RequestLookup::Completed(record) => return Ok(record.answer),
             RequestLookup::Open(open) => open,
             RequestLookup::NotFound => return Err(ApiError::unknown_id(id)),
@@ -219,10 +271,7 @@ impl Authorizer {
                 deadline,
             )
         };
-        match poll().await {
-            Err(problem) if problem.is_stale_memory() => poll().await,
-            answer => answer,
-        }
+        until_current(poll).await
     }
 
     /// Returns the lanes on which intents are proposed.
@@ -244,6 +293,7 @@ impl Authorizer {
         };
 
         let is_same_call = stored == intent.fingerprint
+            || stored == logged_fingerprint(&intent.event)
             || self
                 .approvals
                 .legacy()
@@ -284,23 +334,24 @@ impl Authorizer {
             .await
     }
 
-    /// Remembers what a hook or a proxy was told, so that telemetry of the same call is recognized.
-    async fn remember_verdict(
-        &self,
-        judged: Option<(String, JudgedCall)>,
-        answer: &AuthorizationResponse,
-        caller: &Caller,
-    ) {
-        let Some((root_session, mut call)) = judged else {
-            return;
-        };
-
-        call.is_allowed = answer.go;
-        call.awaits_confirmation = answer.awaits_confirmation;
-        let records = CallerRecords {
+    fn records_of<'a>(&'a self, caller: &'a Caller) -> CallerRecords<'a> {
+        CallerRecords {
             store: &self.storage.store,
             caller: caller.name(),
-        };
-        records.remember_call(&root_session, &call).await;
+        }
+    }
+}
+
+/// Repeats an attempt whose memory was stale: the relay may first learn that its session has a past,
+/// and then that the past was not local.
+async fn until_current<T, F: Future<Output = Result<T, ApiError>>>(
+    mut attempt: impl FnMut() -> F,
+) -> Result<T, ApiError> {
+    let mut retries = 0..2;
+    loop {
+        match attempt().await {
+            Err(problem) if problem.is_stale_memory() && retries.next().is_some() => (),
+            answer => return answer,
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod circuit_breaker;
 pub(crate) mod forwarder;
+pub(crate) mod lost_directory;
 pub(crate) mod progress;
 pub(crate) mod registration;
 pub(crate) mod staleness;

@@ -1,6 +1,7 @@
 //! Records the events that callers report: `/v1/events`, prompts, and what the MCP proxies learn of
 //! servers.
 
+pub(crate) mod envelope;
 pub(crate) mod event;
 mod prompt;
 pub(crate) mod queue;
@@ -31,8 +32,8 @@ use crate::{
     sessions::{
         Sessions,
         context::ContextUpdate,
-        prompts::{PromptLocks, PromptRecord},
-        remembering::hints_write,
+        prompts::{PromptRecord, SessionLocks},
+        remembering::{hints_write, is_local},
     },
     storage::{TenantStorage, fault::Fault, queued_event::QueuedEvent, store::WriteOp},
 };
@@ -63,7 +64,7 @@ struct NewEvent<'r> {
 /// Queues the events that one tenant's callers report.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    prompt_locks: PromptLocks,
+    prompt_locks: SessionLocks,
     registration: Arc<Registration>,
     storage: TenantStorage,
     sessions: Arc<Sessions>,
@@ -78,7 +79,7 @@ impl Recorder {
         queue: &Arc<EventQueue>,
     ) -> Self {
         Self {
-            prompt_locks: PromptLocks::default(),
+            prompt_locks: SessionLocks::default(),
             registration: Arc::clone(registration),
             storage: storage.clone(),
             sessions: Arc::clone(sessions),
@@ -122,6 +123,9 @@ impl Recorder {
                         }
                     })
                     .map_err(at)?;
+            if let Some(claimed) = &report.envelope {
+                envelope::apply(claimed, &mut event, caller, &self.sessions).map_err(at)?;
+            }
             self.sessions
                 .link_sessions(&mut update, caller, report, &event)?;
 
@@ -132,6 +136,20 @@ impl Recorder {
             bound.fill_purpose(&mut event);
             let tree = update.tree(&report.session)?;
             event.collector_memory = self.sessions.memory_of_event(caller.name(), &tree)?;
+
+            let local_only = self.sessions.shares_calls() && is_local(report, &event);
+            if let Some(memory) = &mut event.collector_memory {
+                memory.local_only = local_only;
+            }
+
+            // A caller can name the event again by its own id, or by the one that it waits for.
+            if report.id.is_some() || acknowledgement == Acknowledgement::InLog {
+                event.request = self.sessions.caller_request(
+                    v1::RequestKind::Event,
+                    &request_id(caller, &id),
+                    &fingerprint,
+                )?;
+            }
 
             let contents = self
                 .storage

@@ -4,6 +4,7 @@
 //! the prompts and results that show where the targets of later calls came from; erasures destroy
 //! it.
 
+pub(crate) mod call_record;
 pub(crate) mod context;
 pub(crate) mod context_store;
 mod erasures;
@@ -15,6 +16,7 @@ pub(crate) mod prompt_author;
 pub(crate) mod prompts;
 pub(crate) mod recall;
 pub(crate) mod remembering;
+pub(crate) mod request_keys;
 pub(crate) mod tool_call;
 pub(crate) mod workspaces;
 

@@ -82,12 +82,14 @@ impl Tenant {
             lanes,
             stored_outcomes.clone(),
         )?;
+        let gaps = directory.gap_policy(&collector);
         let forwarder = Forwarder::new(
             collector,
             directory.client.clone(),
             directory.content.clone(),
             Arc::clone(&store),
             staleness,
+            gaps,
         )?;
 
         // The other lanes carry authorization requests. They send nothing until the directory is
@@ -144,7 +146,7 @@ impl Tenant {
             telemetry: parts.telemetry,
             issuer: parts.issuer,
             authorizer,
-            outcomes: Arc::new(outcomes),
+            outcomes,
             forwarding: Mutex::new(Some(tokio::spawn(forward(forwarder, stop.clone())))),
         });
         tenant.spawn_tasks(tasks, telemetry_recorder, stop);

@@ -132,3 +132,37 @@ pub async fn unresolved(
         request.after_tenant_id = page.next_after_tenant_id;
     }
 }
+
+/// The calls that a containment cannot stop, because they had their answer before it.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct OpenCalls {
+    /// Allowed calls without an outcome, and from apply version 5 on those that await a confirmation.
+    pub calls: Vec<Proto<v1::UnresolvedIntent>>,
+    /// False if a limit may have left older ones out.
+    pub complete: bool,
+}
+
+/// Lists the open calls that a containment covers.
+pub async fn open_calls(
+    containment_id: u64,
+    tenant: &str,
+    connection: &Connection,
+) -> Result<OpenCalls> {
+    let request = &v1::ListUnresolvedRequest {
+        tenant_id: tenant.to_owned(),
+        containment_id,
+        page_size: PAGE_SIZE,
+        ..Default::default()
+    };
+    let call =
+        |link: Link| async move { link.control_api().list_unresolved(request.clone()).await };
+    let page = connection.client.call(call).await?;
+
+    let complete = page
+        .is_whole
+        .ok_or_else(|| anyhow::anyhow!("the node is of release 0.4.0 or earlier"))?;
+    Ok(OpenCalls {
+        calls: Vec::from_iter(Proto::all(page.intents)),
+        complete,
+    })
+}

@@ -18,11 +18,9 @@ pub async fn entries(client: Client) -> Vec<v1::EntryCore> {
         );
     }
 
-    let is_stale =
-        |rejection: &v1::Rejection| rejection.reason() == v1::RejectionReason::StaleMemory;
-    let rejection = entries.iter().find(
-        |entry| matches!(&entry.body, Some(entry_core::Body::Rejection(it)) if !is_stale(it)),
-    );
+    let rejection = entries
+        .iter()
+        .find(|entry| matches!(&entry.body, Some(entry_core::Body::Rejection(it)) if it.is_gap()));
     assert!(rejection.is_none(), "{rejection:?}");
     entries
 }

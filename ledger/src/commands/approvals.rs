@@ -14,6 +14,7 @@ use crate::crypto::hash::{Hash, action_digest};
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::APPROVAL_WAITS_NS;
 use crate::state::approval_scope;
+use crate::state::log::Log;
 use crate::storage::key::{self, RowKey};
 use crate::storage::lists::{ListKind, ListPosition, ListState};
 use crate::storage::row::{ApprovalRow, SessionRow};
@@ -218,6 +219,24 @@ fn is_for_person(approval: &ApprovalRow) -> bool {
 fn is_lapsed(approval: &ApprovalRow, now: UnixNanos, version: u32) -> bool {
     Feature::ApprovalTimeout.is_in(version)
         && now.0.saturating_sub(approval.asked_unix_ns) > APPROVAL_WAITS_NS
+}
+
+/// Returns whether an approval request of an event's session still awaits its answer.
+pub(crate) fn is_pending<S: Store>(
+    log: &Log,
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+    action_digest: &[u8],
+) -> Result<bool, StoreFault> {
+    let mut key = key::scoped(
+        &event.tenant_id,
+        event.session.as_ref().map_or("", |it| &it.session_id),
+    );
+    key.extend_from_slice(action_digest);
+    let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
+    Ok(row.is_some_and(|row| {
+        row.verdict() == v1::Verdict::Unspecified && !is_lapsed(&row, log.now(), log.version)
+    }))
 }
 
 /// Returns whether the event that becomes entry `index` opened an approval request.

@@ -21,6 +21,7 @@ use crate::limits::{
 use crate::model::erasure_scope::session_key;
 use crate::model::subject::Subject;
 use crate::model::target::{server, shown};
+use crate::state::products;
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{SessionRow, SpawnsRow, UsesRow};
 use crate::storage::store::{Store, StoreFault, Table};
@@ -292,6 +293,12 @@ fn on_any<S: Store>(
         if let Some(hold) = on(writes, tenant, kind, &id)? {
             return Ok(HoldLookup::Held(hold));
         }
+        if kind == TargetKind::Agent
+            && let Some(product) = products::of(&id, version)
+            && let Some(hold) = on(writes, tenant, kind, product)?
+        {
+            return Ok(HoldLookup::Held(hold));
+        }
         if kind == TargetKind::Session && seen.insert(id.clone()) {
             sessions.push(id);
         }
@@ -307,11 +314,13 @@ fn on_any<S: Store>(
         }
 
         let bound = bound.unwrap_or_default();
+        let product = products::of(&bound.agent_id, version).map(str::to_owned);
         let person = bound.initiator.map(|person| person.key());
         for (kind, id) in above
             .iter()
             .map(|id| (TargetKind::Session, id))
             .chain([(TargetKind::Agent, &bound.agent_id)])
+            .chain(product.iter().map(|product| (TargetKind::Agent, product)))
             .chain(person.iter().map(|person| (TargetKind::Person, person)))
         {
             if let Some(hold) = on(writes, tenant, kind, id)? {

@@ -5,7 +5,7 @@
 //! events becomes an entry: a rejection if it is invalid or not permitted, and otherwise a record
 //! with its decision. [`BatchApplier::append`] lists the steps of a decision.
 
-mod collector;
+pub(crate) mod collector;
 mod occupied;
 mod openings;
 
@@ -21,6 +21,7 @@ use collector::{
 use occupied::{first_receipt, record_equivocation};
 use openings::{original_response, remember_opening};
 
+use super::requests::{self, RequestMatch};
 use crate::commands::containment;
 use crate::commands::holds;
 use crate::crypto::hash::Hash;
@@ -247,6 +248,10 @@ impl BatchApplier<'_> {
             return Ok(Err(EventRejection::duplicate(first)));
         }
 
+        if let RequestMatch::Rejected(rejection) = requests::find(&ledger.log, writes, event)? {
+            return Ok(Err(rejection));
+        }
+
         let Some(claim) = SessionClaim::of(event) else {
             return Ok(Ok(AdmittedEvent {
                 event,
@@ -331,6 +336,7 @@ impl BatchApplier<'_> {
         collector_memory::note(&mut ledger.sessions, writes, collector_id, event)?;
 
         // Observe and decide.
+        let request = requests::find(&ledger.log, writes, event)?;
         let mut observed = facts::observe(ledger, writes, event, &agent, session)?;
         observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
         if has_effective_identities {
@@ -339,6 +345,12 @@ impl BatchApplier<'_> {
             holds::note(writes, event, (&agent, inherited), ledger.log.version)?;
             if ledger.log.contained > 0 && !event.history && !inherited.is_empty() {
                 cover.add_credential(writes, &event.tenant_id, inherited)?;
+            }
+
+            // Only its intent names the server of an outcome.
+            let server = &observed.facts.server;
+            if ledger.log.contained > 0 && !event.history && !server.is_empty() {
+                cover.add_server(writes, &event.tenant_id, server)?;
             }
         }
         let mut decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
@@ -356,6 +368,7 @@ impl BatchApplier<'_> {
         }
 
         // Settle: write the state changes that had to wait for the verdict.
+        request.record(&ledger.log, writes, event, &decision)?;
         decision::note_agent(ledger, writes, observed.agent_row);
         let contained = if cover.is_empty() {
             facts::DeniedByContainment::No

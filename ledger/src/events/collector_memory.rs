@@ -10,6 +10,7 @@ use prost::Message;
 
 use crate::commands::containment::with_ancestors;
 use crate::state::session::{SessionCache, SessionClaim};
+use crate::storage::fact_rows::SessionCounts;
 use crate::storage::key::{self, RowKey};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -27,6 +28,11 @@ struct ServedRow {
     is_split: bool,
     #[prost(bytes = "vec", tag = "4")]
     project: Vec<u8>,
+    /// No event of the session or of a descendant has brought text from outside.
+    #[prost(bool, tag = "5")]
+    is_local: bool,
+    #[prost(bytes = "vec", tag = "6")]
+    project_path: Vec<u8>,
 }
 
 /// The keys that a tenant's collectors used last, and who began to use them.
@@ -43,6 +49,8 @@ struct ServedTree<'a> {
     rows: Vec<(RowKey, Option<ServedRow>)>,
     collector_id: &'a str,
     memory: &'a v1::CollectorMemory,
+    /// Whether all earlier events of the tree were local. Unknown unless the event says or claims so.
+    is_local: bool,
 }
 
 /// Returns whether an event claims a whole memory of a tree that another memory has served. It
@@ -53,12 +61,15 @@ pub(super) fn is_stale<S: Store>(
     collector_id: &str,
     event: &v1::Event,
 ) -> Result<bool, StoreFault> {
-    if !memory_of(event).is_some_and(|memory| memory.claims_whole) {
+    if !memory_of(event).is_some_and(|memory| memory.claims_whole || memory.claims_local_past) {
         return Ok(false);
     }
 
     let tree = ServedTree::read(sessions, writes, collector_id, event)?;
-    Ok(tree.is_some_and(|tree| tree.is_split()))
+    Ok(tree.is_some_and(|tree| {
+        (tree.memory.claims_whole && tree.is_split())
+            || (tree.memory.claims_local_past && !tree.is_local)
+    }))
 }
 
 /// Records which memory has served an admitted event.
@@ -80,11 +91,13 @@ pub(super) fn note<S: Store>(
         });
 
         row.is_split |= is_split;
+        row.is_local = tree.is_local && tree.memory.local_only;
         if position == 0 && row.memory_id.is_empty() {
             row.memory_id.clone_from(&tree.memory.id);
         }
         if row.project.is_empty() {
             row.project.clone_from(&tree.memory.project);
+            row.project_path.clone_from(&tree.memory.project_path);
         }
 
         if before.as_ref() != Some(&row) {
@@ -121,14 +134,26 @@ pub(super) fn note_keys<S: Store>(
     Ok(before.is_some_and(|before| before.collector_id != collector_id))
 }
 
-/// Returns the digest of a session's project; empty if no memory of this vantage has named one.
+/// Returns the digests of a session's project and of its path; empty if no memory of this vantage has named one.
 pub(crate) fn project(
     store: &impl Store,
     session_key: &[u8],
     vantage: v1::Vantage,
-) -> Result<Vec<u8>, StoreFault> {
+) -> Result<(Vec<u8>, Vec<u8>), StoreFault> {
     let row = row::read::<ServedRow>(store, Table::Members, &sets::served(session_key, vantage))?;
-    Ok(row.map(|row| row.project).unwrap_or_default())
+    Ok(row
+        .map(|row| (row.project, row.project_path))
+        .unwrap_or_default())
+}
+
+/// Returns whether a tenant's collectors last used other keys than these.
+pub(crate) fn has_other_keys(
+    store: &impl Store,
+    tenant: &str,
+    keys: &[u8],
+) -> Result<bool, StoreFault> {
+    let row = row::read::<KeysRow>(store, Table::Members, &sets::tenant_keys(tenant))?;
+    Ok(row.is_some_and(|row| row.fingerprint != keys))
 }
 
 /// History must not change what live events are judged by.
@@ -158,6 +183,7 @@ impl<'a> ServedTree<'a> {
         }
 
         let mut rows = Vec::new();
+        let mut is_local = memory.local_only || memory.claims_local_past;
         for id in &ids {
             // Anybody can name a parent, which must not split another person's tree.
             let session_key = key::scoped(claim.tenant, id);
@@ -171,7 +197,14 @@ impl<'a> ServedTree<'a> {
             }
 
             let key = sets::served(&session_key, event.vantage());
-            let row = writes.read(Table::Members, &key)?;
+            let row: Option<ServedRow> = writes.read(Table::Members, &key)?;
+            is_local = is_local
+                && match &row {
+                    Some(row) => row.is_local,
+                    None => writes
+                        .read::<SessionCounts>(Table::SessionCounts, &session_key)?
+                        .is_none_or(|counts| counts.calls == 0),
+                };
             rows.push((key, row));
         }
 
@@ -179,6 +212,7 @@ impl<'a> ServedTree<'a> {
             rows,
             collector_id,
             memory,
+            is_local,
         }))
     }
 

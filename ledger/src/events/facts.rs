@@ -197,7 +197,7 @@ pub(crate) fn observe<'a, S: Store>(
         .as_ref()
         .map_or(&[][..], |session| &session.ancestors);
     let agent_state = agent_row
-        .map(|row| authority::agent(writes, event, row, ancestors, &mut facts))
+        .map(|row| authority::agent(writes, event, (agent, row), ancestors, version, &mut facts))
         .transpose()?;
 
     // 6. The counters, and the facts that earlier apply versions leave unset.

@@ -3,6 +3,7 @@
 //! Invariant: they have a dimension of their own, so every other list is what it would be without
 //! them.
 
+use proofline_proto::relayed::product_of;
 use proofline_proto::v1;
 use v1::event::Body;
 
@@ -94,6 +95,14 @@ fn of_identity(event: &v1::Event, link: &mut impl FnMut(&str, &str)) {
     link(
         "agent",
         attribution.agent.as_ref().map_or("", |it| &it.agent_id),
+    );
+    link(
+        "product",
+        attribution
+            .agent
+            .as_ref()
+            .and_then(|it| product_of(&it.agent_id))
+            .unwrap_or(""),
     );
     link("credential", id_of(attribution.credential.as_ref()));
     for principal in principals(attribution).filter(|it| !it.subject.is_empty()) {

@@ -173,7 +173,7 @@ type Check = fn(&v1::Event) -> bool;
 
 /// The checks in order, each with its field and requirement. Field names are recorded in entries,
 /// so changing a name or the order needs a new apply version.
-const PARTS: [(&str, Check); 22] = [
+const PARTS: [(&str, Check); 23] = [
     ("event_id: 16 bytes", |event| event.event_id.len() == 16),
     ("tenant_id: an id", |event| is_identifier(&event.tenant_id)),
     ("vantage: one of the contract's", |event| {
@@ -264,6 +264,10 @@ const PARTS: [(&str, Check); 22] = [
         "token_request: of an intent, with an audience, scopes and a lifetime of 1 to 900 seconds",
         is_well_formed_token_request,
     ),
+    (
+        "request: a kind that fits the body, a key of 16 bytes and a fingerprint of 32",
+        is_well_formed_request,
+    ),
 ];
 
 /// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id
@@ -290,7 +294,9 @@ pub(crate) fn is_self_test(event: &v1::Event) -> bool {
 /// Returns whether an event reports a call only after it ran, so that its verdict stops nothing.
 pub(crate) fn is_unasked(event: &v1::Event) -> bool {
     let correlation = event.correlation.as_ref();
-    event.history || correlation.is_some_and(|correlation| correlation.protocol == TELEMETRY)
+    event.history
+        || event.unasked
+        || correlation.is_some_and(|correlation| correlation.protocol == TELEMETRY)
 }
 
 fn has_valid_currency(event: &v1::Event) -> bool {
@@ -304,7 +310,26 @@ fn has_valid_currency(event: &v1::Event) -> bool {
 
 fn is_short_memory(memory: &v1::CollectorMemory) -> bool {
     let fields = [&memory.id, &memory.project, &memory.keys];
-    !memory.id.is_empty() && fields.iter().all(|field| field.len() <= 16)
+    !memory.id.is_empty()
+        && memory.project_path.len() <= 256
+        && fields.iter().all(|field| field.len() <= 16)
+}
+
+fn is_well_formed_request(event: &v1::Event) -> bool {
+    use v1::{RequestKind, event::Body};
+
+    event.request.as_ref().is_none_or(|request| {
+        let fits = match (request.kind(), &event.body) {
+            (RequestKind::Unspecified, _) => false,
+            (RequestKind::Event, _) | (_, Some(Body::ActionIntent(_))) => true,
+            (_, Some(Body::ActionOutcome(outcome))) => {
+                matches!(outcome.report_digest.len(), 0 | 16)
+            }
+            _ => false,
+        };
+        let is_live = event.session.is_some() && !event.history && !event.self_test;
+        fits && is_live && request.key.len() == 16 && request.fingerprint.len() == 32
+    })
 }
 
 fn is_well_formed_token_request(event: &v1::Event) -> bool {

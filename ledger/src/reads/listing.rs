@@ -1,8 +1,10 @@
 //! Paginated reads of the registry: sessions, agents, collectors, roles, and the commands that
 //! register keys.
 
+mod agents;
 mod approval_wait;
 mod bindings;
+mod calls;
 mod containment;
 mod decisions;
 mod lanes;
@@ -21,14 +23,16 @@ use crate::limits::LOOKED_AT_MAX;
 use crate::reads::session_proof::{SessionAt, covered};
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{
-    self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, PasskeysRow, QuotaRow, SessionRow,
-    decode,
+    self, CollectorRow, HeadRow, LaneRow, OperatorRow, PasskeysRow, QuotaRow, SessionRow, decode,
 };
 use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
+pub use agents::agents;
 pub use approval_wait::over_by;
-pub use bindings::{find_issuers, session_binding, session_project};
+pub use bindings::{find_issuers, session_binding, session_binding_for, session_project};
+#[doc(hidden)]
+pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use decisions::{
     UnresolvedPage, UnresolvedQuery, active_rules, approvals, asked_in, carried_out, facts, hold,
@@ -228,7 +232,12 @@ pub fn collector_head(
     let row: LaneRow =
         row::read(store, Table::Lanes, &key::lane(collector, lane))?.unwrap_or_default();
     let apply_version = apply_version(store)?;
+    let last_committed_unix_ns = match &row.last {
+        Some(last) => lanes::committed_at(store, collector, lane, last)?,
+        None => 0,
+    };
     Ok(v1::GetCollectorHeadResponse {
+        last_committed_unix_ns,
         epoch: row.epoch,
         last: row.last,
         closed: row.closed,
@@ -405,61 +414,6 @@ pub fn grants(
         })
     };
     Ok((rows.iter().map(grant).collect::<Result<_, _>>()?, next))
-}
-
-/// Lists a tenant's agents in one state, or in any if `state` is unspecified, and returns the next
-/// cursor. Scans at most [`LOOKED_AT_MAX`] agents, so a page may be short or empty without being
-/// the last.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-pub fn agents(
-    store: &impl Store,
-    tenant: &str,
-    state: v1::AgentState,
-    after: &str,
-    limit: usize,
-) -> Result<(Vec<v1::AgentSummary>, String), StoreFault> {
-    let mut found = Vec::new();
-    let range = KeyRange {
-        from: &page_start(tenant, after),
-        to: &key::prefix_end(&key::text(tenant)),
-    };
-    let in_any = state == v1::AgentState::Unspecified;
-    let looked_at = if in_any { limit } else { LOOKED_AT_MAX };
-    let rows = store.scan(Table::Agents, range, Direction::Ascending, looked_at)?;
-
-    for row in &rows {
-        let agent = agent_summary(tenant, row)?;
-        if in_any || agent.state() == state {
-            found.push(agent);
-        }
-        if found.len() >= limit {
-            return Ok((found, scoped_id(tenant, row)));
-        }
-    }
-
-    let next = rows
-        .last()
-        .filter(|_| rows.len() >= looked_at)
-        .map_or_else(String::new, |row| scoped_id(tenant, row));
-    Ok((found, next))
-}
-
-fn agent_summary(tenant: &str, row: &Row) -> Result<v1::AgentSummary, StoreFault> {
-    let agent: AgentRow = decode(Table::Agents, &row.key, &row.value)?;
-    let owners = agent.registration.unwrap_or_default();
-    Ok(v1::AgentSummary {
-        tenant_id: tenant.to_owned(),
-        agent_id: scoped_id(tenant, row),
-        state: agent.state,
-        first_seen_index: agent.first_seen_index,
-        first_seen_unix_ns: agent.first_seen_unix_ns,
-        business_owner: owners.business_owner,
-        technical_owner: owners.technical_owner,
-        revocation_paths: owners.revocation_paths,
-        deployment: owners.deployment,
-    })
 }
 
 /// Lists the sessions of a tenant as of `size`, in the order of their keys.

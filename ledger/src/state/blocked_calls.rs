@@ -1,4 +1,5 @@
-//! The calls that were not allowed at their first report, which may run all the same.
+//! The calls that were not allowed at their first report, which may run all the same, and the
+//! other reports that a late outcome may name.
 //!
 //! A row keeps its entry from being swept after a log's end. Rows expire by age alone, so no
 //! tenant's traffic makes the ledger forget another's call.
@@ -21,7 +22,7 @@ const QUEUE: [u8; 1] = [Set::BlockedCallQueue as u8];
 pub(crate) struct BlockedCallRow {
     #[prost(fixed64, tag = "1")]
     pub(crate) committed_unix_ns: u64,
-    /// Its keys in [`Set::BlockedResources`].
+    /// Its keys in [`Set::BlockedResources`] or [`Set::OpenPrompts`].
     #[prost(bytes = "vec", repeated, tag = "2")]
     resources: Vec<Vec<u8>>,
     /// A later report was allowed before the call ran, as after an approval.
@@ -68,6 +69,10 @@ pub(crate) fn remember<S: Store>(
     now: UnixNanos,
     resources: Vec<Vec<u8>>,
 ) -> Result<(), StoreFault> {
+    if writes.has(Table::Members, &numbered(Set::BlockedCalls, index.0))? {
+        return Ok(());
+    }
+
     for key in &resources {
         writes.put(Table::Members, key, &index.0);
     }
@@ -99,6 +104,16 @@ pub(crate) fn resource_key<S: Store>(
         &[Set::BlockedResources as u8],
         session_scope,
         &writes.member(uri).0,
+    ]
+    .concat()
+}
+
+/// Returns the key of the row that lists a call while its agent asks its user.
+pub(crate) fn prompt_key(tenant: &str, index: EntryIndex) -> Vec<u8> {
+    [
+        &[Set::OpenPrompts as u8],
+        &key::text(tenant)[..],
+        &index.0.to_be_bytes(),
     ]
     .concat()
 }

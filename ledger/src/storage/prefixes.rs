@@ -56,6 +56,12 @@ pub(crate) enum Set {
     BlockedCallQueue = 24,
     /// The resources whose newest call in a session was blocked, each with that call.
     BlockedResources = 25,
+    /// The requests of relays' callers, by tenant, vantage and key.
+    Requests = 26,
+    /// Their keys by a running number, and without a member the ends of that queue.
+    RequestQueue = 27,
+    /// The calls of a tenant that await a confirmation in their agent.
+    OpenPrompts = 28,
 }
 
 /// Returns whether the set with this number has its rows under a session's scope.

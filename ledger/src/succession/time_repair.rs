@@ -6,8 +6,10 @@ use proofline_proto::v1;
 use prost::Message;
 
 use crate::limits::APPROVAL_WAITS_NS;
+use crate::limits::OPEN_REQUEST_KEPT_NS;
 use crate::state::approval_scope::CoveredRow;
 use crate::state::blocked_calls::BlockedCallRow;
+use crate::state::requests::RequestRow;
 use crate::storage::fact_rows::{CredentialRow, SessionTraits};
 use crate::storage::row::{self, ApprovalRow, OutboxRow, OutletRow};
 use crate::storage::scan::each_row_under;
@@ -86,6 +88,17 @@ pub(super) fn redate_rows<S: Store>(
         &[Set::BlockedCalls as u8],
         |call: &mut BlockedCallRow| {
             call.committed_unix_ns = call.committed_unix_ns.min(now);
+        },
+    )?;
+
+    rewrite(
+        writes,
+        Table::Members,
+        &[Set::Requests as u8],
+        |request: &mut RequestRow| {
+            request.expires_unix_ns = request
+                .expires_unix_ns
+                .min(now.saturating_add(OPEN_REQUEST_KEPT_NS));
         },
     )?;
 

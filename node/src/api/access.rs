@@ -39,6 +39,8 @@ pub enum Rpc {
     FindEvents,
     /// `Ingest.CheckToken`
     CheckToken,
+    /// `Ingest.GetCall`
+    GetCall,
     /// `Audit.GetCheckpoint`
     GetCheckpoint,
     /// `Audit.WatchCheckpoints`
@@ -195,7 +197,7 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 78] = [
+    pub const ALL: [Self; 79] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -206,6 +208,7 @@ impl Rpc {
         Self::ListErasures,
         Self::FindEvents,
         Self::CheckToken,
+        Self::GetCall,
         Self::GetCheckpoint,
         Self::WatchCheckpoints,
         Self::GetEntry,
@@ -291,6 +294,7 @@ impl Rpc {
             | Self::ListErasures
             | Self::FindEvents
             | Self::CheckToken
+            | Self::GetCall
             | Self::ProveOwnEntry
             | Self::PutPayloads
             | Self::PutPayload => AccessRequirement::ThatCollector,

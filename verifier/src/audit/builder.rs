@@ -73,7 +73,11 @@ impl<'a> AuditBuilder<'a> {
             } else {
                 BlockedCalls::default()
             },
-            gaps: Gaps::default(),
+            gaps: if audit.has_released_layout() {
+                Gaps::of_layout_2()
+            } else {
+                Gaps::default()
+            },
             sessions: Sessions::new(audit.quantities()),
             lists,
             next_index: 0,
@@ -180,6 +184,10 @@ impl<'a> AuditBuilder<'a> {
         }
         if !audit.has_released_layout() {
             audit.resolve_relations(self.lists.clone());
+            audit.has_products = self.lists.links_from() <= audit.proof.context.end.index;
+            if audit.has_products {
+                audit.agents.inherit_from_products();
+            }
         }
         audit
     }

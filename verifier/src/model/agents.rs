@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proofline_proofs::{Activity, ActivityClass, EventRun, LogEntry, Moment, action_of};
+use proofline_proto::relayed::{product_of, product_prevails};
 use proofline_proto::v1::{self, AgentState, command::Action};
 
 use super::access::AgentAccess;
@@ -146,6 +147,24 @@ impl Agents {
             .and_then(|(_, activity)| Activity::parse(activity))
         {
             self.agent(activity.agent).access.correct(call, grants);
+        }
+    }
+
+    /// Gives each agent the registration of its product, where that applies in place of its own.
+    pub(crate) fn inherit_from_products(&mut self) {
+        let registered: BTreeMap<_, _> = self
+            .0
+            .iter()
+            .filter_map(|(id, it)| Some((id.clone(), (it.state?, it.registration.clone()))))
+            .collect();
+        for (id, agent) in &mut self.0 {
+            let existed = agent.state.is_some() || agent.last_event.is_some();
+            if let Some((state, registration)) = product_of(id).and_then(|it| registered.get(it))
+                && existed
+                && product_prevails(agent.state.unwrap_or_default(), *state)
+            {
+                (agent.state, agent.registration) = (Some(*state), registration.clone());
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proofline_proofs::{Activity, ActivityClass, LogEntry, RecordContext, RecordProof};
 use proofline_proto::logs;
+use proofline_proto::relayed::is_lost_directory;
 use proofline_proto::v1::{self, entry_core::Body, event::Body as EventBody};
 
 use super::watch::{Watch, WatchState};
@@ -86,9 +87,18 @@ pub struct Gaps {
     open: BTreeMap<(GapKind, String, String), usize>,
     /// The event id and the tool of the newest call.
     last_call: Option<(Vec<u8>, String)>,
+    /// A lost directory is then one dropped event.
+    is_of_layout_2: bool,
 }
 
 impl Gaps {
+    pub(crate) fn of_layout_2() -> Self {
+        Self {
+            is_of_layout_2: true,
+            ..Self::default()
+        }
+    }
+
     /// Adds the next entry of the period.
     pub fn add(&mut self, entry: &LogEntry) {
         let reported = |kind, subject| Gap {
@@ -124,6 +134,13 @@ impl Gaps {
                 };
 
                 match &event.body {
+                    _ if is_lost_directory(event) && !self.is_of_layout_2 => self.gaps.push(Gap {
+                        from_unix_ns: event.observed_unix_ns,
+                        to_unix_ns: entry.committed_unix_ns,
+                        detail: "its directory was replaced, with any events that waited there"
+                            .to_owned(),
+                        ..reported(GapKind::Dropped, collector())
+                    }),
                     Some(EventBody::Heartbeat(heartbeat)) if heartbeat.dropped_since_last > 0 => {
                         self.gaps.push(Gap {
                             count: Some(heartbeat.dropped_since_last),

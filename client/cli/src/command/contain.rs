@@ -2,6 +2,7 @@
 
 mod continuing;
 pub(crate) mod effect;
+mod open_calls;
 mod warnings;
 
 use std::time::Duration;
@@ -47,7 +48,7 @@ pub(crate) enum StopCommand {
                       proofline contain credential tok-7 --tenant acme --reason leaked --signer \
                       rita=rita.key.pem")]
     Credential(TargetArguments),
-    /// Stop an agent in all its sessions
+    /// Stop an agent in all its sessions; for a product, every agent NAME~DIGEST
     #[command(after_help = "Example:\n  \
                       proofline contain agent billing-01 --tenant acme --reason 'prompt injected' \
                       --signer rita=rita.key.pem")]
@@ -340,13 +341,15 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
     }
 
     let (continuing, continuing_sessions) = continuing::of(&began, connection).await;
+    let (open, open_calls) = open_calls::of(began.containment_id, &tenant, &quick_connection).await;
     let report = NewContainment {
+        open_calls,
         containment: began,
         continuing_sessions,
         proven,
         checkpoint_size,
     };
-    Ok(CommandOutput::new(text + &continuing, report))
+    Ok(CommandOutput::new(text + &continuing + &open, report))
 }
 
 pub(super) async fn run(

@@ -578,6 +578,11 @@ fn collector_gaps(report: &CollectorReport) -> String {
         "\nheartbeats: {}, events reported as dropped: {}\n",
         report.heartbeats, report.dropped
     ));
+    for index in &report.lost_directories {
+        text.push_str(&format!(
+            "gap: its directory was replaced, with any events that waited there: entry {index}\n"
+        ));
+    }
     for silence in &report.silences {
         text.push_str(&format!(
             "no entry for {} s between entries {} and {}\n",

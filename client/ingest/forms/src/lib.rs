@@ -3,6 +3,7 @@
 //! Fields keep their protobuf names. Bytes are lower-case hex, enums are lower case without their
 //! prefix, and 64-bit numbers are strings. Bytes that embed a message (the event in an entry, the
 //! command in a signed command) are shown as that message. Parsing rejects unknown fields.
+//! It also takes protobuf's standard JSON: names in camel case, base64, and enums by number.
 //!
 //! ```
 //! use proofline_proto::v1;
@@ -22,6 +23,7 @@ mod schema;
 
 use std::sync::LazyLock;
 
+use base64::prelude::*;
 use prost::Message;
 use prost_reflect::{
     Cardinality, DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind,
@@ -189,6 +191,7 @@ fn message_from_json(
     for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
         let field = schema
             .get_field_by_name(name)
+            .or_else(|| schema.get_field_by_json_name(name))
             .ok_or_else(|| unknown_field(schema, name, at))?;
         check_alone(&field, members, at)?;
         let value = field_from_json(&field, value, &format!("{at}.{name}"))?;
@@ -202,12 +205,22 @@ fn check_alone(
     members: &Map<String, Json>,
     at: &str,
 ) -> Result<(), FormError> {
+    let (name, standard) = (field.name(), field.json_name());
+    if name != standard && members.contains_key(name) && members.contains_key(standard) {
+        return Err(FormError::Twice {
+            at: at.to_owned(),
+            first: name.to_owned(),
+            second: standard.to_owned(),
+        });
+    }
+
     let Some(choice) = field.containing_oneof() else {
         return Ok(());
     };
-    let mut others = choice
-        .fields()
-        .filter(|other| other.number() != field.number() && members.contains_key(other.name()));
+    let mut others = choice.fields().filter(|other| {
+        other.number() != field.number()
+            && (members.contains_key(other.name()) || members.contains_key(other.json_name()))
+    });
     match others.next() {
         Some(other) => Err(FormError::Twice {
             at: at.to_owned(),
@@ -246,6 +259,7 @@ fn value_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
             .map(|text| Value::String(text.to_owned()))
             .ok_or_else(|| expected(at, "a text", json)),
         Kind::Bytes => hex_bytes(json)
+            .or_else(|| base64_bytes(json))
             .map(|bytes| Value::Bytes(bytes.into()))
             .ok_or_else(|| expected(at, "hex digits", json)),
         Kind::Message(schema) => message_from_json(&schema, json, at).map(Value::Message),
@@ -293,7 +307,22 @@ fn hex_bytes(json: &Json) -> Option<Vec<u8>> {
     hex::decode(json.as_str()?.replace('-', "")).ok()
 }
 
+/// Only padding tells base64 from mistyped hex. Every id and digest has a length that needs it.
+fn base64_bytes(json: &Json) -> Option<Vec<u8>> {
+    let text = json.as_str().filter(|text| text.ends_with('='))?;
+    BASE64_STANDARD
+        .decode(text)
+        .or_else(|_| BASE64_URL_SAFE.decode(text))
+        .ok()
+}
+
 fn enum_number(schema: &EnumDescriptor, json: &Json) -> Option<i32> {
+    if let Some(number) = json.as_i64() {
+        return schema
+            .get_value(number.try_into().ok()?)
+            .map(|value| value.number());
+    }
+
     let name = json.as_str()?;
     schema
         .values()

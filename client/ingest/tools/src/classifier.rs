@@ -400,9 +400,32 @@ impl<'a> CallClassifier<'a> {
         let Some(known) = self.find(call, result) else {
             return CallEffects::default();
         };
-        let (happened, shown) = (known.effects(), known.result_records());
+        let (happened, shown) = (known.effects(None), known.result_records());
         self.known.extend(shown);
         happened
+    }
+
+    /// Like [`Self::happen`], for a call of which only the recorded intent is known.
+    #[doc(hidden)]
+    pub fn happen_as_intended(
+        &self,
+        intent: &v1::ActionIntent,
+        result: Option<&Value>,
+    ) -> CallEffects {
+        let tool = intent.tool.clone().unwrap_or_default();
+        let call = Call {
+            server: &tool.server_id,
+            tool: &tool.name,
+            arguments: &Value::Null,
+        };
+        let mut effects = self
+            .find(&call, result)
+            .map(|known| known.effects(Some(intent)))
+            .unwrap_or_default();
+        if effects.amount_minor == 0 {
+            effects.amount_minor = intent.amount_minor;
+        }
+        effects
     }
 
     fn find<'s>(&'s self, call: &Call<'s>, result: Option<&'s Value>) -> Option<MappedCall<'s>> {

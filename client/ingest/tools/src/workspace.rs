@@ -2,9 +2,13 @@
 //!
 //! Only the text of a path is read: symbolic links are not followed.
 
+mod hashed_project;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+use self::hashed_project::HashedProject;
 
 /// A longer path counts as unresolved, which keeps repeated `cd` linear.
 const STEPS_MAX: usize = 128;
@@ -63,6 +67,9 @@ pub struct Workspace {
     /// The session has a project, which may be any directory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_unknown_project: bool,
+    /// Its project, if only the digests of that are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hashed_project: Option<HashedProject>,
 }
 
 /// Where a path is.
@@ -117,6 +124,7 @@ impl Workspace {
             home,
             branch: None,
             has_unknown_project: false,
+            hashed_project: None,
         }
     }
 
@@ -184,7 +192,15 @@ impl Workspace {
             "$TMPDIR" | "$TEMP" | "$TMP" | "${TMPDIR:-" => FilePath::root(["tmp"]),
             "$PWD" => self.cwd.clone(),
             "$CLAUDE_PROJECT_DIR" | "$GEMINI_PROJECT_DIR" => {
-                self.project.clone().unwrap_or_else(FilePath::unknown)
+                let stand_in = || {
+                    self.hashed_project
+                        .as_ref()
+                        .and_then(HashedProject::stand_in)
+                };
+                self.project
+                    .clone()
+                    .or_else(stand_in)
+                    .unwrap_or_else(FilePath::unknown)
             }
             _ if first.starts_with('~') && !first.starts_with("~$") => {
                 FilePath::root(["home", first.trim_start_matches('~')])
@@ -238,7 +254,7 @@ impl Workspace {
     /// A path that ends with `*` is where its directory is.
     pub(crate) fn locate(&self, path: &FilePath) -> Location {
         let path = path.without_wildcard();
-        match &self.project {
+        match self.project_for(&path).as_deref() {
             Some(project) if project.starts_with(&path) && path.starts_with(project) => {
                 Location::Project
             }
@@ -270,8 +286,7 @@ impl Workspace {
                 steps => whole.steps.iter().all(|step| step == "..") && steps != ["*"],
             },
             Location::Outside => {
-                self.project
-                    .as_ref()
+                self.project_for(&whole)
                     .is_some_and(|project| project.starts_with(&whole))
                     || whole.is_vital()
             }

@@ -175,6 +175,27 @@ impl Client {
         })
     }
 
+    /// Fetches the proof of an entry that this collector has recorded, or another relay for its caller.
+    #[doc(hidden)]
+    pub async fn own_tlog_proof(
+        &self,
+        request: &v1::ProveOwnEntryRequest,
+    ) -> Result<TlogProof, ExportError> {
+        let index = EntryIndex(request.index);
+        let call =
+            |link: Link| async move { link.audit_api().prove_own_entry(request.clone()).await };
+        let response = self.of_entry(index).await?.call(call).await?;
+
+        let proven = response.entry.ok_or(ExportError::Missing("entry"))?;
+        Ok(TlogProof {
+            path: parse_path::<LogHash>(&proven.log_path)?,
+            entry: Some(proven.entry),
+            index,
+            checkpoint: String::from_utf8(response.checkpoint)
+                .map_err(|_| ExportError::Missing("checkpoint in UTF-8"))?,
+        })
+    }
+
     /// Fetches a COSE receipt of one entry, with the entry and the checkpoint of the same tree.
     ///
     /// # Errors

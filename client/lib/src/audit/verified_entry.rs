@@ -214,7 +214,10 @@ impl Client {
     ) -> Result<(v1::ProvenEntry, Vec<u8>), CallError> {
         let call = |link: Link| async move {
             link.audit_api()
-                .prove_own_entry(v1::ProveOwnEntryRequest { index: index.0 })
+                .prove_own_entry(v1::ProveOwnEntryRequest {
+                    index: index.0,
+                    ..Default::default()
+                })
                 .await
         };
         let response = self.of_entry(index).await?.call(call).await?;

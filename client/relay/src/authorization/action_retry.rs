@@ -61,7 +61,9 @@ impl Authorizer {
                     tool_maps,
                     cwd_digest,
                 };
-                self.approvals.remember_action(action_key, record).await?;
+                self.approvals
+                    .remember_action(action_key, record, self.sessions.shares_calls())
+                    .await?;
             }
         }
         Ok(answer)

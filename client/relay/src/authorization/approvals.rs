@@ -13,10 +13,11 @@ use tokio::time::Instant;
 
 use super::{
     dependencies::Dependencies,
-    idempotency::IdempotencyRecord,
     intent::{ClassifiedCall, Intent, ValidRequest},
     legacy::LegacyRequests,
 };
+use crate::sessions::call_record::CallRecord;
+use crate::storage::store::WriteOp;
 use crate::{
     clock::now_s,
     delivery::registration::Registration,
@@ -128,15 +129,24 @@ impl ApprovalTracker {
         &self,
         action_key: String,
         mut record: ActionRecord,
+        is_shared: bool,
     ) -> Result<(), Fault> {
         // The texts may name a value of the call, which must not be stored.
         record.answer.message.clear();
         record.answer.explanation = None;
 
         let record = serde_json::to_vec(&record).expect("the record has only string keys");
-        self.store
-            .put_idempotency_record(action_key, record, now_s() + ACTION_KEPT_S)
-            .await
+        let write = vec![WriteOp::PutIdempotencyRecord {
+            key: action_key,
+            record,
+            at_s: now_s() + ACTION_KEPT_S,
+        }];
+        if !is_shared {
+            return self.store.write(write).await;
+        }
+
+        self.store.write_best_effort(write).await;
+        Ok(())
     }
 
     /// Returns the intent that was approved for this action, if the tool maps have changed since.
@@ -156,20 +166,18 @@ impl ApprovalTracker {
         }
 
         let first_key = request_id(request.caller, &first.answer.id);
-        let Some(record) = IdempotencyRecord::read(&self.store, &first_key)? else {
+        let Some(record) = CallRecord::read(&self.store, &first_key)? else {
             return Ok(None);
         };
-        let Some(approval) = &record.waits else {
+        let Some(index) = record.index().filter(|_| record.is_held) else {
             return Ok(None);
         };
 
-        let states = self.states(approval.index, Duration::ZERO).await;
+        let states = self.states(index, Duration::ZERO).await;
         if !states.is_ok_and(|states| states.contains(&ApprovalState::Granted)) {
             return Ok(None);
         }
-        Ok(Some(
-            approval.pending(&record.answer, record.fingerprint)?.event,
-        ))
+        Ok(Some(record.intent))
     }
 
     async fn states(&self, index: u64, wait: Duration) -> Result<Vec<ApprovalState>, CallError> {

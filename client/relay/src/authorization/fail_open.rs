@@ -17,11 +17,11 @@ use prost::Message as _;
 
 use super::{
     dependencies::Dependencies,
-    idempotency::IdempotencyRecord,
     messages,
-    open_requests::{Authorization, RequestState, RunningCall},
+    open_requests::{RequestState, RunningCall, outcome_deadline},
     pending::PendingRequest,
 };
+use crate::sessions::call_record::CallRecord;
 use crate::{
     delivery::registration::Registration,
     policy::Policy,
@@ -67,6 +67,12 @@ impl FailOpen {
         let mut intent = follow_up_event(&pending.event, pending.event.body.clone());
         intent.provenance.clone_from(&pending.event.provenance);
         intent.collector_memory = pending.event.collector_memory.clone().map(without_claim);
+        intent.request = pending.event.request.clone().map(|request| {
+            Box::new(v1::CallerRequest {
+                kind: v1::RequestKind::FailOpenCall.into(),
+                ..*request
+            })
+        });
         if let Some(arguments) = pending.arguments
             && matches!(self.content.argument_storage(), ArgumentStorage::Always)
         {
@@ -86,19 +92,18 @@ impl FailOpen {
 
         // One write: after a crash, a retry finds the response exactly if the events are queued.
         let answer = messages::unavailable(&pending.id);
-        let record = IdempotencyRecord::new(pending.fingerprint, answer.clone());
+        let record = CallRecord::new(pending.fingerprint, intent.clone(), answer);
         self.queue
-            .enqueue(&[intent.clone(), decision], vec![record.write(pending.key)])
+            .enqueue(&[intent, decision], vec![record.write(&pending.key)])
             .await?;
 
-        let authorization = Authorization::FailOpen(Box::new(intent));
-        let running = RunningCall::new(
-            authorization,
-            &pending.event,
-            (pending.call, result),
-            &self.registration.config,
-        );
-        Ok(RequestState::Running(answer, running))
+        Ok(RequestState::Running(RunningCall {
+            record,
+            permit: None,
+            deadline: outcome_deadline(&self.registration.config),
+            call: pending.call,
+            result,
+        }))
     }
 
     fn check_tool(&self, event: &v1::Event) -> Result<(), ApiError> {
@@ -161,15 +166,17 @@ fn follow_up_event(base: &v1::Event, body: Option<Body>) -> v1::Event {
         provenance: None,
         collector_memory: None,
         token_request: None,
+        request: None,
         body,
         ..base.clone()
     }
 }
 
 /// A call that has run must be recorded, even if another relay has served its session.
-fn without_claim(memory: v1::CollectorMemory) -> v1::CollectorMemory {
+pub(super) fn without_claim(memory: v1::CollectorMemory) -> v1::CollectorMemory {
     v1::CollectorMemory {
         claims_whole: false,
+        claims_local_past: false,
         ..memory
     }
 }

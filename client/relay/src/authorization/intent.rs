@@ -25,7 +25,10 @@ use crate::{
     },
     recording::event::{prepare_intent, request_fingerprint, request_id},
     sessions::{
-        Sessions, context::BoundSession, judged_calls::VIA_MCP, remembering::is_spawn,
+        Sessions,
+        context::BoundSession,
+        judged_calls::{VIA_HOOK, VIA_MCP},
+        remembering::is_spawn,
         tool_call::ToolCall,
     },
     storage::{TenantStorage, fault::Fault},
@@ -232,6 +235,19 @@ impl IntentBuilder {
         event.self_test = request.body.is_self_test && Feature::SelfTests.is_in(version);
 
         call.maps.name_in(&mut event);
+
+        // Coding agents choose their own ids, and some use one for many calls.
+        if !request.body.is_self_test {
+            let kind = if request.body.via == VIA_HOOK {
+                v1::RequestKind::ReusableCall
+            } else {
+                v1::RequestKind::Call
+            };
+            event.request = self
+                .sessions
+                .caller_request(kind, &request.key, &fingerprint)?;
+        }
+
         Ok(Intent {
             event,
             fingerprint,
@@ -267,7 +283,7 @@ impl IntentBuilder {
         &self,
         request: ValidRequest<'_>,
         call: &ClassifiedCall,
-        intent: Intent,
+        mut intent: Intent,
         targets: TracedTargets,
     ) -> Result<PendingRequest, Fault> {
         let ValidRequest {
@@ -300,6 +316,10 @@ impl IntentBuilder {
             new_targets: targets.new_targets,
             spawn_keys,
         };
+
+        if let Some(memory) = &mut intent.event.collector_memory {
+            memory.local_only = tool_call.is_local && self.sessions.shares_calls();
+        }
 
         Ok(PendingRequest {
             id,

@@ -176,6 +176,14 @@ pub(super) fn denied(id: &str, decision: &ProposalDecision) -> AuthorizationResp
     )
 }
 
+pub(super) fn stopped_since(first: &AuthorizationResponse) -> AuthorizationResponse {
+    let message = "denied: the call's session or agent was stopped after its first answer";
+    AuthorizationResponse {
+        index: first.index.clone(),
+        ..answer(&first.id, Verdict::Deny, message.to_owned())
+    }
+}
+
 pub(super) fn unreadable(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
     decided(
         id,

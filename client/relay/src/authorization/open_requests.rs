@@ -1,7 +1,7 @@
 //! A tenant's open authorization requests, and the state of each.
 //!
 //! A request is open from its first attempt until its response is final and, if the call ran, its
-//! outcome is recorded. After that only its idempotency record is left.
+//! outcome is recorded. After that only its record is left.
 
 use std::{
     collections::HashMap,
@@ -9,20 +9,15 @@ use std::{
     time::Duration,
 };
 
-use proofline_client::Permit;
-use proofline_proto::v1;
+use proofline_client::{Content, Permit};
 
-use super::{
-    idempotency::IdempotencyRecord,
-    pending::{PendingApproval, PendingRequest, session_id},
-    reported::ReportedOutcomes,
-};
+use super::{pending::PendingRequest, reported::ReportedOutcomes};
 use crate::{
     clock::Deadline,
     config::TenantConfig,
     issuing::Grant,
     protocol::response::{ApiError, AuthorizationResponse, Verdict},
-    sessions::{missing_results::AwaitedResult, tool_call::ToolCall},
+    sessions::{call_record::CallRecord, missing_results::AwaitedResult, tool_call::ToolCall},
     storage::{fault::Fault, store::RelayStore},
 };
 
@@ -48,18 +43,19 @@ impl OpenRequests {
         if let Some(open) = self.lock().get(key) {
             return Ok(RequestLookup::Open(Arc::clone(open)));
         }
-        let Some(record) = IdempotencyRecord::read(&self.store, key)? else {
+        let Some(record) = CallRecord::read(&self.store, key)? else {
             return Ok(RequestLookup::NotFound);
         };
 
-        Ok(match record.waits {
-            Some(approval) => {
-                let state = RequestState::AwaitingApproval(record.answer, Box::new(approval));
-                RequestLookup::Open(self.open(key, record.fingerprint, state))
-            }
+        Ok(match record.answer.verdict {
+            _ if record.is_held => RequestLookup::Open(self.open(
+                key,
+                record.fingerprint,
+                RequestState::AwaitingApproval(record, None),
+            )),
             // Its record serves only a report that the call ran. A retry is proposed anew.
-            None if record.answer.verdict == Verdict::StepUp => RequestLookup::NotFound,
-            None => RequestLookup::Completed(Box::new(record)),
+            Verdict::StepUp => RequestLookup::NotFound,
+            _ => RequestLookup::Completed(record),
         })
     }
 
@@ -119,7 +115,7 @@ impl OpenRequests {
 /// What is known under a request's key.
 pub(super) enum RequestLookup {
     Open(Arc<OpenRequest>),
-    Completed(Box<IdempotencyRecord>),
+    Completed(Box<CallRecord>),
     NotFound,
 }
 
@@ -152,8 +148,8 @@ impl OpenRequest {
             .await
             .ok()?
         {
-            RequestState::AwaitingApproval(answer, approval) => {
-                Some((answer.clone(), approval.index))
+            RequestState::AwaitingApproval(record, _) => {
+                Some((record.answer.clone(), record.index()?))
             }
             _ => None,
         }
@@ -163,10 +159,13 @@ impl OpenRequest {
 #[derive(Debug)]
 pub(super) enum RequestState {
     Undecided,
-    /// Its entry has requested an approval.
-    AwaitingApproval(AuthorizationResponse, Box<PendingApproval>),
+    /// Its entry has requested an approval. The arguments are kept only in memory: after a restart
+    /// they are stored for that entry, and not again for the retry.
+    AwaitingApproval(Box<CallRecord>, Option<Content>),
     /// The call may run, and its outcome is awaited.
-    Running(AuthorizationResponse, Box<RunningCall>),
+    Running(RunningCall),
+    /// It was allowed, and has its outcome.
+    Ended(AuthorizationResponse),
     Completed(AuthorizationResponse),
     /// The response is not final: a retry is proposed anew.
     Retryable(AuthorizationResponse),
@@ -175,17 +174,19 @@ pub(super) enum RequestState {
 impl RequestState {
     pub(super) fn answer(&self) -> Result<AuthorizationResponse, ApiError> {
         match self {
-            Self::AwaitingApproval(answer, _)
-            | Self::Running(answer, _)
-            | Self::Completed(answer)
-            | Self::Retryable(answer) => Ok(answer.clone()),
+            Self::AwaitingApproval(record, _) | Self::Running(RunningCall { record, .. }) => {
+                Ok(record.answer.clone())
+            }
+            Self::Ended(answer) | Self::Completed(answer) | Self::Retryable(answer) => {
+                Ok(answer.clone())
+            }
             Self::Undecided => Err(Self::no_verdict_yet()),
         }
     }
 
     pub(super) fn grant(&self) -> Option<&Grant> {
         match self {
-            Self::Running(_, running) => running.grant.as_deref(),
+            Self::Running(running) => running.record.grant.as_deref(),
             _ => None,
         }
     }
@@ -196,88 +197,30 @@ impl RequestState {
 
     /// Ends a running call. Returns its permit, if the ledger allowed it, for the report of its
     /// outcome.
-    pub(super) fn complete(&mut self, answer: AuthorizationResponse) -> Option<Permit> {
-        let Self::Running(_, running) = std::mem::replace(self, Self::Completed(answer)) else {
+    pub(super) fn end(&mut self) -> Option<Permit> {
+        let Self::Running(running) = self else {
             return None;
         };
-
-        match running.authorization {
-            Authorization::Permit(permit) => Some(permit),
-            Authorization::FailOpen(_) => None,
-        }
+        let permit = running.permit.take();
+        *self = Self::Ended(running.record.answer.clone());
+        permit.map(|permit| *permit)
     }
 }
 
 /// An allowed call whose outcome has not been reported.
 #[derive(Debug)]
 pub(super) struct RunningCall {
-    pub(super) authorization: Authorization,
+    pub(super) record: Box<CallRecord>,
+    /// `None` if the ledger was unreachable, so that its intent went through the queue.
+    pub(super) permit: Option<Box<Permit>>,
     /// After that its outcome is UNKNOWN.
     pub(super) deadline: Deadline,
-    pub(super) session: String,
     /// What was called, for what its result shows. After a restart it is in the session's memory.
     pub(super) call: Option<Box<ToolCall>>,
-    pub(super) payment: Payment,
     pub(super) result: AwaitedResult,
-    /// Only a running call gets its access token again.
-    pub(super) grant: Option<Box<Grant>>,
-}
-
-impl RunningCall {
-    pub(super) fn new(
-        authorization: Authorization,
-        intent: &v1::Event,
-        (call, result): (Option<Box<ToolCall>>, AwaitedResult),
-        config: &TenantConfig,
-    ) -> Box<Self> {
-        Box::new(Self {
-            authorization,
-            deadline: outcome_deadline(config),
-            session: session_id(intent).to_owned(),
-            call,
-            payment: Payment::of(intent),
-            result,
-            grant: None,
-        })
-    }
-
-    /// Returns the id of its intent.
-    pub(super) fn event_id(&self) -> Vec<u8> {
-        match &self.authorization {
-            Authorization::Permit(permit) => permit.decided().event_id.clone(),
-            Authorization::FailOpen(intent) => intent.event_id.clone(),
-        }
-    }
-}
-
-/// The money that an intent asks to pay.
-#[derive(Debug, Default)]
-pub(super) struct Payment {
-    pub(super) amount_minor: u64,
-    pub(super) currency: String,
-}
-
-impl Payment {
-    pub(super) fn of(intent: &v1::Event) -> Self {
-        match &intent.body {
-            Some(v1::event::Body::ActionIntent(intent)) => Self {
-                amount_minor: intent.amount_minor,
-                currency: intent.currency.clone(),
-            },
-            _ => Self::default(),
-        }
-    }
 }
 
 /// Returns by when a call that runs now must report its outcome.
 pub(super) fn outcome_deadline(config: &TenantConfig) -> Deadline {
     Deadline::after(Duration::from_secs(config.outcome_within_s))
-}
-
-/// Why a call may run.
-#[derive(Debug)]
-pub(super) enum Authorization {
-    Permit(Permit),
-    /// The ledger was unreachable. Holds the queued intent.
-    FailOpen(Box<v1::Event>),
 }

@@ -4,24 +4,21 @@
 //! Invariant: an outcome is on disk before its report is acknowledged, and reaches the log once.
 
 mod expiry;
+mod queued;
 mod result;
-mod stopped;
 
 use std::{sync::Arc, time::Duration};
 
 use proofline_client::{Permit, outcome_event};
 use proofline_proto::{feature::Feature, v1};
-use prost::Message as _;
 
-use self::result::EndedCall;
 use super::{
     dependencies::Dependencies,
-    idempotency::{self, IdempotencyRecord, stored_outcome},
+    logged::{LoggedCalls, logged_fingerprint},
     messages,
-    open_requests::{
-        Authorization, OpenRequests, RequestLookup, RequestState, RunningCall, outcome_deadline,
-    },
+    open_requests::{OpenRequests, RequestLookup, RequestState, RunningCall, outcome_deadline},
     pending::session_id,
+    stored_outcomes::stored_outcome,
 };
 use crate::{
     delivery::registration::Registration,
@@ -29,17 +26,20 @@ use crate::{
     policy::Policy,
     protocol::{
         request::OutcomeReport,
-        response::{ApiError, AuthorizationResponse, Durability, Verdict},
+        response::{ApiError, Durability, Verdict},
     },
-    recording::{
-        event::{fingerprint, request_id},
-        queue::EventQueue,
+    recording::{event::request_id, queue::EventQueue},
+    sessions::{
+        Sessions,
+        call_record::{CallRecord, request_of},
+        judged_calls::VIA_HOOK,
     },
-    sessions::Sessions,
     storage::{TenantStorage, fault::Fault},
 };
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a report waits for its commit if the session's next call may go to another relay.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Follows one tenant's calls from their verdict to their outcome.
 #[derive(Debug)]
@@ -50,6 +50,7 @@ pub(crate) struct OutcomeRecorder {
     policy: Arc<Policy>,
     sessions: Arc<Sessions>,
     queue: Arc<EventQueue>,
+    logged: LoggedCalls,
 }
 
 impl OutcomeRecorder {
@@ -61,6 +62,7 @@ impl OutcomeRecorder {
             policy: Arc::clone(&tenant.policy),
             sessions: Arc::clone(&tenant.sessions),
             queue: Arc::clone(&tenant.queue),
+            logged: LoggedCalls::new(tenant),
         }
     }
 
@@ -77,81 +79,132 @@ impl OutcomeRecorder {
         wait: bool,
     ) -> Result<Durability, ApiError> {
         let key = request_id(caller, id);
-        let digest = idempotency::digest(&report);
-
-        let RequestLookup::Open(open) = self.requests.find(&key)? else {
-            return self.report_not_running(id, caller, report, wait).await;
-        };
-        let mut state = open.state.lock().await;
-        let RequestState::Running(answer, running) = &*state else {
-            drop(state);
-            return self.report_not_running(id, caller, report, wait).await;
-        };
-        let answer = answer.clone();
-
-        // The session's next call may use this result, so it is remembered before the report is
-        // acknowledged.
-        let result = report.take_result();
-        let ended = EndedCall {
-            key: &key,
-            answer: &answer,
-            session: &running.session,
-            event_id: running.event_id(),
-            call: running.call.as_deref(),
-            payment: &running.payment,
-        };
-        let mut update = self.sessions.update(caller.name());
-        let mut outcome = self
-            .read_result(&mut update, ended, &report, result.as_ref())
-            .await?;
-        outcome.intent_event_id = running.event_id();
-        let tree = update.tree(&running.session)?;
-        update.commit().await?;
-
-        let result = result.as_ref().map(|result| &result.value);
-        let commitment = self.storage.content.push_result(caller.name(), result)?;
-        let record = IdempotencyRecord {
-            outcome: Some((digest, outcome.encode_to_vec())),
-            result: commitment.as_ref().map(v1::Commitment::encode_to_vec),
-            ..IdempotencyRecord::new(open.fingerprint, answer.clone())
-        };
-
-        // An outcome takes the way of its intent. After a crash, `resume` gives a lane the outcome
-        // from this record.
-        match &running.authorization {
-            Authorization::Permit(_) => record.store(&self.storage.store, key.clone()).await?,
-            Authorization::FailOpen(intent) => {
-                let payloads = commitment.iter().cloned().collect();
-                let event = outcome_event((**intent).clone(), outcome.clone(), payloads);
-                self.queue
-                    .enqueue(&[event], vec![record.write(key.clone())])
-                    .await?;
-            }
+        if let Some(durability) = self.report_running(&key, None, &mut report, wait).await? {
+            return Ok(durability);
         }
 
-        self.sessions.memory().forget_call(&tree.key, &key);
-        self.requests.close(&key);
-        let Some(permit) = state.complete(answer) else {
-            return Ok(Durability::OnDisk);
+        // Another relay may have given the verdict, used the approval or taken the outcome.
+        let own = CallRecord::read(&self.storage.store, &key)?;
+        let is_final = own
+            .as_ref()
+            .is_some_and(|it| matches!(it.answer.verdict, Verdict::Allow | Verdict::Deny));
+        let logged = match self
+            .logged
+            .by_key(v1::RequestKind::Call, &key, self.logged.deadline(is_final))
+            .await
+        {
+            Err(_) if own.is_some() => None,
+            logged => logged?,
         };
+        self.report_queued(&key, (logged.as_ref(), None), report, wait)
+            .await
+    }
 
+    /// Returns `None`, and leaves the report as it is, unless the call is running on this relay.
+    pub(super) async fn report_running(
+        &self,
+        key: &str,
+        logged: Option<&v1::LoggedCall>,
+        report: &mut OutcomeReport,
+        wait: bool,
+    ) -> Result<Option<Durability>, ApiError> {
+        let RequestLookup::Open(open) = self.requests.find(key)? else {
+            return Ok(None);
+        };
+        let mut state = open.state.lock().await;
+        let RequestState::Running(running) = &*state else {
+            return Ok(None);
+        };
+        if logged.is_some_and(|logged| has_ended_elsewhere(&running.record, logged)) {
+            self.release(key, &mut state).await?;
+            return Ok(None);
+        }
+
+        // An outcome takes the way of its intent. After a crash, `resume` gives a lane the outcome from
+        // this record.
+        let mut record = running.record.clone();
+        let (outcome, commitment) = self
+            .read_report(&mut record, running.call.as_deref(), report)
+            .await?;
+        let tree = self
+            .sessions
+            .tree(request_of(&record.intent).1, record.session())?;
+        if running.permit.is_some() {
+            self.storage.store.write(vec![record.write(key)]).await?;
+        } else {
+            let event = outcome_event(
+                record.intent.clone(),
+                outcome.clone(),
+                Vec::from_iter(commitment.clone()),
+            );
+            self.queue
+                .enqueue(&[event], vec![record.write(key)])
+                .await?;
+        }
+
+        self.sessions.memory().forget_call(&tree.key, key);
+        self.requests.close(key);
+        let Some(permit) = state.end() else {
+            return Ok(Some(Durability::OnDisk));
+        };
         let mut permit = commitment.into_iter().fold(permit, Permit::with_payload);
         if Feature::LaneListings.is_in(self.policy.maps.active().apply_version) {
             permit = permit.with_stored_outcome();
         }
-        let delivery = self.requests.outcomes.report(&tree.key, permit, outcome);
 
-        if wait && matches!(delivery.await, Ok(Ok(()))) {
-            return Ok(Durability::InLog);
-        }
-        Ok(Durability::OnDisk)
+        // Until the commit, a repeat on another relay would share the call's approval.
+        let was_approved = permit
+            .decided()
+            .receipt
+            .findings
+            .iter()
+            .any(|it| it.kind() == v1::FindingKind::Approved);
+        let delivery = self.requests.outcomes.report(&tree.key, permit, outcome);
+        let delivery = async { matches!(delivery.await, Ok(Ok(()))) };
+        Ok(Some(
+            self.acknowledge(delivery, wait, tree.state.is_partial || was_approved)
+                .await,
+        ))
     }
 
-    /// Returns the id of the oldest running call whose id has this prefix. Such ids end in their
-    /// time.
-    pub(crate) fn oldest_running_call(&self, prefix: &str, caller: &Caller) -> Option<String> {
-        let key = self.requests.first_running(&request_id(caller, prefix))?;
-        key.strip_prefix(&request_id(caller, "")).map(str::to_owned)
+    /// Only the log orders the events of two relays, so an outcome that `is_urgent` gets a moment to be
+    /// committed.
+    async fn acknowledge(
+        &self,
+        delivery: impl Future<Output = bool>,
+        wait: bool,
+        is_urgent: bool,
+    ) -> Durability {
+        if wait {
+            return if delivery.await {
+                Durability::InLog
+            } else {
+                Durability::OnDisk
+            };
+        }
+        if is_urgent && self.queue.is_delivering() {
+            let _ = tokio::time::timeout(COMMIT_TIMEOUT, delivery).await;
+        }
+        Durability::OnDisk
+    }
+
+    /// Ends a running call whose outcome another relay has taken.
+    pub(super) async fn release(&self, key: &str, state: &mut RequestState) -> Result<(), Fault> {
+        let RequestState::Running(RunningCall { record, result, .. }) = &*state else {
+            return Ok(());
+        };
+        self.sessions
+            .mark(
+                request_of(&record.intent).1,
+                record.session(),
+                result.if_lost,
+            )
+            .await?;
+
+        // The lane may be busy. If the release is lost, the next process repeats it.
+        self.requests.close(key);
+        drop(state.end().map(|permit| tokio::spawn(permit.release())));
+        Ok(())
     }
 
     /// Gives a running call more time for its outcome, and returns whether it may go on. It may not
@@ -168,9 +221,9 @@ impl OutcomeRecorder {
         };
 
         let session = match &mut *open.state.lock().await {
-            RequestState::Running(_, running) => {
+            RequestState::Running(running) => {
                 running.deadline = outcome_deadline(&self.registration.config);
-                running.session.clone()
+                running.record.session().to_owned()
             }
             _ => return Ok(false),
         };
@@ -197,58 +250,41 @@ impl OutcomeRecorder {
     /// Opens the request of a call that may still be running.
     async fn reopen(&self, intent: &v1::Event, permit: Permit) -> Result<(), Fault> {
         let (key, caller, id) = request_of(intent);
-        let record = IdempotencyRecord::read(&self.storage.store, key)?;
-        let fingerprint = record
-            .as_ref()
-            .map_or_else(|| fingerprint(intent), |record| record.fingerprint);
+        let mut record = CallRecord::new(
+            logged_fingerprint(intent),
+            intent.clone(),
+            messages::allowed(id, permit.decided()),
+        );
+        if let Some(stored) = CallRecord::read(&self.storage.store, key)? {
+            record.fingerprint = stored.fingerprint;
 
-        // A crash may have left the answer of the attempt before the approval or the sign-in.
-        let is_final = |answer: &AuthorizationResponse| {
-            !matches!(answer.verdict, Verdict::RequireApproval | Verdict::StepUp)
-        };
-        let (answer, grant) = record.map(|record| (record.answer, record.grant)).unzip();
-        let answer = answer
-            .filter(is_final)
-            .unwrap_or_else(|| messages::allowed(id, permit.decided()));
+            // A crash may have left the record of an earlier attempt.
+            let is_held = matches!(
+                stored.answer.verdict,
+                Verdict::RequireApproval | Verdict::StepUp
+            );
+            if !is_held
+                && (stored.intent.event_id.is_empty() || stored.intent.event_id == intent.event_id)
+            {
+                (record.answer, record.grant) = (stored.answer, stored.grant);
+            }
+        }
 
         let tree = self.sessions.tree(caller, session_id(intent))?;
         let call = self.sessions.memory().call(&tree.key, key).await;
-        let result = self.sessions.missing_results.begin(&tree, call.as_deref());
-        let mut running = RunningCall::new(
-            Authorization::Permit(permit),
-            intent,
-            (None, result),
-            &self.registration.config,
+        let running = RunningCall {
+            record,
+            permit: Some(Box::new(permit)),
+            deadline: outcome_deadline(&self.registration.config),
+            call: None,
+            result: self.sessions.missing_results.begin(&tree, call.as_deref()),
+        };
+        self.requests.open(
+            key,
+            running.record.fingerprint,
+            RequestState::Running(running),
         );
-        running.grant = grant.flatten();
-
-        self.requests
-            .open(key, fingerprint, RequestState::Running(answer, running));
         Ok(())
-    }
-
-    /// Takes a report on a call that has ended, or that was not allowed.
-    async fn report_not_running(
-        &self,
-        id: &str,
-        caller: &Caller,
-        report: OutcomeReport,
-        wait: bool,
-    ) -> Result<Durability, ApiError> {
-        let key = request_id(caller, id);
-        let record = IdempotencyRecord::read(&self.storage.store, &key)?
-            .ok_or_else(|| ApiError::unknown_id(id))?;
-
-        if record.answer.go {
-            record.check_repeated_outcome(&idempotency::digest(&report))?;
-            return Ok(Durability::OnDisk);
-        }
-
-        self.report_stopped(&key, caller, &record, report).await?;
-        if wait && self.queue.wait_until_delivered().await {
-            return Ok(Durability::InLog);
-        }
-        Ok(Durability::OnDisk)
     }
 
     /// Returns whether a node confirms that neither a session nor a server is contained.
@@ -285,12 +321,9 @@ impl OutcomeRecorder {
     }
 }
 
-/// Returns the key of an intent's request, and its parts: the caller and the id.
-fn request_of(intent: &v1::Event) -> (&str, &str, &str) {
-    let key = intent
-        .correlation
-        .as_ref()
-        .map_or("", |correlation| &correlation.request_id);
-    let (caller, id) = key.rsplit_once('/').unwrap_or_default();
-    (key, caller, id)
+/// A later call under the same id begins only after the earlier one has ended.
+fn has_ended_elsewhere(record: &CallRecord, logged: &v1::LoggedCall) -> bool {
+    let is_reused =
+        record.via() == VIA_HOOK && record.index().is_some_and(|index| index < logged.index);
+    !record.has_failed_open() && (is_reused || logged.outcome_index != 0)
 }

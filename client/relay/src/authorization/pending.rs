@@ -1,13 +1,12 @@
-//! A request that is ready for the ledger, and the form in which it is stored while it awaits an
-//! approval.
+//! A request that is ready for the ledger.
 
 use proofline_client::Content;
+use proofline_client::ProposalDecision;
 use proofline_proto::v1;
-use prost::Message as _;
-use serde::{Deserialize, Serialize};
 
+use crate::sessions::call_record::{CallRecord, request_of};
 use crate::{
-    protocol::response::{ApiError, AuthorizationResponse},
+    protocol::response::AuthorizationResponse,
     sessions::{
         Sessions, context_store::TreeState, missing_results::AwaitedResult, remembering::Clearance,
         tool_call::ToolCall,
@@ -32,6 +31,37 @@ pub(super) struct PendingRequest {
 }
 
 impl PendingRequest {
+    /// Rebuilds a request from its record, to propose it again.
+    pub(super) fn of(record: &CallRecord, arguments: Option<Content>) -> Self {
+        let (key, caller, id) = request_of(&record.intent);
+        Self {
+            id: id.to_owned(),
+            caller: caller.to_owned(),
+            key: key.to_owned(),
+            fingerprint: record.fingerprint,
+            event: record.intent.clone(),
+            arguments,
+            for_approver: None,
+            call: None,
+            lacks_past: false,
+        }
+    }
+
+    pub(super) fn record(
+        &self,
+        decision: &ProposalDecision,
+        answer: AuthorizationResponse,
+    ) -> Box<CallRecord> {
+        CallRecord::new(
+            self.fingerprint,
+            v1::Event {
+                event_id: decision.event_id.clone(),
+                ..self.event.clone()
+            },
+            answer,
+        )
+    }
+
     pub(super) fn session_id(&self) -> &str {
         session_id(&self.event)
     }
@@ -61,58 +91,6 @@ impl PendingRequest {
 
         let tree = sessions.tree(&self.caller, session)?;
         Ok(sessions.missing_results.begin(&tree, self.call.as_deref()))
-    }
-}
-
-/// A request that awaits approval, in the form in which it is stored.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct PendingApproval {
-    pub(super) index: u64,
-    key: String,
-    event: Vec<u8>,
-    /// Kept only in memory. After a restart they are stored for the entry that requested the
-    /// approval, and not again for the retry.
-    #[serde(skip)]
-    arguments: Option<Content>,
-}
-
-impl PendingApproval {
-    pub(super) fn new(index: u64, pending: &PendingRequest) -> Self {
-        Self {
-            index,
-            key: pending.key.clone(),
-            event: pending.event.encode_to_vec(),
-            arguments: pending.arguments.clone(),
-        }
-    }
-
-    /// Rebuilds the request, to propose it again.
-    pub(super) fn pending(
-        &self,
-        answer: &AuthorizationResponse,
-        fingerprint: [u8; 32],
-    ) -> Result<PendingRequest, ApiError> {
-        let event = v1::Event::decode(self.event.as_slice())
-            .map_err(|error| ApiError::unreachable(error.to_string()))?;
-
-        // The key is the caller's name, a slash and the id.
-        let caller = self
-            .key
-            .strip_suffix(&answer.id)
-            .and_then(|rest| rest.strip_suffix('/'))
-            .unwrap_or(&self.key);
-
-        Ok(PendingRequest {
-            id: answer.id.clone(),
-            caller: caller.to_owned(),
-            key: self.key.clone(),
-            fingerprint,
-            event,
-            arguments: self.arguments.clone(),
-            for_approver: None,
-            call: None,
-            lacks_past: false,
-        })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Proposes intents to the ledger, and moves each open request to the state that its verdict
 //! implies.
 //!
-//! Invariant: a response is durable before it is sent. For an allowed call that is the lane's
-//! journal, and for any other the relay's store.
+//! Invariant: a response can be given again after a crash: by the lane's journal for an allowed call,
+//! and by the ledger or the relay's store for any other.
 
 use std::{slice, sync::Arc, time::Duration};
 
@@ -21,10 +21,10 @@ use super::{
     approvals::ApprovalTracker,
     dependencies::Dependencies,
     fail_open::FailOpen,
-    idempotency::IdempotencyRecord,
+    logged::{LoggedCalls, record_of},
     messages,
-    open_requests::{Authorization, OpenRequest, OpenRequests, RequestState, RunningCall},
-    pending::{PendingApproval, PendingRequest},
+    open_requests::{OpenRequest, OpenRequests, RequestState, RunningCall, outcome_deadline},
+    pending::PendingRequest,
 };
 use crate::{
     delivery::{circuit_breaker::CircuitBreaker, registration::Registration},
@@ -36,8 +36,8 @@ use crate::{
     },
     recording::queue::EventQueue,
     sessions::{
-        Sessions, context::SessionTree, context_store::TreeState, memory::MemoryItem,
-        remembering::Clearance,
+        Sessions, call_record::CallRecord, context::SessionTree, context_store::TreeState,
+        judged_calls::VIA_MCP, memory::MemoryItem, remembering::Clearance,
     },
     storage::{TenantStorage, fault::Fault},
 };
@@ -59,6 +59,7 @@ pub(super) struct VerdictResolver {
     proposer: Proposer,
     breaker: CircuitBreaker,
     fail_open: FailOpen,
+    logged: LoggedCalls,
     requests: Arc<OpenRequests>,
     approvals: Arc<ApprovalTracker>,
     registration: Arc<Registration>,
@@ -80,6 +81,7 @@ impl VerdictResolver {
             proposer,
             breaker: CircuitBreaker::default(),
             fail_open: FailOpen::new(tenant),
+            logged: LoggedCalls::new(tenant),
             requests: Arc::clone(requests),
             approvals: Arc::clone(approvals),
             registration: Arc::clone(&tenant.registration),
@@ -136,21 +138,25 @@ impl VerdictResolver {
         }
 
         let pending = match &*state {
-            RequestState::Running(answer, _)
-            | RequestState::Completed(answer)
-            | RequestState::Retryable(answer) => {
-                return Ok(answer.clone());
+            RequestState::Ended(answer) if self.sessions.shares_calls() => {
+                return Err(ApiError::ended(&answer.id));
             }
-            RequestState::AwaitingApproval(answer, approval) => {
-                let index = approval.index;
+            RequestState::Running(_)
+            | RequestState::Ended(_)
+            | RequestState::Completed(_)
+            | RequestState::Retryable(_) => {
+                return state.answer();
+            }
+            RequestState::AwaitingApproval(record, arguments) => {
+                let index = record.index().ok_or_else(RequestState::no_verdict_yet)?;
                 let is_seen =
                     matches!(attempt, Attempt::Poll { resolved } if resolved == Some(index));
                 if !is_seen && !self.approvals.is_resolved(index, Duration::ZERO).await {
-                    return Ok(answer.clone());
+                    return state.answer();
                 }
 
                 // The tool map may have changed since, and the approval is for the stored intent.
-                let stored = approval.pending(answer, open.fingerprint)?;
+                let stored = PendingRequest::of(record, arguments.clone());
                 match attempt {
                     Attempt::Request(retry) if retry.event.body == stored.event.body => *retry,
                     _ => stored,
@@ -221,9 +227,59 @@ impl VerdictResolver {
         self.observe(&pending, &result);
 
         match result {
+            Ok(ProposalResult::Rejected(it))
+                if it.receipt.rejection() == v1::RejectionReason::Duplicate =>
+            {
+                let logged = self
+                    .logged
+                    .by_key(v1::RequestKind::Call, &pending.key, deadline)
+                    .await?;
+                self.adopt(pending, &logged.ok_or_else(RequestState::no_verdict_yet)?)
+                    .await
+            }
             Ok(verdict) => self.apply_verdict(pending, verdict).await,
             Err(error) => self.without_verdict(pending, error).await,
         }
+    }
+
+    /// Takes over the verdict that a call got before, unless that would let it run again.
+    pub(super) async fn adopt(
+        &self,
+        pending: PendingRequest,
+        logged: &v1::LoggedCall,
+    ) -> Result<RequestState, ApiError> {
+        let ended = || ApiError::ended(&pending.id);
+        let (record, decision) = record_of(logged)?.ok_or_else(ended)?;
+        let verdict = match decision.receipt.verdict() {
+            _ if record.may_run() && logged.state() != v1::CallState::Open => return Err(ended()),
+            _ if record.may_run() && logged.stopped => {
+                return Ok(RequestState::Retryable(messages::stopped_since(
+                    &record.answer,
+                )));
+            }
+            v1::Verdict::RequireApproval => ProposalResult::ApprovalNeeded(decision),
+            v1::Verdict::StepUp => ProposalResult::StepUpNeeded(decision),
+            v1::Verdict::Deny => ProposalResult::Denied(decision),
+            // Another relay has used its approval just now, and a retry gets that verdict.
+            v1::Verdict::Allow | v1::Verdict::Unspecified => {
+                return Err(RequestState::no_verdict_yet());
+            }
+        };
+
+        // An approval binds the intent as the other relay read it.
+        let event = v1::Event {
+            body: record.intent.body,
+            ..pending.event
+        };
+        self.apply_verdict(
+            PendingRequest {
+                event,
+                for_approver: None,
+                ..pending
+            },
+            verdict,
+        )
+        .await
     }
 
     /// Waits until the log has the earlier events of a session and its ancestors.
@@ -318,7 +374,7 @@ impl VerdictResolver {
             ProposalResult::Rejected(decision) => {
                 if decision.receipt.rejection() == v1::RejectionReason::StaleMemory {
                     self.sessions
-                        .note_stale(&pending.caller, pending.session_id())
+                        .note_stale(&pending.caller, pending.session_id(), &pending.event)
                         .await?;
                 }
                 Err(ApiError::rejected(decision.index, &decision.receipt))
@@ -370,23 +426,20 @@ impl VerdictResolver {
         let grant = grant.ok().flatten();
 
         // This write need not be synced: after a crash, the lane's journal has the verdict.
-        let record = IdempotencyRecord {
-            grant: grant.clone(),
-            ..IdempotencyRecord::new(pending.fingerprint, answer.clone())
-        };
+        let mut record = pending.record(permit.decided(), answer);
+        record.grant = grant;
         self.storage
             .store
-            .write_best_effort(vec![record.write(pending.key)])
+            .write_best_effort(vec![record.write(&pending.key)])
             .await;
 
-        let mut running = RunningCall::new(
-            Authorization::Permit(permit),
-            &pending.event,
-            (pending.call, result),
-            &self.registration.config,
-        );
-        running.grant = grant;
-        Ok(RequestState::Running(answer, running))
+        Ok(RequestState::Running(RunningCall {
+            record,
+            permit: Some(Box::new(permit)),
+            deadline: outcome_deadline(&self.registration.config),
+            call: pending.call,
+            result,
+        }))
     }
 
     /// Returns whether the ALLOW with these findings vouches for the call's targets.
@@ -439,7 +492,7 @@ impl VerdictResolver {
         permit: Permit,
     ) -> Result<RequestState, ApiError> {
         let answer = messages::unreadable(&pending.id, permit.decided());
-        let record = IdempotencyRecord::stopped(&pending, permit.decided(), answer.clone());
+        let record = pending.record(permit.decided(), answer.clone());
 
         // The log says ALLOW, so it must also say that the call did not run.
         permit.report_in_background(v1::ActionOutcome {
@@ -448,7 +501,10 @@ impl VerdictResolver {
             ..Default::default()
         });
 
-        record.store(&self.storage.store, pending.key).await?;
+        self.storage
+            .store
+            .write(vec![record.write(&pending.key)])
+            .await?;
         Ok(RequestState::Completed(answer))
     }
 
@@ -467,7 +523,6 @@ impl VerdictResolver {
             set.as_deref(),
         );
         let answer = messages::explained(answer, set.as_deref());
-        let approval = PendingApproval::new(decision.index, &pending);
 
         if let Some(content) = &pending.for_approver {
             self.storage
@@ -485,12 +540,22 @@ impl VerdictResolver {
             update.commit().await?;
         }
 
-        let record = IdempotencyRecord {
-            waits: Some(approval.clone()),
-            ..IdempotencyRecord::stopped(&pending, decision, answer.clone())
-        };
-        record.store(&self.storage.store, pending.key).await?;
-        Ok(RequestState::AwaitingApproval(answer, Box::new(approval)))
+        let mut record = pending.record(decision, answer);
+        record.is_held = true;
+        self.store_stopped(&pending.key, &record).await?;
+        Ok(RequestState::AwaitingApproval(record, pending.arguments))
+    }
+
+    /// The ledger can give the record again. But only the relay knows what a confirmed call writes, and
+    /// that a result in telemetry is a proxy's denial.
+    async fn store_stopped(&self, key: &str, record: &CallRecord) -> Result<(), Fault> {
+        let write = vec![record.write(key)];
+        if record.intent.request.is_none() || record.may_run() || record.via() == VIA_MCP {
+            return self.storage.store.write(write).await;
+        }
+
+        self.storage.store.write_best_effort(write).await;
+        Ok(())
     }
 
     /// Returns the entry under which the call's approval can be granted. Another relay may have
@@ -519,8 +584,8 @@ impl VerdictResolver {
     ) -> Result<AuthorizationResponse, Fault> {
         let answer = self.explained(answer).await;
 
-        let record = IdempotencyRecord::stopped(&pending, decision, answer.clone());
-        record.store(&self.storage.store, pending.key).await?;
+        let record = pending.record(decision, answer.clone());
+        self.store_stopped(&pending.key, &record).await?;
         Ok(answer)
     }
 

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use proofline_client::LaneCursor;
 use proofline_client::{
     AppendError, AppendReport, Client, Collector, Epoch, Link, exceeded_limit, truncate_event,
 };
@@ -18,6 +19,8 @@ use proofline_proto::{backoff::Backoff, v1};
 use prost::Message as _;
 use tokio::sync::watch;
 
+use super::lost_directory;
+use crate::storage::store::GapPolicy;
 use crate::{
     delivery::{progress::DeliveryProgress, staleness::StalenessCheck},
     storage::{
@@ -58,6 +61,7 @@ pub(crate) struct Forwarder {
     /// Becomes true once the directory is known to be current. Until then no other lane is opened.
     is_admitted: watch::Sender<bool>,
     staleness: StalenessCheck,
+    gaps: GapPolicy,
     /// The journal's epoch when the process started.
     first_epoch: Epoch,
     /// This process has signed a batch, so copies of the directory are stale.
@@ -98,6 +102,7 @@ impl Forwarder {
         content: TenantContent,
         records: Arc<RelayStore>,
         staleness: StalenessCheck,
+        gaps: GapPolicy,
     ) -> Result<Self, Fault> {
         let (settled, seen) = watch::channel(0);
         Ok(Self {
@@ -112,6 +117,7 @@ impl Forwarder {
             settled,
             is_admitted: watch::Sender::new(false),
             staleness,
+            gaps,
             has_claimed: false,
             limit: BATCH_MAX,
             counted: 0,
@@ -294,6 +300,15 @@ impl Forwarder {
     async fn open_lane(&mut self) -> Result<(), DeliveryFailure> {
         if !*self.is_admitted.borrow() {
             self.staleness.run(&self.client).await?;
+            if self.first_epoch == Epoch(0) {
+                lost_directory::report(
+                    &self.client,
+                    (&self.collector_id, LaneCursor::START),
+                    &self.records,
+                    &self.gaps,
+                )
+                .await?;
+            }
         }
 
         self.has_claimed = false;

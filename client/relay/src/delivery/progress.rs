@@ -140,7 +140,8 @@ impl DeliveryProgress {
             .zip(&receipt.events)
             .zip(receipt.first_index..)
         {
-            if event.rejection == 0 {
+            // Another relay has delivered a duplicate already.
+            if event.rejection == 0 || event.rejection() == v1::RejectionReason::Duplicate {
                 continue;
             }
 

@@ -13,7 +13,6 @@ mod prompt;
 mod self_test;
 mod setup;
 mod status;
-mod stopped;
 
 use std::sync::Arc;
 

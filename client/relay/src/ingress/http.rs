@@ -14,6 +14,7 @@ use proofline_proto::v1;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::{authorization::ProofSubject, recording::envelope::read_report};
 use crate::{
     identity::caller::RequestOrigin,
     ingress::{Relay, devices, issuers},
@@ -37,12 +38,15 @@ const NDJSON: &str = "application/x-ndjson";
 type RelayState = State<Arc<Relay>>;
 
 /// Returns each path with its handler.
-pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 10] {
+pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 13] {
     [
         ("/v1/ask", post(authorize)),
         ("/v1/ask/{id}", get(wait_for_approval)),
         ("/v1/ask/{id}/outcome", post(report)),
+        ("/v1/ask/{id}/proof", proof(ProofSubject::Intent)),
+        ("/v1/ask/{id}/outcome/proof", proof(ProofSubject::Outcome)),
         ("/v1/events", post(record)),
+        ("/v1/events/{id}/proof", proof(ProofSubject::Event)),
         ("/v1/sign-in", post(sign_in)),
         ("/v1/containments", get(containments)),
         ("/v1/login", get(login)),
@@ -160,7 +164,7 @@ async fn report(
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventsRequest {
-    events: Vec<EventReport>,
+    events: Vec<serde_json::Value>,
 }
 
 async fn record(
@@ -179,7 +183,11 @@ async fn record(
         let events = if is_lines {
             lines(&body)?
         } else {
-            read::<EventsRequest>(&body)?.events
+            read::<EventsRequest>(&body)?
+                .events
+                .into_iter()
+                .map(read_report)
+                .collect::<Result<_, _>>()?
         };
         if !(1..=EVENTS_MAX).contains(&events.len()) {
             return Err(ApiError::invalid("events", format!("1 to {EVENTS_MAX}")));
@@ -206,16 +214,33 @@ fn lines(body: &[u8]) -> Result<Vec<EventReport>, ApiError> {
     check_value_count(body)?;
 
     let read_line = |(number, line): (usize, &[u8])| {
-        read(line).map_err(|problem| ApiError {
-            message: format!("line {}: {}", number + 1, problem.message),
-            ..problem
-        })
+        read(line)
+            .and_then(read_report)
+            .map_err(|problem| ApiError {
+                message: format!("line {}: {}", number + 1, problem.message),
+                ..problem
+            })
     };
     body.split(|byte| *byte == b'\n')
         .enumerate()
         .filter(|(_, line)| !line.trim_ascii().is_empty())
         .map(read_line)
         .collect()
+}
+
+fn proof(subject: ProofSubject) -> MethodRouter<Arc<Relay>> {
+    get(
+        move |State(relay): RelayState,
+              Extension(origin): Extension<RequestOrigin>,
+              headers: HeaderMap,
+              Path(id): Path<String>| async move {
+            let proving = async {
+                let (caller, tenant) = relay.caller(&headers, origin).await?;
+                tenant.authorizer.prove(subject, &id, &caller).await
+            };
+            proving.await.map_err(ApiError::into_http_response)
+        },
+    )
 }
 
 async fn sign_in(

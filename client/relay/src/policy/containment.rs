@@ -16,6 +16,7 @@ use std::{
 
 use proofline_client::{CallError, Client, Link};
 use proofline_ledger::event_targets;
+use proofline_proto::relayed::product_of;
 use proofline_proto::{
     logs,
     v1::{self, ContainmentChange, TargetKind, event::Body},
@@ -220,7 +221,12 @@ impl CacheState {
             .as_ref()
             .and_then(|attribution| attribution.agent.as_ref())
             .map_or("", |agent| agent.agent_id.as_str());
-        let named = event_targets(event, agent);
+        let mut named = event_targets(event, agent);
+        named.extend(
+            product_of(agent)
+                .into_iter()
+                .flat_map(|product| event_targets(event, product)),
+        );
         let is_contained = |target: &v1::Target| named.contains(target);
         if !self.is_known || self.in_force.values().flatten().any(is_contained) {
             return false;

@@ -6,6 +6,7 @@ use proofline_proto::{content::PROMPT, v1};
 use proofline_tools::ToolResult;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
+use sha2::{Digest as _, Sha256};
 
 use crate::protocol::{
     json_scan::{VALUES_MAX, has_too_many_values},
@@ -151,6 +152,42 @@ pub(crate) struct OutcomeReport {
 }
 
 impl OutcomeReport {
+    pub(crate) fn of_status(status: ReportedStatus, error_type: String) -> Self {
+        Self {
+            status,
+            error_type,
+            records: 0,
+            bytes_in: 0,
+            bytes_out: 0,
+            duration_ms: 0,
+            amount_minor: 0,
+            result: None,
+            is_cut: false,
+        }
+    }
+
+    /// Digests what a caller reports.
+    pub(crate) fn digest(&self) -> String {
+        let result = self.result.as_ref().map(|result| {
+            let mut result = result.clone();
+            result.sort_all_objects();
+            result.to_string()
+        });
+        let numbers = [
+            self.records,
+            self.bytes_in,
+            self.bytes_out,
+            self.duration_ms,
+            self.amount_minor,
+        ];
+
+        let text = format!(
+            "{:?} {:?} {numbers:?} {result:?}",
+            self.status, self.error_type
+        );
+        hex::encode(Sha256::digest(text))
+    }
+
     /// Takes the result out of the report. If it says that the tool failed, so does the report
     /// afterwards.
     pub(crate) fn take_result(&mut self) -> Option<ToolResult> {
@@ -204,7 +241,7 @@ impl From<ReportedStatus> for v1::OutcomeStatus {
 pub(crate) struct EventReport {
     pub(crate) id: Option<String>,
     pub(crate) session: String,
-    #[serde(default)]
+    #[serde(default, alias = "parentSession")]
     pub(crate) parent_session: String,
     pub(crate) agent: Option<String>,
     pub(crate) subject: Option<String>,
@@ -221,6 +258,9 @@ pub(crate) struct EventReport {
     /// The agent's id for this prompt.
     #[serde(skip)]
     pub(crate) turn: Option<String>,
+    /// If it came in the form of the ledger's events: that event, without its body.
+    #[serde(skip)]
+    pub(crate) envelope: Option<Box<v1::Event>>,
     #[serde(flatten)]
     pub(crate) body: Map<String, Value>,
 }
@@ -283,7 +323,11 @@ pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
             Err(error)
         }
     });
-    value.map_err(|error| ApiError::invalid(member(&error.to_string()), error.to_string()))
+    value.map_err(|error| invalid_json(&error))
+}
+
+pub(crate) fn invalid_json(error: &serde_json::Error) -> ApiError {
+    ApiError::invalid(member(&error.to_string()), error.to_string())
 }
 
 pub(crate) fn check_value_count(body: &[u8]) -> Result<(), ApiError> {

@@ -232,9 +232,15 @@ impl ApiError {
     pub(crate) fn unknown_id(id: &str) -> Self {
         Self::new(
             ErrorCode::UnknownId,
+            format!("this caller has no recent request with the id {id:?}"),
+        )
+    }
+
+    pub(crate) fn ended(id: &str) -> Self {
+        Self::new(
+            ErrorCode::AlreadyReported,
             format!(
-                "this caller has no recent authorization request with the id {id:?} on this relay. \
-                 If another relay gave the verdict, only that one takes the outcome"
+                "the call with the id {id:?} has ended, and may not run again: ask with a new id"
             ),
         )
     }
@@ -278,7 +284,14 @@ impl ApiError {
         Self {
             field,
             index: Some(index.to_string()),
-            ..Self::new(ErrorCode::Rejected, message)
+            ..Self::new(
+                if receipt.rejection() == v1::RejectionReason::IdReused {
+                    ErrorCode::IdReused
+                } else {
+                    ErrorCode::Rejected
+                },
+                message,
+            )
         }
     }
 

@@ -83,6 +83,7 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         provenance: None,
         collector_memory: None,
         token_request: None,
+        request: None,
         ..event.clone()
     };
 

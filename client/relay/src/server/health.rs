@@ -144,8 +144,8 @@ fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
     let content = content_error.map(|error| format!("content waits: {error}"));
 
     let keys = tenant.queue.progress().has_seen_other_keys().then(|| {
-        "another relay of the tenant has other keys, so pseudonyms and approvals differ between \
-         the two: give both the same keys"
+        "another relay of the tenant has other keys, so the two cannot share calls, and their \
+         pseudonyms and approvals differ: give both the same keys"
             .to_owned()
     });
 

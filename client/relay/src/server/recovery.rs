@@ -20,6 +20,7 @@ use proofline_proto::{
 };
 use prost::Message as _;
 
+use crate::delivery::lost_directory;
 use crate::{
     authorization::stored_outcome,
     config::{Config, TenantConfig},
@@ -115,6 +116,12 @@ async fn recover_tenant(
     writes.push(recall::new_generation()?);
     directory.content.queue.sync().await?;
     records.write(writes).await?;
+
+    let lane = (
+        directory.signer.name().collector_id.as_str(),
+        collector.backlog().signed,
+    );
+    lost_directory::report(client, lane, &records, &directory.gap_policy(&collector)).await?;
 
     // Until the journals are gone the directory is still stale, and a second run finds the outcomes
     // in the queue.

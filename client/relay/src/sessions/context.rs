@@ -34,6 +34,7 @@ pub(crate) struct SessionTree {
     pub(crate) own: SessionContext,
     /// The [`SessionContext::logged_project`] of the nearest session that has one.
     pub(crate) logged_project: Option<Vec<u8>>,
+    pub(crate) logged_path: Vec<u8>,
 }
 
 /// The session and attribution of a request's event.
@@ -234,11 +235,14 @@ impl<'a> ContextUpdate<'a> {
         let mut sessions = Vec::new();
         let mut root = session.to_owned();
         let own = self.context(session)?.clone();
-        let mut logged_project = None;
+        let (mut logged_project, mut logged_path) = (None, Vec::new());
         loop {
             sessions.push(root.clone());
             let context = self.context(&root)?;
-            logged_project = logged_project.or_else(|| context.logged_project.clone());
+            if logged_project.is_none() {
+                logged_project.clone_from(&context.logged_project);
+                logged_path.clone_from(&context.logged_path);
+            }
             if let Some(spawner) = &context.spawner
                 && sessions.len() < DEPTH_MAX
                 && !sessions.contains(spawner)
@@ -259,6 +263,7 @@ impl<'a> ContextUpdate<'a> {
                 state,
                 own,
                 logged_project,
+                logged_path,
             });
         }
     }
@@ -293,6 +298,7 @@ impl<'a> ContextUpdate<'a> {
                 memory_id: stored.memory_id.or(after.memory_id),
                 is_checked: merge(stored.is_checked, &before.is_checked, after.is_checked),
                 logged_project: after.logged_project.or(stored.logged_project),
+                logged_path: merge(stored.logged_path, &before.logged_path, after.logged_path),
             };
             writes.push(contexts.write(key, merged));
         }

@@ -39,6 +39,9 @@ pub(crate) struct SessionContext {
     /// have named one, and the ledger does not know which.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) logged_project: Option<Vec<u8>>,
+    /// The digests of that project's path.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) logged_path: Vec<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -81,6 +84,12 @@ impl TreeState {
     pub(crate) const PARTIAL: Self = Self {
         is_partial: true,
         ..Self::UNKNOWN
+    };
+
+    /// The same, for as long as the ledger accepts that none of them has read text from outside.
+    pub(crate) const LOCAL_PAST: Self = Self {
+        has_unseen_text: false,
+        ..Self::PARTIAL
     };
 
     pub(crate) const FREE_TEXT: Self = Self {

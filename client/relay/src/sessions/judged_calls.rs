@@ -1,9 +1,8 @@
-//! Remembers what hooks and MCP proxies were told about each call, so that later reports of the
-//! call are recognized.
+//! Finds the calls of hooks and MCP proxies by the agent's own ids, so that later reports of a call
+//! are recognized.
 //!
-//! The records are idempotency records. They hold what the log holds, and a keyed digest of the
-//! arguments. That of a stopped call is on disk before the response. If a crash loses that of an
-//! allowed call, telemetry reports the call as if no hook had seen it.
+//! A reference is written before its call's record, and becomes durable with that. If a crash loses
+//! both, telemetry reports the call as if no hook had seen it.
 
 use proofline_proto::{
     clock,
@@ -12,6 +11,7 @@ use proofline_proto::{
 use prost::Message;
 use serde_json::Value;
 
+use super::call_record::{CALL_KEPT_S, CallRecord, LATE_CALL_KEPT_S, action_of, request_of};
 use crate::{
     clock::now_s,
     protocol::request::AuthorizationRequest,
@@ -26,14 +26,10 @@ use crate::{
 pub(crate) const VIA_HOOK: &str = "/hook";
 /// That of the MCP proxy's request.
 pub(crate) const VIA_MCP: &str = "/mcp";
-/// How much longer than other idempotency records a call is remembered: telemetry reports it when
-/// it has ended.
-const CALL_KEPT_S: u64 = 3_600;
-/// The same for a call whose agent asks its user, who may answer after a weekend.
-pub(crate) const CONFIRMATION_KEPT_S: u64 = 7 * 24 * 3_600;
 const CONVERSATION_KEPT_S: u64 = 24 * 3_600;
 
-/// A call that a hook or a proxy requested a verdict on.
+/// A reference to the record of a call. Reading fills in the intent and the verdict, of which releases
+/// up to 0.4.0 stored a copy.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct JudgedCall {
     /// Its intent, after the privacy filter.
@@ -46,9 +42,8 @@ pub(crate) struct JudgedCall {
     /// Set if the agent gave the call no id.
     #[prost(bytes = "vec", tag = "4")]
     arguments_digest: Vec<u8>,
-    /// It is not allowed, but may run once the agent's own user has confirmed it.
-    #[prost(bool, tag = "5")]
-    pub(crate) awaits_confirmation: bool,
+    #[prost(string, tag = "6")]
+    pub(crate) request_key: String,
 }
 
 /// The session and the agent that hooks use for a conversation.
@@ -127,41 +122,6 @@ pub(crate) fn root<'a>(session: &'a str, parent_session: &'a str) -> &'a str {
 }
 
 impl JudgedCall {
-    /// Prepares the record of a hook's or a proxy's request, and returns it with its root session.
-    pub(crate) fn of(
-        request: &AuthorizationRequest,
-        event: &v1::Event,
-        content: &TenantContent,
-    ) -> Result<Option<(String, Self)>, Fault> {
-        if request.action_key.is_none() || request.call_id.is_empty() {
-            return Ok(None);
-        }
-
-        // The relay gives a call without an id that of its request.
-        let has_own_id = request.id.as_ref() != Some(&request.call_id);
-        let call = Self {
-            event: v1::Event {
-                payloads: Vec::new(),
-                correlation: None,
-                collector_memory: None,
-                // A later report comes after the call, when nobody can be asked any more.
-                can_confirm: false,
-                ..event.clone()
-            },
-            is_allowed: false,
-            awaits_confirmation: false,
-            is_hooked: request.via == VIA_HOOK,
-            arguments_digest: if has_own_id {
-                Vec::new()
-            } else {
-                arguments_digest(content, &event.tenant_id, request.arguments.clone())?
-            },
-        };
-
-        let root = root(&request.session, &request.parent_session);
-        Ok(Some((root.to_owned(), call)))
-    }
-
     pub(crate) fn tool(&self) -> Option<&v1::Tool> {
         if let Some(Body::ActionIntent(intent)) = &self.event.body {
             intent.tool.as_ref()
@@ -187,41 +147,73 @@ impl UnmatchedCall {
 }
 
 impl CallerRecords<'_> {
-    pub(crate) async fn remember_call(self, root: &str, call: &JudgedCall) {
-        let kept_s = if call.awaits_confirmation {
-            CONFIRMATION_KEPT_S
-        } else {
-            CALL_KEPT_S
+    /// Lets later reports find the call of a hook's or a proxy's request.
+    pub(crate) async fn remember_call(
+        self,
+        request: &AuthorizationRequest,
+        intent: &v1::Event,
+        content: &TenantContent,
+    ) -> Result<(), Fault> {
+        let id = action_of(intent)
+            .and_then(|it| it.tool.as_ref())
+            .map_or("", |tool| &tool.call_id);
+        if request.action_key.is_none() || id.is_empty() {
+            return Ok(());
+        }
+        let root = root(&request.session, &request.parent_session);
+        let mut call = JudgedCall {
+            request_key: request_of(intent).0.to_owned(),
+            is_hooked: request.via == VIA_HOOK,
+            ..JudgedCall::default()
         };
-        let mut writes = vec![put(
-            self.key("call", &[root, call.id()]),
-            call.encode_to_vec(),
-            kept_s,
-        )];
 
-        // Later reports find a call without an id by its arguments. The time in the key sorts such
-        // calls, oldest first.
-        if !call.arguments_digest.is_empty() {
-            let position = format!("{:020} {}", clock::now_unix_ns(), call.id());
+        // A call without an id has that of its request, and is found by its arguments. The time in the
+        // key sorts such calls, oldest first.
+        let mut writes = Vec::new();
+        if request.id.as_ref() == Some(&request.call_id) {
+            call.arguments_digest =
+                arguments_digest(content, &intent.tenant_id, request.arguments.clone())?;
+            let position = format!("{:020} {id}", clock::now_unix_ns());
             writes.push(put(
                 self.key("unmatched-call", &[root, &position]),
-                call.id().into(),
+                id.into(),
                 CALL_KEPT_S,
             ));
         }
-
-        if call.is_allowed {
-            self.store.write_best_effort(writes).await;
-        } else if let Err(fault) = self.store.write(writes).await {
-            tracing::error!(
-                caller = self.caller,
-                "later reports of a stopped call will not be recognized: {fault}"
-            );
+        if self.has_outcome(root, id)? {
+            writes.push(put(
+                self.key("call-outcome", &[root, id]),
+                b"reused".into(),
+                0,
+            ));
         }
+
+        let kept_s = if request.can_confirm {
+            LATE_CALL_KEPT_S
+        } else {
+            CALL_KEPT_S
+        };
+        writes.push(put(
+            self.key("call", &[root, id]),
+            call.encode_to_vec(),
+            kept_s,
+        ));
+        self.store.write_best_effort(writes).await;
+        Ok(())
     }
 
     pub(crate) fn call(self, root: &str, id: &str) -> Result<Option<JudgedCall>, Fault> {
-        self.read(&self.key("call", &[root, id]))
+        match self.read::<JudgedCall>(&self.key("call", &[root, id]))? {
+            Some(call) if !call.request_key.is_empty() => {
+                let record = CallRecord::read(self.store, &call.request_key)?;
+                Ok(record.map(|record| JudgedCall {
+                    is_allowed: record.answer.go,
+                    event: record.intent,
+                    ..call
+                }))
+            }
+            released => Ok(released),
+        }
     }
 
     /// Returns the oldest first.
@@ -255,7 +247,7 @@ impl CallerRecords<'_> {
         Ok(self
             .store
             .idempotency_record(&self.key("call-outcome", &[root, id]))?
-            .is_some())
+            .is_some_and(|note| note.is_empty()))
     }
 
     /// `conversation` is the id that the agent's telemetry uses. Codex gives each sub-agent its

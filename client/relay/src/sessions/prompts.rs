@@ -70,12 +70,12 @@ fn key(caller: &str, session: &str, turn: Option<&str>) -> String {
 /// Keeps parallel calls of a session from recording their prompt twice. Sessions share the locks by
 /// hash.
 #[derive(Debug, Default)]
-pub(crate) struct PromptLocks {
+pub(crate) struct SessionLocks {
     locks: [Mutex<()>; 32],
     hasher: RandomState,
 }
 
-impl PromptLocks {
+impl SessionLocks {
     pub(crate) async fn lock(&self, session: &str) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let position =
             usize::try_from(self.hasher.hash_one(session) % self.locks.len() as u64).ok()?;

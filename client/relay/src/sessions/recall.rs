@@ -85,9 +85,25 @@ impl Sessions {
     }
 
     /// Notes that another memory has served a session's tree, so that its next request asks again.
-    pub(crate) async fn note_stale(&self, caller: &str, session: &str) -> Result<(), Fault> {
+    pub(crate) async fn note_stale(
+        &self,
+        caller: &str,
+        session: &str,
+        rejected: &v1::Event,
+    ) -> Result<(), Fault> {
+        let was_not_local = rejected
+            .collector_memory
+            .as_ref()
+            .is_some_and(|it| it.claims_local_past);
         let mut update = self.update(caller);
-        update.mark(session, TreeState::PARTIAL)?;
+        update.mark(
+            session,
+            if was_not_local {
+                TreeState::PARTIAL
+            } else {
+                self.missed_past()
+            },
+        )?;
         update.context(session)?.is_checked = false;
         update.commit().await
     }
@@ -104,9 +120,11 @@ impl Sessions {
             return Ok(None);
         };
 
+        let (project, project_path) = self.project_digests_of(caller, tree)?;
         Ok(Some(v1::CollectorMemory {
             id,
-            project: self.project_digest_of(caller, tree)?,
+            project,
+            project_path,
             ..Default::default()
         }))
     }
@@ -123,16 +141,20 @@ impl Sessions {
 
         Ok(Some(v1::CollectorMemory {
             claims_whole: !tree.state.is_partial,
+
             unseen_text: tree.state.has_unseen_text,
             keys: self.keys_fingerprint()?,
             ..memory
         }))
     }
 
-    /// Updates the description in an intent that was built earlier.
+    /// Completes the description in an intent, just before it is proposed.
     pub(crate) fn refresh_memory(&self, memory: &mut v1::CollectorMemory, tree: &SessionTree) {
         memory.claims_whole &= !tree.state.is_partial;
+
         memory.unseen_text |= tree.state.has_unseen_text;
+        memory.claims_local_past =
+            self.shares_calls() && !memory.claims_whole && !memory.unseen_text;
         if let Some(id) = self.memory_id(tree) {
             memory.id = id;
         }
@@ -145,16 +167,30 @@ impl Sessions {
         Ok(digest.into_iter().take(DIGEST_BYTES).collect())
     }
 
+    /// Returns whether the ledger recognizes requests through any relay.
+    pub(crate) fn shares_calls(&self) -> bool {
+        Feature::SharedCalls.is_in(self.maps.active().apply_version)
+    }
+
+    /// Returns what to assume of the calls that another memory has served.
+    fn missed_past(&self) -> TreeState {
+        if self.shares_calls() {
+            TreeState::LOCAL_PAST
+        } else {
+            TreeState::PARTIAL
+        }
+    }
+
     fn memory_id(&self, tree: &SessionTree) -> Option<Vec<u8>> {
         Some((tree.own.memory_id? ^ self.generation).to_be_bytes().into())
     }
 
     /// Depends on the key of digests and on that of pseudonyms.
-    fn keys_fingerprint(&self) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn keys_fingerprint(&self) -> Result<Vec<u8>, Fault> {
         self.short_digest("keys", &self.pseudonym("keys@example.com")?)
     }
 
-    fn pseudonym(&self, name: &str) -> Result<String, Fault> {
+    pub(crate) fn pseudonym(&self, name: &str) -> Result<String, Fault> {
         let privacy = &self.storage.content.privacy;
         Ok(privacy.pseudonym(self.registration.tenant_id(), name)?)
     }
@@ -269,11 +305,12 @@ impl Sessions {
         context.purpose = context.purpose.take().or(purpose.map(str::to_owned));
         if has_calls || !binding.project.is_empty() {
             context.logged_project = Some(binding.project.clone());
+            context.logged_path.clone_from(&binding.project_path);
         }
 
         update.link(session, &binding.parent_session_id)?;
         if has_calls {
-            update.mark(session, TreeState::PARTIAL)?;
+            update.mark(session, self.missed_past())?;
         }
         Ok(())
     }

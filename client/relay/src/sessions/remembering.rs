@@ -165,12 +165,14 @@ impl Sessions {
             });
         let writes: Vec<_> = learned.chain(spawned).collect();
 
-        // This write is awaited, because the next request must see these records.
-        if writes.is_empty() {
-            Ok(())
-        } else {
-            self.storage.store.write(writes).await
+        // A lost link to a sub-agent could make a verdict milder, and a lost target only stricter.
+        if !call.spawn_keys.is_empty() {
+            return self.storage.store.write(writes).await;
         }
+        if !writes.is_empty() {
+            self.storage.store.write_best_effort(writes).await;
+        }
+        Ok(())
     }
 
     /// Returns the keys under which to recognize the prompts of a spawning call when a new session
@@ -311,6 +313,19 @@ impl Sessions {
         record
             .map(|record| serde_json::from_slice(&record).map_err(damaged))
             .transpose()
+    }
+}
+
+/// Returns whether a reported event brings its agent no text from outside.
+pub(crate) fn is_local(report: &EventReport, event: &v1::Event) -> bool {
+    match (&event.body, report.prompt_text()) {
+        (Some(Body::IntentDeclared(intent)), Some(prompt)) => {
+            prompt_author::session_texts(prompt, intent)
+                .iter()
+                .all(|text| matches!(text, SessionText::Prompt(_)))
+        }
+        (Some(Body::ActionIntent(_) | Body::ActionOutcome(_)), _) => false,
+        _ => true,
     }
 }
 

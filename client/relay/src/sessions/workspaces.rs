@@ -61,7 +61,14 @@ impl Sessions {
         let branch = request.branch.as_deref().unwrap_or("");
         let project = match project.await? {
             Project::Unnamed => return Ok(Workspace::default()),
-            Project::Unknown => return Ok(Workspace::in_unknown_project(cwd).on_branch(branch)),
+            Project::Unknown => {
+                return Ok(Workspace::in_hashed_project(
+                    cwd,
+                    self.path_key()?,
+                    tree.logged_path.clone(),
+                )
+                .on_branch(branch));
+            }
             Project::Directory(project) => project,
         };
 
@@ -78,15 +85,30 @@ impl Sessions {
         Ok(Workspace::new(cwd, &project).on_branch(branch))
     }
 
-    /// Returns the digest of a session's project, which is empty if the relay knows none.
-    pub(super) fn project_digest_of(
+    /// Returns the digests of a session's project and of its path, which are empty if the relay knows none.
+    pub(super) fn project_digests_of(
         &self,
         caller: &str,
         tree: &SessionTree,
-    ) -> Result<Vec<u8>, Fault> {
+    ) -> Result<(Vec<u8>, Vec<u8>), Fault> {
         let session = tree.sessions.first().map_or("", String::as_str);
-        let project = read(&self.storage.store, &project_key(caller, session))?;
-        project.map_or(Ok(Vec::new()), |project| self.project_digest(&project))
+        let Some(project) = read(&self.storage.store, &project_key(caller, session))? else {
+            return Ok(Default::default());
+        };
+        let path = if self.shares_calls() {
+            Workspace::new(&project, &project).project_digests(&self.path_key()?)
+        } else {
+            Vec::new()
+        };
+        Ok((self.project_digest(&project)?, path))
+    }
+
+    fn path_key(&self) -> Result<[u8; 32], Fault> {
+        Ok(self
+            .storage
+            .content
+            .policy
+            .keyed_digest(self.registration.tenant_id(), &["project path"])?)
     }
 
     fn project_digest(&self, project: &str) -> Result<Vec<u8>, Fault> {

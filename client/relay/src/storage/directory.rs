@@ -15,6 +15,7 @@ use proofline_client::{
 use proofline_proto::{text_file::read_text, v1};
 use serde::Deserialize;
 
+use super::store::WriteOp;
 use crate::{
     config::{Config, TenantConfig},
     storage::{
@@ -113,16 +114,23 @@ impl TenantDirectory {
     pub(crate) async fn open_store(&self, collector: &Collector) -> Result<Arc<RelayStore>> {
         let path = self.path.join("records.redb");
         upgrade_store(&path, &self.content, &self.document_keys).await?;
-        let gaps = GapPolicy {
+        let gaps = self.gap_policy(collector);
+        let is_lost = collector.epoch() > Epoch(0) && !path.try_exists()?;
+        let store = RelayStore::open(&path, self.queue_bytes_max, gaps.clone())?;
+        if is_lost {
+            store
+                .write(vec![WriteOp::Event(gaps.lost_directory(0))])
+                .await?;
+        }
+        Ok(Arc::new(store))
+    }
+
+    pub(crate) fn gap_policy(&self, collector: &Collector) -> GapPolicy {
+        GapPolicy {
             tenant_id: self.tenant_id.clone(),
             vantage: self.vantage,
             read_to: collector.read_to().position,
-        };
-        Ok(Arc::new(RelayStore::open(
-            &path,
-            self.queue_bytes_max,
-            gaps,
-        )?))
+        }
     }
 
     pub(crate) fn storage(&self, store: &Arc<RelayStore>) -> TenantStorage {

@@ -34,6 +34,10 @@ pub struct ContainmentEffect {
     pub allowed: Vec<Decimal>,
     /// Denied actions that ran anyway, each once, ordered by intent.
     pub carried_out: Vec<BlockedAction>,
+    /// Calls that were not denied, and that ran or ended afterwards, each once. `intent_index` is 0 if
+    /// the outcome's decision does not name its call.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ran_afterwards: Vec<BlockedAction>,
     /// Outcomes that show a run, and whose calls were not found. They may have been denied.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<Decimal>,
@@ -55,12 +59,12 @@ pub struct LastEvent {
     pub delay_ns: Decimal,
 }
 
-/// A denied action that an outcome reports as done.
+/// An action that an outcome reports as done.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct BlockedAction {
     /// The first outcome that reports it.
     pub index: Decimal,
-    /// The entry of the denied intent.
+    /// The entry of its intent.
     pub intent_index: Decimal,
     pub tool: String,
     pub resource: String,
@@ -174,6 +178,21 @@ async fn find_earlier_calls(
     Ok(undecided)
 }
 
+fn shows_run(entry: &DecodedEntry) -> bool {
+    let Some(Body::Event(recorded)) = entry.body() else {
+        return false;
+    };
+    let Ok(Some(v1::event::Body::ActionOutcome(outcome))) =
+        recorded.decode_event().map(|it| it.body)
+    else {
+        return false;
+    };
+
+    // Some agents report that a command has ended, and not how.
+    call::has_run(&outcome)
+        || (outcome.status() == v1::OutcomeStatus::Unknown && !outcome.report_digest.is_empty())
+}
+
 impl ContainmentEffect {
     /// Fetches and counts the entries since the last update, and passes each to `each`.
     pub async fn update(
@@ -259,6 +278,27 @@ impl ContainmentEffect {
             _ => {}
         }
 
+        if after.carried_out.is_none() && !self.undecided.contains(&index) && shows_run(&entry) {
+            let v1::DeniedAction {
+                intent_index,
+                tool,
+                resource,
+            } = after.ended.unwrap_or_default();
+            if intent_index == 0
+                || self
+                    .ran_afterwards
+                    .iter()
+                    .all(|known| known.intent_index.0 != intent_index)
+            {
+                self.ran_afterwards.push(BlockedAction {
+                    index,
+                    intent_index: intent_index.into(),
+                    tool,
+                    resource,
+                });
+            }
+        }
+
         let carried_out = after.carried_out.map(|reported| BlockedAction {
             index,
             intent_index: reported.intent_index.into(),
@@ -321,6 +361,7 @@ mod tests {
             resource: resource.to_owned(),
         };
         v1::AfterEntry {
+            ended: None,
             index,
             delay_ns: 1,
             entry,

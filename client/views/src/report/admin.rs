@@ -84,6 +84,9 @@ pub struct NewContainment {
     /// is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub continuing_sessions: Option<Vec<String>>,
+    /// Absent if they could not be listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_calls: Option<crate::action::OpenCalls>,
 }
 
 /// The public half of a key file.

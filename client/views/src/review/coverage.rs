@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use proofline_client::{coverage_of, numbering_of};
+use proofline_proto::relayed::is_lost_directory;
 use proofline_proto::v1::Dimension;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
@@ -129,6 +130,9 @@ pub struct CollectorReport {
     pub heartbeats: Decimal,
     /// Events that heartbeats report as dropped.
     pub dropped: Decimal,
+    /// The entries that report a replaced directory. Any events that waited there are lost.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost_directories: Vec<Decimal>,
     /// Times without an entry that are longer than the threshold.
     pub silences: Vec<Silence>,
     /// Heartbeats whose event count differs from the log's.
@@ -219,6 +223,11 @@ pub async fn collector_gaps(
         epochs: epochs.collect(),
         heartbeats: numbering.heartbeats.into(),
         dropped: numbering.dropped.into(),
+        lost_directories: entries
+            .iter()
+            .filter(|it| it.event.as_ref().is_some_and(is_lost_directory))
+            .map(|it| it.index.into())
+            .collect(),
         silences: silences.collect(),
         miscounted: miscounts
             .map(|(index, claimed, recorded)| Miscount {

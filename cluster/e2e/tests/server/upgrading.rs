@@ -32,11 +32,11 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
     let unknown = world
-        .command(&["alice", "bob"], raise(5))
+        .command(&["alice", "bob"], raise(6))
         .await
         .unwrap_err();
     assert!(
-        unknown.message().contains("which knows apply version 4"),
+        unknown.message().contains("which knows apply version 5"),
         "{unknown:?}"
     );
 
@@ -58,7 +58,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     let signers = ["alice", "bob"].map(|name| world.signer(name));
     let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
     expect(
-        &world.run("admin", &[&upgrade[..], &["--to", "5"]].concat()),
+        &world.run("admin", &[&upgrade[..], &["--to", "6"]].concat()),
         2,
         "upgrade `proofline`",
     );

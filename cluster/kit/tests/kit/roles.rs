@@ -48,6 +48,7 @@ const DOORS: &str = "
     ListErasures         -      -     *        -        - -     - -       - -
     FindEvents           -      -     *        -        - -     - -       - -
     CheckToken           -      -     *        -        - -     - -       - -
+    GetCall              -      -     *        -        - -     - -       - -
     ProveOwnEntry        -      -     t        -        - -     - -       - -
     GetCheckpoint        *      *     *        *        * *     * *       * *
     WatchCheckpoints     *      *     *        *        * *     * *       * *
@@ -110,7 +111,7 @@ const DOORS: &str = "
 ";
 
 /// What is asked for only in the name of a collector.
-const OF_COLLECTORS: [&str; 14] = [
+const OF_COLLECTORS: [&str; 15] = [
     "OpenLane",
     "Append",
     "Propose",
@@ -124,6 +125,7 @@ const OF_COLLECTORS: [&str; 14] = [
     "ListErasures",
     "FindEvents",
     "CheckToken",
+    "GetCall",
     "ProveOwnEntry",
 ];
 
@@ -297,6 +299,18 @@ async fn in_the_name_of_a_collector(kit: &Kit, identity: &str) -> Vec<Called> {
             about,
             "Ok",
             ingest.get_session_binding(binding).await,
+        ),
+        called(
+            "GetCall",
+            about,
+            "InvalidArgument MALFORMED",
+            ingest
+                .get_call(v1::GetCallRequest {
+                    collector_id: id(),
+                    request_key: vec![0],
+                    ..Default::default()
+                })
+                .await,
         ),
         called(
             "CheckToken",
@@ -569,7 +583,10 @@ async fn about_an_entry(kit: &Kit, identity: &str, index: u64, about: About) -> 
             about,
             "Ok",
             audit
-                .prove_own_entry(v1::ProveOwnEntryRequest { index })
+                .prove_own_entry(v1::ProveOwnEntryRequest {
+                    index,
+                    ..Default::default()
+                })
                 .await,
         ),
         called(

@@ -12,6 +12,7 @@ use super::ancestors::with_ancestors;
 use crate::limits::sessions_above_max;
 use crate::model::target::{event_targets, target, target_key};
 use crate::state::Ledger;
+use crate::state::products;
 use crate::state::session::{SessionCache, SessionClaim};
 use crate::storage::key;
 use crate::storage::row::{HeadRow, TargetRow};
@@ -52,6 +53,16 @@ impl Coverage {
         Ok(())
     }
 
+    pub(crate) fn add_server<S: Store>(
+        &mut self,
+        writes: &WriteSet<'_, S>,
+        tenant: &str,
+        id: &str,
+    ) -> Result<(), StoreFault> {
+        self.add(cases(writes, &target(TargetKind::Server, tenant, id))?);
+        Ok(())
+    }
+
     fn add(&mut self, cases: Vec<u64>) {
         self.all.extend(cases);
         self.first = self.all.first().copied();
@@ -72,6 +83,7 @@ pub(crate) fn cover<S: Store>(
     CoverageLookup {
         sessions: &mut ledger.sessions,
         generation: ledger.generation,
+        version: ledger.log.version,
         writes,
     }
     .event(event, agent)
@@ -99,8 +111,8 @@ pub(crate) fn cover_of_subject<S: Store>(
         TargetKind::AgentInstance => {
             agent = subject.id.split_once('/').map_or("", |(agent, _)| agent)
         }
-        TargetKind::Agent
-        | TargetKind::Credential
+        TargetKind::Agent => agent = &subject.id,
+        TargetKind::Credential
         | TargetKind::Server
         | TargetKind::Person
         | TargetKind::Tenant
@@ -119,14 +131,15 @@ pub(crate) fn cover_of_event<S: Store>(
     event: &v1::Event,
     agent: &str,
 ) -> Result<Coverage, StoreFault> {
+    let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
     let lookup = CoverageLookup {
+        version: head.apply_version,
         sessions,
         generation: 0,
         writes,
     };
     let mut cover = lookup.event(event, agent)?;
 
-    let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
     let names_credential = event
         .attribution
         .as_ref()
@@ -160,6 +173,7 @@ struct CoverageLookup<'a, 'w, S> {
     sessions: &'a mut SessionCache,
     /// Results that a session cached under another generation are stale.
     generation: u64,
+    version: u32,
     writes: &'a WriteSet<'w, S>,
 }
 
@@ -168,6 +182,13 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
         let mut cover = Coverage::default();
         for target in event_targets(event, agent) {
             cover.add(cases(self.writes, &target)?);
+        }
+
+        if let Some(product) = products::of(agent, self.version) {
+            cover.add(cases(
+                self.writes,
+                &target(TargetKind::Agent, &event.tenant_id, product),
+            )?);
         }
 
         let Some(claim) = SessionClaim::of(event) else {
@@ -202,6 +223,10 @@ impl<S: Store> CoverageLookup<'_, '_, S> {
             return Ok(());
         };
         cover.add(cases_of(TargetKind::Agent, session.agent())?);
+        cover.add(cases_of(
+            TargetKind::Agent,
+            products::of(session.agent(), self.version).unwrap_or(""),
+        )?);
         if let Some(person) = session.initiator() {
             cover.add(cases_of(TargetKind::Person, &person.key())?);
         }

@@ -51,7 +51,7 @@ pub(super) fn check_key(
 
 /// Checks that a collector may report an event. One that names no agent passes here, and is judged
 /// by the agent of its session.
-pub(super) fn check_scope(
+pub(crate) fn check_scope(
     registration: &v1::RegisterCollector,
     event: &v1::Event,
 ) -> Result<(), v1::RejectionReason> {

@@ -10,6 +10,7 @@ use crate::ids::UnixNanos;
 use crate::model::act::{self, EventSummary};
 use crate::model::purpose::{PurposeCheck, PurposeLimit};
 use crate::state::approval_scope::{self, Scope};
+use crate::state::products;
 use crate::storage::key;
 use crate::storage::row::{AgentRow, SessionRow};
 use crate::storage::store::{Store, StoreFault, Table};
@@ -55,14 +56,17 @@ pub(super) fn purposes(
 pub(super) fn agent<S: Store>(
     writes: &WriteSet<'_, S>,
     event: &v1::Event,
-    agent_row: RowHandle,
+    (agent, agent_row): (&str, RowHandle),
     ancestors: &[Ancestor],
+    version: u32,
     facts: &mut v1::Facts,
 ) -> Result<v1::AgentState, StoreFault> {
-    let row = writes.shared::<AgentRow>(agent_row)?;
-    let state = row.as_deref().map(AgentRow::state).unwrap_or_default();
+    let own = writes.shared::<AgentRow>(agent_row)?;
+    let product = products::prevailing(writes, (&event.tenant_id, agent), own.as_deref(), version)?;
+    let row = product.as_ref().or(own.as_deref());
+    let state = row.map(AgentRow::state).unwrap_or_default();
     act::agent_state_name(state).clone_into(&mut facts.agent_state);
-    facts.owned = row.as_deref().is_some_and(AgentRow::is_owned);
+    facts.owned = row.is_some_and(AgentRow::is_owned);
 
     for ancestor in ancestors.iter().take_while(|ancestor| ancestor.is_vouched) {
         if facts.owned {
@@ -76,11 +80,10 @@ pub(super) fn agent<S: Store>(
         else {
             break;
         };
-        let key = key::scoped(&event.tenant_id, &session.agent_id);
-        facts.owned = writes
-            .read::<AgentRow>(Table::Agents, &key)?
-            .as_ref()
-            .is_some_and(AgentRow::is_owned);
+        facts.owned =
+            products::registration(writes, (&event.tenant_id, &session.agent_id), version)?
+                .as_ref()
+                .is_some_and(AgentRow::is_owned);
     }
 
     Ok(state)

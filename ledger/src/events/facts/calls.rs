@@ -13,10 +13,12 @@ use v1::event::Body;
 
 use super::SECOND_NS;
 use super::intents::{self, IntentRecord, StoredIntent};
+use crate::events::requests::{self, RequestMatch};
 use crate::ids::EntryIndex;
 use crate::model::act;
 use crate::model::event::{TELEMETRY, is_self_test};
 use crate::state::Ledger;
+use crate::state::requests::RequestRow;
 use crate::storage::key::{self, RowKey};
 use crate::storage::session_scope;
 use crate::storage::sets;
@@ -206,7 +208,11 @@ fn first_of_intent<S: Store>(
     let tool = intent.tool.as_ref();
     let id = tool.map_or("", |tool| tool.call_id.as_str());
     let wants_token = event.token_request.is_some();
-    if id.is_empty() && intent.action_digest.len() != DIGEST_BYTES && !wants_token {
+    if id.is_empty()
+        && intent.action_digest.len() != DIGEST_BYTES
+        && !wants_token
+        && event.request.is_none()
+    {
         return Ok(None);
     }
 
@@ -280,11 +286,18 @@ fn first_of_intent<S: Store>(
     let read = |call: &CallRecord| {
         FirstReport::read(ledger, writes, EntryIndex(call.first), event, intent)
     };
-    let mut first = match (by_id.or_else(by_content), retried) {
-        (Some(call), _) => read(call)?,
+    let repeated = match requests::find(&ledger.log, writes, event)? {
+        RequestMatch::Repeat(row) if intents::is_remembered(ledger, writes, tenant, row.index)? => {
+            Some(row)
+        }
+        _ => None,
+    };
+    let mut first = match (&repeated, by_id.or_else(by_content), retried) {
+        (Some(row), ..) => FirstReport::of_repeat(ledger, writes, row, intent)?,
+        (None, Some(call), _) => read(call)?,
         // The attempt after an approval or a sign-in is a call of its own, on one relay too.
-        (None, Some(call)) => read(call)?.filter(|first| first.decision.is_some()),
-        (None, None) => None,
+        (None, None, Some(call)) => read(call)?.filter(|first| first.decision.is_some()),
+        (None, None, None) => None,
     };
 
     if let Some(first) = first.as_mut().filter(|_| wants_token) {
@@ -295,6 +308,7 @@ fn first_of_intent<S: Store>(
             .map(|call| call.token_report)
             .max()
             .filter(|index| *index > 0)
+            .or(repeated.map(|row| row.index))
         {
             first.token = earlier_token(ledger, writes, tenant, EntryIndex(index))?;
         }
@@ -309,7 +323,7 @@ fn first_of_intent<S: Store>(
         observed_unix_ns: event.observed_unix_ns,
         reporters: vec![reporter],
         has_id: !id.is_empty(),
-        request,
+        request: request.filter(|_| event.request.is_none()),
         memories: memory.cloned().into_iter().collect(),
         token_report: if wants_token && !has_token {
             ledger.log.next().0
@@ -320,7 +334,7 @@ fn first_of_intent<S: Store>(
     };
     if recording == Recording::Yes {
         for (key, mut row) in [id_row, content_row].into_iter().flatten() {
-            row.note(&report);
+            row.note(&report, event.request.is_some());
             writes.put(Table::Members, key, &row);
         }
     }
@@ -362,7 +376,7 @@ fn request_digest(event: &v1::Event) -> Option<u64> {
 
 /// Returns a call's row keys: by id, and by content. A retry must not get a second token, so the
 /// request id is the key if the arguments have no digest.
-fn keys<S: Store>(
+pub(crate) fn keys<S: Store>(
     writes: &WriteSet<'_, S>,
     scope: &[u8],
     event: &v1::Event,
@@ -391,7 +405,7 @@ impl CallsRow {
     }
 
     /// Adds a report to its call, or adds a new call in place of the oldest.
-    fn note(&mut self, report: &CallRecord) {
+    fn note(&mut self, report: &CallRecord, is_repeat: bool) {
         match self
             .calls
             .iter_mut()
@@ -403,8 +417,11 @@ impl CallsRow {
                 if report.token_report > 0 && report.request != known.request {
                     known.later_request = report.request;
                 }
-                known.reporters.extend(report.reporters.iter().cloned());
-                known.memories.extend(report.memories.iter().cloned());
+                // Only repeated requests are without a limit of their own.
+                if known.reporters.len() < REPORTERS_MAX || !is_repeat {
+                    known.reporters.extend(report.reporters.iter().cloned());
+                    known.memories.extend(report.memories.iter().cloned());
+                }
             }
             None => {
                 if self.calls.len() >= CALLS_MAX {
@@ -417,6 +434,27 @@ impl CallsRow {
 }
 
 impl FirstReport {
+    /// Another relay may read the same request as more, and then rules can still stop it.
+    fn of_repeat<S: Store>(
+        ledger: &Ledger,
+        writes: &WriteSet<'_, S>,
+        request: &RequestRow,
+        again: &v1::ActionIntent,
+    ) -> Result<Option<Self>, StoreFault> {
+        let first = intents::read(ledger, writes, EntryIndex(request.index))?;
+        let same = first.filter(|first| {
+            first.action.action_digest == again.action_digest
+                && again.amount_minor <= first.action.amount_minor
+        });
+        Ok(same.map(|first| Self {
+            index: EntryIndex(request.call_index),
+            can_be_stopped: !claims_no_more(again, &first.action, ledger.log.version),
+            decision: Some(first.decision),
+            is_held_action: false,
+            token: None,
+        }))
+    }
+
     /// Reads the first report; `None` if this one claims more.
     fn read<S: Store>(
         ledger: &Ledger,
@@ -482,10 +520,11 @@ fn is_inexact(event: &v1::Event, intent: &v1::ActionIntent) -> bool {
 }
 
 fn is_telemetry(event: &v1::Event) -> bool {
-    event
-        .correlation
-        .as_ref()
-        .is_some_and(|correlation| correlation.protocol == TELEMETRY)
+    event.unasked
+        || event
+            .correlation
+            .as_ref()
+            .is_some_and(|correlation| correlation.protocol == TELEMETRY)
 }
 
 /// Returns whether a report claims nothing that the first did not: telemetry often knows less than

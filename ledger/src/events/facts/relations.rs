@@ -102,6 +102,13 @@ impl Observation<'_> {
         outcome: &v1::ActionOutcome,
         intent: &IntentRecord,
     ) -> CallResult {
+        if intent.awaited_confirmation && !self.event.history {
+            writes.remove(
+                Table::Members,
+                blocked_calls::prompt_key(&self.event.tenant_id, intent.resolves()),
+            );
+        }
+
         let authorized = &intent.action;
         let is_other_currency = !outcome.currency.is_empty()
             && !authorized.currency.is_empty()
@@ -212,7 +219,9 @@ impl Observation<'_> {
             call.is_allowed_since |= first.is_held_action;
             call.write(writes, first.index);
         }
-        blocked_calls::remember(writes, index, self.now, Vec::new())
+        let prompt = (!is_allowed && is_asked && self.first.is_none())
+            .then(|| blocked_calls::prompt_key(&self.event.tenant_id, index));
+        blocked_calls::remember(writes, index, self.now, Vec::from_iter(prompt))
     }
 }
 

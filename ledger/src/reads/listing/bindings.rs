@@ -37,6 +37,7 @@ pub fn session_binding(
         agent_id: bound.agent_id,
         has_calls: Some(counts.is_some_and(|counts| counts.calls > 0)),
         project: Vec::new(),
+        project_path: Vec::new(),
         purpose_id: traits.unwrap_or_default().bound_purpose().to_owned(),
     })
 }
@@ -52,7 +53,24 @@ pub fn session_project(
     session: &str,
     vantage: v1::Vantage,
 ) -> Result<Vec<u8>, StoreFault> {
-    collector_memory::project(store, &key::scoped(tenant, session), vantage)
+    Ok(session_binding_for(store, tenant, session, vantage)?.project)
+}
+
+/// Returns a session's binding, with the project that collectors of a vantage first named.
+#[doc(hidden)]
+pub fn session_binding_for(
+    store: &impl Store,
+    tenant: &str,
+    session: &str,
+    vantage: v1::Vantage,
+) -> Result<v1::GetSessionBindingResponse, StoreFault> {
+    let (project, project_path) =
+        collector_memory::project(store, &key::scoped(tenant, session), vantage)?;
+    Ok(v1::GetSessionBindingResponse {
+        project,
+        project_path,
+        ..session_binding(store, tenant, session)?
+    })
 }
 
 /// Lists the initiators that have one of some subjects, in one page of a tenant's sessions.

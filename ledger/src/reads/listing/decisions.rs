@@ -415,7 +415,7 @@ pub fn carried_out(
     Ok(Some((EntryIndex(first), intent)))
 }
 
-fn unresolved_intent(
+pub(super) fn unresolved_intent(
     store: &impl Store,
     index: EntryIndex,
 ) -> Result<v1::UnresolvedIntent, StoreFault> {
@@ -434,6 +434,10 @@ fn unresolved_intent(
         .map(|agent| agent.agent_id);
 
     Ok(v1::UnresolvedIntent {
+        awaits_confirmation: core
+            .decision
+            .as_ref()
+            .is_some_and(v1::Decision::awaits_confirmation),
         index: core.index,
         committed_unix_ns: core.committed_unix_ns,
         tenant_id: event.tenant_id,

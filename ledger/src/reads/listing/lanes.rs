@@ -122,3 +122,26 @@ pub fn find_events(
         whole_history: head.kept_from == 0 && Feature::EventDeduplication.is_in(first_version),
     })
 }
+
+/// Returns when a batch was committed; 0 if only an ended log has it.
+pub(super) fn committed_at(
+    store: &impl Store,
+    collector: &str,
+    lane: Lane,
+    batch: &v1::LaneHead,
+) -> Result<u64, StoreFault> {
+    let key = key::statement(
+        collector,
+        lane,
+        Epoch(batch.epoch),
+        Sequence(batch.sequence),
+    );
+    let Some(statement) = row::read::<StatementRow>(store, Table::Statements, &key)? else {
+        return Ok(0);
+    };
+    let first = entry::entry(store, EntryIndex(statement.first_index))?;
+    Ok(first
+        .as_deref()
+        .and_then(entry::parse)
+        .map_or(0, |(_, core)| core.committed_unix_ns))
+}

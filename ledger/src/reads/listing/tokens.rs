@@ -1,18 +1,16 @@
 //! Reads a tenant's token keys, and whether a granted token may be handed out again.
 
-use proofline_proto::v1::{self, AgentState, TokenRefusal, entry_core::Body};
+use proofline_proto::v1::{self, TokenRefusal, entry_core::Body};
 
-use crate::commands::containment::cover_of_event;
 use crate::commands::token_keys::{TokenKeysRow, is_registered};
 use crate::entry;
 use crate::events::tokens::is_contained;
-use crate::ids::{EntryIndex, TreeSize};
+use crate::ids::EntryIndex;
 use crate::index::entry_keys::ParsedEntry;
-use crate::state::session::SessionCache;
-use crate::storage::row::{self, AgentRow, HeadRow};
+use crate::storage::row::{self};
+use crate::storage::sets;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
-use crate::storage::{key, sets};
 
 /// Lists the keys that may sign a tenant's access tokens, oldest first.
 ///
@@ -47,27 +45,12 @@ pub fn check_token(
         return Ok(None);
     };
 
-    let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
     let mut memory = RowCache::default();
-    let mut sessions = SessionCache::of_log(TreeSize(head.size).log());
     let writes = WriteSet::new(store, &mut memory);
-
     let tenant = event.tenant_id.as_str();
-    let attribution = event.attribution.as_ref();
-    let agent = attribution.and_then(|attribution| attribution.agent.as_ref());
-    let agent = agent.map_or("", |agent| &agent.agent_id);
-    let state = row::read::<AgentRow>(store, Table::Agents, &key::scoped(tenant, agent))?;
-    let is_suspended = state.is_some_and(|row| {
-        matches!(
-            row.state(),
-            AgentState::Suspended | AgentState::Decommissioned
-        )
-    });
+    let is_stopped =
+        super::calls::is_stopped(&writes, event)? || is_contained(&writes, tenant, grant)?;
 
-    let is_stopped = is_suspended
-        || head.unconfirmed
-        || !cover_of_event(&mut sessions, &writes, event, agent)?.is_empty()
-        || is_contained(&writes, tenant, grant)?;
     Ok(Some(if is_stopped {
         TokenRefusal::Contained
     } else if !is_registered(&writes, tenant, collector_id, &request.key_id)? {

@@ -96,9 +96,13 @@ fn states(
     now: UnixNanos,
 ) -> Result<Result<AwaitApprovalsResponse, Status>, StoreFault> {
     let mut response = AwaitApprovalsResponse::default();
+    let registration = listing::collector(applied, &request.collector_id)?
+        .and_then(|it| it.registration)
+        .unwrap_or_default();
     for index in request.intent_indexes.iter().copied() {
+        let is_shared = listing::shares_call(applied, &registration, EntryIndex(index))?;
         match listing::asked_in(applied, EntryIndex(index))?
-            .filter(|(collector, _)| *collector == request.collector_id)
+            .filter(|(collector, _)| is_shared || *collector == request.collector_id)
         {
             Some((_, approval)) => {
                 response.push_states(state(&approval, now));

@@ -247,7 +247,7 @@ impl Audit for OpenLog {
         request: Request<ProveOwnEntryRequest>,
     ) -> Result<Response<ProveOwnEntryResponse>, Status> {
         let caller = caller(&request)?;
-        self.own_entry(&caller, EntryIndex(request.get_ref().index))
+        self.own_entry(&caller, request.get_ref())
             .await
             .map(Response::new)
     }

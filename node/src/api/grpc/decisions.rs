@@ -180,6 +180,10 @@ impl NodeContext {
             ));
         }
 
+        // A follower may not have applied the containment yet.
+        if request.containment_id != 0 {
+            self.read_barrier().await?;
+        }
         self.read_applied(move |applied| unresolved(applied, &request, limit))
             .await
     }
@@ -330,6 +334,10 @@ fn unresolved(
     limit: usize,
 ) -> Result<ListUnresolvedResponse, StoreFault> {
     let tenant = (request.tenant_id != "*").then_some(request.tenant_id.as_str());
+    if request.containment_id != 0 {
+        return listing::open_calls(&applied.frozen(), tenant, request.containment_id, limit);
+    }
+
     let query = UnresolvedQuery {
         tenant,
         // Entry 0 is the genesis, so 0 means no cursor.
@@ -350,6 +358,7 @@ fn unresolved(
         intents,
         next_after,
         next_after_tenant_id,
+        is_whole: None,
     })
 }
 

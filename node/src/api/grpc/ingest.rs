@@ -8,6 +8,7 @@ use proofline_ledger::{
     limits::{BATCH_EVENTS_MAX, ID_BYTES_MAX},
     listing,
 };
+use proofline_proto::v1::{GetCallRequest, GetCallResponse};
 use proofline_proto::{
     Reason,
     peer::{item, propose_response},
@@ -186,10 +187,7 @@ impl Ingest for NodeContext {
         }
 
         self.read_applied(move |state| {
-            Ok(GetSessionBindingResponse {
-                project: listing::session_project(state, &tenant_id, &session_id, vantage)?,
-                ..listing::session_binding(state, &tenant_id, &session_id)?
-            })
+            listing::session_binding_for(state, &tenant_id, &session_id, vantage)
         })
         .await
         .map(Response::new)
@@ -232,6 +230,27 @@ impl Ingest for NodeContext {
     ) -> Result<Response<CheckTokenResponse>, Status> {
         let caller = caller(&request)?;
         self.token_status(&caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn get_call(
+        &self,
+        request: Request<GetCallRequest>,
+    ) -> Result<Response<GetCallResponse>, Status> {
+        let caller = caller(&request)?;
+        let request = request.into_inner();
+        let collector = self.active_collector(&caller, &request.collector_id)?;
+        if !matches!(request.request_key.len(), 0 | 16) || request.session_id.len() > ID_BYTES_MAX {
+            let message = format!(
+                "`request_key` must have 16 bytes or none, and `session_id` at most {ID_BYTES_MAX}"
+            );
+            return Err(malformed(Reason::Malformed, message));
+        }
+
+        // A follower may not have the verdict that another relay has just given.
+        self.read_barrier().await?;
+        self.read_applied(move |state| listing::calls(&state.frozen(), &collector, &request))
             .await
             .map(Response::new)
     }

@@ -400,6 +400,7 @@ fn after_containment(
             delay_ns,
             entry: exact,
             carried_out,
+            ended: listing::ended_call(store, &core)?.map(denied),
         });
     }
 

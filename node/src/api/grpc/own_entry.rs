@@ -1,5 +1,6 @@
 //! `Audit.ProveOwnEntry`: a collector proves its own entries without a role, and reads no others.
 
+use proofline_ledger::listing;
 use proofline_ledger::{EntryIndex, TreeSize, entry};
 use proofline_proto::{
     Reason,
@@ -14,8 +15,9 @@ impl OpenLog {
     pub(super) async fn own_entry(
         &self,
         caller: &Caller,
-        index: EntryIndex,
+        request: &v1::ProveOwnEntryRequest,
     ) -> Result<v1::ProveOwnEntryResponse, Status> {
+        let index = EntryIndex(request.index);
         if let Some(api) = self.live() {
             api.wait_for_checkpoint(TreeSize(index.0.saturating_add(1)))
                 .await?;
@@ -29,7 +31,14 @@ impl OpenLog {
                 ))
             })
             .await?;
-        self.check_author(caller, index, &proven.entry).await?;
+        let is_shared = listing::has_request_key(&*self.registry(), request, &proven.entry)
+            .map_err(AccessError::from)?;
+        let author = if is_shared {
+            Some(request.collector_id.clone())
+        } else {
+            author(&proven.entry)
+        };
+        self.check_author(caller, index, author).await?;
 
         Ok(v1::ProveOwnEntryResponse {
             entry: Some(proven),
@@ -42,7 +51,7 @@ impl OpenLog {
         &self,
         caller: &Caller,
         index: EntryIndex,
-        entry: &[u8],
+        author: Option<String>,
     ) -> Result<(), Status> {
         // The same refusal for every other entry, so that it does not reveal whose an entry is.
         let not_own = || {
@@ -52,7 +61,7 @@ impl OpenLog {
             )
         };
 
-        let collector_id = author(entry).ok_or_else(not_own)?;
+        let collector_id = author.ok_or_else(not_own)?;
         match check_collector(&self.registry(), caller, &collector_id) {
             Ok(_) => {}
             Err(error @ AccessError::Store(_)) => return Err(error.into()),

@@ -287,6 +287,7 @@ impl<'a> Activity<'a> {
 #[must_use]
 pub fn is_unasked(event: &v1::Event) -> bool {
     event.history
+        || event.unasked
         || event
             .correlation
             .as_ref()

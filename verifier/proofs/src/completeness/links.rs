@@ -308,6 +308,23 @@ pub fn link_keys(entry: &LogEntry) -> BTreeSet<EntryKey> {
         .into_iter()
         .filter_map(|(name, key)| Some(link_key(name, key?)))
         .collect();
+    let agent = links
+        .identities
+        .iter()
+        .find(|key| relations.new_identity && key.dimension == Dimension::Agent);
+    keys.extend(agent.and_then(|agent| {
+        let (product, _) = agent
+            .value
+            .rsplit_once('~')
+            .filter(|(product, _)| !product.is_empty())?;
+        Some(link_key(
+            "product",
+            &EntryKey {
+                value: product.to_owned(),
+                ..EntryKey::clone(agent)
+            },
+        ))
+    }));
     keys.extend(
         (relations.call_index != 0).then(|| outcomes_key(&links.session, relations.call_index)),
     );

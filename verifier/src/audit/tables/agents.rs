@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use proofline_proofs::ActivityClass;
+use proofline_proto::relayed::product_of;
 use proofline_proto::v1::{self, AgentState, TargetKind};
 
 use super::{Table, joined, optional, signers, time, words};
@@ -242,7 +243,9 @@ fn name(id: &str) -> &str {
 /// Lists the containments that covered a whole agent at some time in the period.
 fn containments_of(audit: &Audit, agent: &str) -> String {
     let covers = |target: &v1::Target| match target.kind() {
-        TargetKind::Agent => target.id == agent,
+        TargetKind::Agent => {
+            target.id == agent || (audit.has_products && product_of(agent) == Some(&target.id))
+        }
         kind => kind == TargetKind::Tenant,
     };
     let all = audit

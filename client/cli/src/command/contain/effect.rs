@@ -39,7 +39,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
 
     let text = format!(
         "{}{}{continuing}\n{entries}",
-        violations_line(&report.effect.carried_out) + &undecided_line(&report.effect),
+        first_lines(&report.effect) + &undecided_line(&report.effect),
         summary(&report.effect)
     );
     Ok(CommandOutput::new(text, report))
@@ -62,6 +62,35 @@ fn violations_line(carried_out: &[BlockedAction]) -> String {
         ),
     };
     format!("{}\n", escape(&line))
+}
+
+/// What has run comes first.
+fn first_lines(effect: &ContainmentEffect) -> String {
+    let denied = violations_line(&effect.carried_out);
+    let Some(first) = effect.ran_afterwards.first() else {
+        return denied;
+    };
+
+    let what = if first.intent_index.0 == 0 {
+        String::new()
+    } else {
+        format!(" ({})", escape(&in_words(first)))
+    };
+    let open = match effect.ran_afterwards.len() {
+        1 => format!(
+            "1 call that was still open ran afterwards: entry {}{what}\n",
+            first.index
+        ),
+        count => format!(
+            "{count} calls that were still open ran afterwards, the first by entry {}{what}\n",
+            first.index
+        ),
+    };
+    if effect.carried_out.is_empty() {
+        open + &denied
+    } else {
+        denied + &open
+    }
 }
 
 fn undecided_line(effect: &ContainmentEffect) -> String {

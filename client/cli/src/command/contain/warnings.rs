@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use proofline_client::SessionName;
+use proofline_proto::feature::Feature;
 use proofline_proto::v1;
 use proofline_verifier::escape;
 use proofline_views::{self as views, Connection, connection::Listing, incident::Incident};
@@ -41,10 +42,14 @@ pub(super) async fn unknown_target_warning(
 
             let family = format!("{id}~");
             if agents.iter().any(|it| it.agent_id.starts_with(&family)) {
-                return Ok(Some(
-                    "this does NOT stop the agents of this name that claims admit, because each \
-                     has its own id, NAME~DIGEST. `proofline agent list` shows them\n",
-                ));
+                let has_products =
+                    Feature::Products.is_in(views::rules::apply_version(connection).await?);
+                return Ok(Some(if has_products {
+                    "and every agent of this product, NAME~DIGEST\n"
+                } else {
+                    "this does NOT stop the agents of this name that claims admit: that needs apply \
+                     version 5. Each has its own id, NAME~DIGEST. `proofline agent list` shows them\n"
+                }));
             }
 
             // An agent id may itself contain a slash; the instance id follows another.

@@ -1,5 +1,7 @@
 //! `proofline event append`
 
+mod short_form;
+
 use std::{
     fs::File,
     io::{self, Read},
@@ -37,6 +39,8 @@ missing event_id (new), observed_unix_ns (now), tenant_id and vantage (from the 
 the ledger recognizes the id within its session and collector, also with another lane or a new journal. It remembers ids until the log \
 ends, and those of its last 20,000 entries beyond that. Before apply version 4, only the journal recognizes them.
 
+Protobuf's standard JSON works too, and so do the events of a relay's /v1/events, without content.
+
 Example:
   proofline event append - --collector gateway --key gateway.key.pem --tenant acme <<'END'
   {\"session\": {\"session_id\": \"run-42\"}, \"attribution\": {\"initiator\": {\"kind\": \"human\", \"issuer\": \"https://idp.acme.example\", \
@@ -57,6 +61,8 @@ pub(crate) struct AppendArguments {
     /// self-reported]
     #[arg(long, value_enum)]
     pub(crate) vantage: Option<VantageName>,
+    #[command(flatten)]
+    defaults: short_form::CallerDefaults,
     /// Append the events exactly as given; secrets, e-mail addresses and user names in them then
     /// stay in the log for ever
     #[arg(long)]
@@ -133,13 +139,19 @@ fn is_standard_input(path: &Path) -> bool {
 /// Hex doubles bytes, and formatters indent.
 const TEXT_BYTES_MAX: usize = 4 * EVENT_BYTES_MAX;
 
-fn events(path: &Path) -> Result<JsonValues<Box<dyn Read>>> {
+fn events(path: &Path) -> Result<impl Iterator<Item = (u64, Result<Value>)>> {
     let input: Box<dyn Read> = if is_standard_input(path) {
         Box::new(io::stdin())
     } else {
         Box::new(File::open(path).with_context(|| path.display().to_string())?)
     };
-    Ok(JsonValues::new(input, TEXT_BYTES_MAX))
+    Ok(
+        JsonValues::new(input, TEXT_BYTES_MAX).flat_map(|(line, json)| {
+            short_form::unwrap(json)
+                .into_iter()
+                .map(move |json| (line, json))
+        }),
+    )
 }
 
 /// The ledger would record a rejection without saying what is wrong.
@@ -207,7 +219,8 @@ impl CollectorScope {
 
 /// Parses an event, and fills in defaults from the flags and the clock.
 fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Result<v1::Event> {
-    let mut event: v1::Event = form::from_json("Event", json)?;
+    let mut event: v1::Event =
+        form::from_json("Event", &*short_form::expand(json, &arguments.defaults)?)?;
 
     if event.tenant_id.is_empty() {
         event.tenant_id = arguments

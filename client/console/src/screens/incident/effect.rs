@@ -162,6 +162,14 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
                 ),
             ))
         }
+        @if !effect.ran_afterwards.is_empty() {
+            p {
+                strong { (html::count(effect.ran_afterwards.len(), "open call")) " ran afterwards:" }
+                @for action in effect.ran_afterwards.iter().take(CARRIED_OUT_SHOWN) {
+                    " " (at.entry(action.index.0)) " " (text(&action.tool))
+                }
+            }
+        }
         @if effect.carried_out.is_empty() {
             p { "No denied action was reported as run." }
         } @else {

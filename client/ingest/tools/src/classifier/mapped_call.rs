@@ -318,16 +318,26 @@ impl MappedCall<'_> {
         resources
     }
 
-    pub(super) fn effects(&self) -> CallEffects {
-        let all = |spec| {
-            self.resources(
+    /// `intent` stands in for arguments that are not known.
+    pub(super) fn effects(&self, intent: Option<&v1::ActionIntent>) -> CallEffects {
+        let mut resources = Vec::new();
+        for spec in &self.tool.resource {
+            let mut named = self.resources(
                 spec,
                 spec.uri.fill_all(&self.values, self.subjects).texts,
                 &self.values,
-            )
-        };
-        let mut resources: Vec<_> = self.tool.resource.iter().flat_map(all).collect();
-        if let Some(first) = resources.first_mut() {
+            );
+            if let Some(intent) = intent.filter(|_| named.is_empty()) {
+                let is_of_spec = |it: &&v1::Resource| {
+                    it.system == spec.system
+                        && it.kind == i32::from(spec.kind)
+                        && !resources.contains(*it)
+                };
+                named.extend(intent.resources.iter().filter(is_of_spec).cloned());
+            }
+            resources.extend(named);
+        }
+        if let Some(first) = resources.first_mut().filter(|_| intent.is_none()) {
             first.tags.extend(self.check_tags(|_| true));
         }
 
@@ -359,6 +369,10 @@ impl MappedCall<'_> {
         let amount_minor = match self.tool.amount.as_ref().map(|amount| &amount.source) {
             Some(AmountSource::Paid { place, minor_units }) => {
                 amount::total(read(place, place.elements(&self.values), *minor_units))
+            }
+            // Only the earlier record tells a new refund from the old ones.
+            Some(AmountSource::Refunded { .. }) if intent.is_some_and(|it| it.amount_minor > 0) => {
+                0
             }
             Some(AmountSource::Refunded { place, minor_units }) => amount::total(
                 read(place, self.added(place), *minor_units).filter(|minor| *minor < 0),

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use proofline_proto::relayed::is_lost_directory;
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, LogEntry};
 use v1::entry_core::Body as EntryBody;
@@ -135,6 +136,10 @@ impl NumberingBuilder {
 
     /// A heartbeat counts what was sent since the one before it, itself not included.
     fn event(&mut self, entry: &LogEntry) {
+        if entry.event.as_ref().is_some_and(is_lost_directory) {
+            return;
+        }
+
         let Some(Body::Heartbeat(heartbeat)) =
             entry.event.as_ref().and_then(|event| event.body.as_ref())
         else {

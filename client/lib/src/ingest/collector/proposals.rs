@@ -389,6 +389,15 @@ impl Collector {
         Ok(())
     }
 
+    /// Drops an intent whose outcome the log has from another collector.
+    pub(crate) fn release(&mut self, intent: Submission) -> Result<(), AppendError> {
+        self.permitted.remove(&intent);
+        if self.journal.state().allowed_at(intent).is_some() {
+            self.journal.superseded(intent)?;
+        }
+        Ok(())
+    }
+
     /// Only a granted lane looks for its outcomes in the log when it is opened.
     fn are_stored(&self, outcomes: &[PendingOutcome]) -> bool {
         self.is_granted_lane() && outcomes.iter().all(|outcome| outcome.is_stored)

@@ -38,6 +38,15 @@ class NodeRole(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     NODE_ROLE_FOLLOWER: _ClassVar[NodeRole]
     NODE_ROLE_CANDIDATE: _ClassVar[NodeRole]
     NODE_ROLE_LEARNER: _ClassVar[NodeRole]
+
+class CallState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    CALL_STATE_UNSPECIFIED: _ClassVar[CallState]
+    CALL_STATE_OPEN: _ClassVar[CallState]
+    CALL_STATE_UNDELIVERED: _ClassVar[CallState]
+    CALL_STATE_UNKNOWN: _ClassVar[CallState]
+    CALL_STATE_ENDED: _ClassVar[CallState]
+    CALL_STATE_SUCCEEDED: _ClassVar[CallState]
 APPROVAL_STATE_UNSPECIFIED: ApprovalState
 APPROVAL_STATE_WAITING: ApprovalState
 APPROVAL_STATE_GRANTED: ApprovalState
@@ -54,6 +63,12 @@ NODE_ROLE_LEADER: NodeRole
 NODE_ROLE_FOLLOWER: NodeRole
 NODE_ROLE_CANDIDATE: NodeRole
 NODE_ROLE_LEARNER: NodeRole
+CALL_STATE_UNSPECIFIED: CallState
+CALL_STATE_OPEN: CallState
+CALL_STATE_UNDELIVERED: CallState
+CALL_STATE_UNKNOWN: CallState
+CALL_STATE_ENDED: CallState
+CALL_STATE_SUCCEEDED: CallState
 
 class ListLogsRequest(_message.Message):
     __slots__ = ()
@@ -488,31 +503,35 @@ class OperatorDecision(_message.Message):
     def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., operator_ids: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ListUnresolvedRequest(_message.Message):
-    __slots__ = ("tenant_id", "after_index", "page_size", "before_unix_ns", "after_tenant_id")
+    __slots__ = ("tenant_id", "after_index", "page_size", "before_unix_ns", "after_tenant_id", "containment_id")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     AFTER_INDEX_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     BEFORE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     AFTER_TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    CONTAINMENT_ID_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     after_index: int
     page_size: int
     before_unix_ns: int
     after_tenant_id: str
-    def __init__(self, tenant_id: _Optional[str] = ..., after_index: _Optional[int] = ..., page_size: _Optional[int] = ..., before_unix_ns: _Optional[int] = ..., after_tenant_id: _Optional[str] = ...) -> None: ...
+    containment_id: int
+    def __init__(self, tenant_id: _Optional[str] = ..., after_index: _Optional[int] = ..., page_size: _Optional[int] = ..., before_unix_ns: _Optional[int] = ..., after_tenant_id: _Optional[str] = ..., containment_id: _Optional[int] = ...) -> None: ...
 
 class ListUnresolvedResponse(_message.Message):
-    __slots__ = ("intents", "next_after", "next_after_tenant_id")
+    __slots__ = ("intents", "next_after", "next_after_tenant_id", "is_whole")
     INTENTS_FIELD_NUMBER: _ClassVar[int]
     NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
     NEXT_AFTER_TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_WHOLE_FIELD_NUMBER: _ClassVar[int]
     intents: _containers.RepeatedCompositeFieldContainer[UnresolvedIntent]
     next_after: int
     next_after_tenant_id: str
-    def __init__(self, intents: _Optional[_Iterable[_Union[UnresolvedIntent, _Mapping]]] = ..., next_after: _Optional[int] = ..., next_after_tenant_id: _Optional[str] = ...) -> None: ...
+    is_whole: bool
+    def __init__(self, intents: _Optional[_Iterable[_Union[UnresolvedIntent, _Mapping]]] = ..., next_after: _Optional[int] = ..., next_after_tenant_id: _Optional[str] = ..., is_whole: bool = ...) -> None: ...
 
 class UnresolvedIntent(_message.Message):
-    __slots__ = ("index", "committed_unix_ns", "tenant_id", "session_id", "agent_id", "tool", "event_id")
+    __slots__ = ("index", "committed_unix_ns", "tenant_id", "session_id", "agent_id", "tool", "event_id", "awaits_confirmation")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     COMMITTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -520,6 +539,7 @@ class UnresolvedIntent(_message.Message):
     AGENT_ID_FIELD_NUMBER: _ClassVar[int]
     TOOL_FIELD_NUMBER: _ClassVar[int]
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_CONFIRMATION_FIELD_NUMBER: _ClassVar[int]
     index: int
     committed_unix_ns: int
     tenant_id: str
@@ -527,7 +547,8 @@ class UnresolvedIntent(_message.Message):
     agent_id: str
     tool: str
     event_id: bytes
-    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., tool: _Optional[str] = ..., event_id: _Optional[bytes] = ...) -> None: ...
+    awaits_confirmation: bool
+    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., tool: _Optional[str] = ..., event_id: _Optional[bytes] = ..., awaits_confirmation: bool = ...) -> None: ...
 
 class ListIncidentsRequest(_message.Message):
     __slots__ = ("tenant_id", "closed", "after_incident_id", "page_size")
@@ -712,20 +733,22 @@ class GetCollectorHeadRequest(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., lane: _Optional[int] = ...) -> None: ...
 
 class GetCollectorHeadResponse(_message.Message):
-    __slots__ = ("epoch", "last", "closed", "registration", "payload_bytes_used", "apply_version")
+    __slots__ = ("epoch", "last", "closed", "registration", "payload_bytes_used", "apply_version", "last_committed_unix_ns")
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     LAST_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
     REGISTRATION_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_BYTES_USED_FIELD_NUMBER: _ClassVar[int]
     APPLY_VERSION_FIELD_NUMBER: _ClassVar[int]
+    LAST_COMMITTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     epoch: int
     last: LaneHead
     closed: bool
     registration: _entry_pb2.RegisterCollector
     payload_bytes_used: int
     apply_version: int
-    def __init__(self, epoch: _Optional[int] = ..., last: _Optional[_Union[LaneHead, _Mapping]] = ..., closed: bool = ..., registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., payload_bytes_used: _Optional[int] = ..., apply_version: _Optional[int] = ...) -> None: ...
+    last_committed_unix_ns: int
+    def __init__(self, epoch: _Optional[int] = ..., last: _Optional[_Union[LaneHead, _Mapping]] = ..., closed: bool = ..., registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., payload_bytes_used: _Optional[int] = ..., apply_version: _Optional[int] = ..., last_committed_unix_ns: _Optional[int] = ...) -> None: ...
 
 class FindEventsRequest(_message.Message):
     __slots__ = ("collector_id", "events")
@@ -766,7 +789,7 @@ class GetSessionBindingRequest(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ...) -> None: ...
 
 class GetSessionBindingResponse(_message.Message):
-    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id")
+    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id", "project_path")
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     INITIATOR_FIELD_NUMBER: _ClassVar[int]
     PARENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -774,6 +797,7 @@ class GetSessionBindingResponse(_message.Message):
     HAS_CALLS_FIELD_NUMBER: _ClassVar[int]
     PROJECT_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
+    PROJECT_PATH_FIELD_NUMBER: _ClassVar[int]
     known: bool
     initiator: _event_pb2.Principal
     parent_session_id: str
@@ -781,7 +805,8 @@ class GetSessionBindingResponse(_message.Message):
     has_calls: bool
     project: bytes
     purpose_id: str
-    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ...) -> None: ...
+    project_path: bytes
+    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ...) -> None: ...
 
 class ListErasuresRequest(_message.Message):
     __slots__ = ("collector_id", "after")
@@ -964,10 +989,14 @@ class GetInclusionProofResponse(_message.Message):
     def __init__(self, index: _Optional[int] = ..., log_path: _Optional[_Iterable[bytes]] = ..., checkpoint: _Optional[bytes] = ..., leaf_hash: _Optional[bytes] = ...) -> None: ...
 
 class ProveOwnEntryRequest(_message.Message):
-    __slots__ = ("index",)
+    __slots__ = ("index", "collector_id", "request_key")
     INDEX_FIELD_NUMBER: _ClassVar[int]
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_KEY_FIELD_NUMBER: _ClassVar[int]
     index: int
-    def __init__(self, index: _Optional[int] = ...) -> None: ...
+    collector_id: str
+    request_key: bytes
+    def __init__(self, index: _Optional[int] = ..., collector_id: _Optional[str] = ..., request_key: _Optional[bytes] = ...) -> None: ...
 
 class ProveOwnEntryResponse(_message.Message):
     __slots__ = ("entry", "checkpoint")
@@ -1658,16 +1687,18 @@ class AfterContainmentResponse(_message.Message):
     def __init__(self, containment: _Optional[_Union[ContainmentSummary, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[AfterEntry, _Mapping]]] = ..., next_after: _Optional[int] = ..., rejected_unknown: bool = ...) -> None: ...
 
 class AfterEntry(_message.Message):
-    __slots__ = ("index", "delay_ns", "entry", "carried_out")
+    __slots__ = ("index", "delay_ns", "entry", "carried_out", "ended")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     DELAY_NS_FIELD_NUMBER: _ClassVar[int]
     ENTRY_FIELD_NUMBER: _ClassVar[int]
     CARRIED_OUT_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
     index: int
     delay_ns: int
     entry: bytes
     carried_out: DeniedAction
-    def __init__(self, index: _Optional[int] = ..., delay_ns: _Optional[int] = ..., entry: _Optional[bytes] = ..., carried_out: _Optional[_Union[DeniedAction, _Mapping]] = ...) -> None: ...
+    ended: DeniedAction
+    def __init__(self, index: _Optional[int] = ..., delay_ns: _Optional[int] = ..., entry: _Optional[bytes] = ..., carried_out: _Optional[_Union[DeniedAction, _Mapping]] = ..., ended: _Optional[_Union[DeniedAction, _Mapping]] = ...) -> None: ...
 
 class DeniedAction(_message.Message):
     __slots__ = ("intent_index", "tool", "resource")
@@ -1678,3 +1709,43 @@ class DeniedAction(_message.Message):
     tool: str
     resource: str
     def __init__(self, intent_index: _Optional[int] = ..., tool: _Optional[str] = ..., resource: _Optional[str] = ...) -> None: ...
+
+class GetCallRequest(_message.Message):
+    __slots__ = ("collector_id", "vantage", "keys", "request_key", "session_id", "intent")
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    VANTAGE_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_KEY_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    INTENT_FIELD_NUMBER: _ClassVar[int]
+    collector_id: str
+    vantage: _event_pb2.Vantage
+    keys: bytes
+    request_key: bytes
+    session_id: str
+    intent: _event_pb2.ActionIntent
+    def __init__(self, collector_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ..., keys: _Optional[bytes] = ..., request_key: _Optional[bytes] = ..., session_id: _Optional[str] = ..., intent: _Optional[_Union[_event_pb2.ActionIntent, _Mapping]] = ...) -> None: ...
+
+class GetCallResponse(_message.Message):
+    __slots__ = ("calls", "other_keys")
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    OTHER_KEYS_FIELD_NUMBER: _ClassVar[int]
+    calls: _containers.RepeatedCompositeFieldContainer[LoggedCall]
+    other_keys: bool
+    def __init__(self, calls: _Optional[_Iterable[_Union[LoggedCall, _Mapping]]] = ..., other_keys: bool = ...) -> None: ...
+
+class LoggedCall(_message.Message):
+    __slots__ = ("index", "entry", "state", "outcome_index", "report_digest", "stopped")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_INDEX_FIELD_NUMBER: _ClassVar[int]
+    REPORT_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    entry: bytes
+    state: CallState
+    outcome_index: int
+    report_digest: bytes
+    stopped: bool
+    def __init__(self, index: _Optional[int] = ..., entry: _Optional[bytes] = ..., state: _Optional[_Union[CallState, str]] = ..., outcome_index: _Optional[int] = ..., report_digest: _Optional[bytes] = ..., stopped: bool = ...) -> None: ...

@@ -87,6 +87,11 @@ class IngestStub(object):
                 request_serializer=proofline_dot_v1_dot_api__pb2.CheckTokenRequest.SerializeToString,
                 response_deserializer=proofline_dot_v1_dot_api__pb2.CheckTokenResponse.FromString,
                 _registered_method=True)
+        self.GetCall = channel.unary_unary(
+                '/proofline.v1.Ingest/GetCall',
+                request_serializer=proofline_dot_v1_dot_api__pb2.GetCallRequest.SerializeToString,
+                response_deserializer=proofline_dot_v1_dot_api__pb2.GetCallResponse.FromString,
+                _registered_method=True)
 
 
 class IngestServicer(object):
@@ -165,6 +170,13 @@ class IngestServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetCall(self, request, context):
+        """Finds a call or an event that this or another relay has recorded, as of the leader's newest entry. Not in release 0.4.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_IngestServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -217,6 +229,11 @@ def add_IngestServicer_to_server(servicer, server):
                     servicer.CheckToken,
                     request_deserializer=proofline_dot_v1_dot_api__pb2.CheckTokenRequest.FromString,
                     response_serializer=proofline_dot_v1_dot_api__pb2.CheckTokenResponse.SerializeToString,
+            ),
+            'GetCall': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetCall,
+                    request_deserializer=proofline_dot_v1_dot_api__pb2.GetCallRequest.FromString,
+                    response_serializer=proofline_dot_v1_dot_api__pb2.GetCallResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -490,6 +507,33 @@ class Ingest(object):
             '/proofline.v1.Ingest/CheckToken',
             proofline_dot_v1_dot_api__pb2.CheckTokenRequest.SerializeToString,
             proofline_dot_v1_dot_api__pb2.CheckTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetCall(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proofline.v1.Ingest/GetCall',
+            proofline_dot_v1_dot_api__pb2.GetCallRequest.SerializeToString,
+            proofline_dot_v1_dot_api__pb2.GetCallResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -100,6 +100,7 @@ class RejectionReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REJECTION_REASON_HISTORY_OUT_OF_SCOPE: _ClassVar[RejectionReason]
     REJECTION_REASON_DUPLICATE: _ClassVar[RejectionReason]
     REJECTION_REASON_STALE_MEMORY: _ClassVar[RejectionReason]
+    REJECTION_REASON_ID_REUSED: _ClassVar[RejectionReason]
 
 class TokenAlgorithm(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -201,6 +202,7 @@ REJECTION_REASON_TOO_MANY_VALUES: RejectionReason
 REJECTION_REASON_HISTORY_OUT_OF_SCOPE: RejectionReason
 REJECTION_REASON_DUPLICATE: RejectionReason
 REJECTION_REASON_STALE_MEMORY: RejectionReason
+REJECTION_REASON_ID_REUSED: RejectionReason
 TOKEN_ALGORITHM_UNSPECIFIED: TokenAlgorithm
 TOKEN_ALGORITHM_ES256: TokenAlgorithm
 TOKEN_ALGORITHM_RS256: TokenAlgorithm

@@ -188,6 +188,14 @@ class MemoryVerb(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     MEMORY_VERB_UPDATE: _ClassVar[MemoryVerb]
     MEMORY_VERB_UPSERT: _ClassVar[MemoryVerb]
     MEMORY_VERB_DELETE: _ClassVar[MemoryVerb]
+
+class RequestKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    REQUEST_KIND_UNSPECIFIED: _ClassVar[RequestKind]
+    REQUEST_KIND_EVENT: _ClassVar[RequestKind]
+    REQUEST_KIND_CALL: _ClassVar[RequestKind]
+    REQUEST_KIND_REUSABLE_CALL: _ClassVar[RequestKind]
+    REQUEST_KIND_FAIL_OPEN_CALL: _ClassVar[RequestKind]
 VANTAGE_UNSPECIFIED: Vantage
 VANTAGE_SELF_REPORTED: Vantage
 VANTAGE_GATEWAY_OBSERVED: Vantage
@@ -314,9 +322,14 @@ MEMORY_VERB_CREATE: MemoryVerb
 MEMORY_VERB_UPDATE: MemoryVerb
 MEMORY_VERB_UPSERT: MemoryVerb
 MEMORY_VERB_DELETE: MemoryVerb
+REQUEST_KIND_UNSPECIFIED: RequestKind
+REQUEST_KIND_EVENT: RequestKind
+REQUEST_KIND_CALL: RequestKind
+REQUEST_KIND_REUSABLE_CALL: RequestKind
+REQUEST_KIND_FAIL_OPEN_CALL: RequestKind
 
 class Event(_message.Message):
-    __slots__ = ("event_id", "tenant_id", "observed_unix_ns", "vantage", "session", "attribution", "correlation", "payloads", "history", "provenance", "deduplicate", "can_confirm", "self_test", "collector_memory", "token_request", "run_started", "run_ended", "intent_declared", "model_call", "action_intent", "action_outcome", "data_access", "mcp_connected", "sub_agent_spawned", "handed_off", "credential_issued", "credential_used", "credential_revoked", "policy_decision", "approval_requested", "approval_resolved", "step_up_cleared", "memory_access", "tool_defined", "agent_seen", "identity_linked", "heartbeat", "annotation", "loss_report")
+    __slots__ = ("event_id", "tenant_id", "observed_unix_ns", "vantage", "session", "attribution", "correlation", "payloads", "history", "provenance", "deduplicate", "can_confirm", "self_test", "collector_memory", "token_request", "request", "unasked", "run_started", "run_ended", "intent_declared", "model_call", "action_intent", "action_outcome", "data_access", "mcp_connected", "sub_agent_spawned", "handed_off", "credential_issued", "credential_used", "credential_revoked", "policy_decision", "approval_requested", "approval_resolved", "step_up_cleared", "memory_access", "tool_defined", "agent_seen", "identity_linked", "heartbeat", "annotation", "loss_report")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     OBSERVED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
@@ -332,6 +345,8 @@ class Event(_message.Message):
     SELF_TEST_FIELD_NUMBER: _ClassVar[int]
     COLLECTOR_MEMORY_FIELD_NUMBER: _ClassVar[int]
     TOKEN_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_FIELD_NUMBER: _ClassVar[int]
+    UNASKED_FIELD_NUMBER: _ClassVar[int]
     RUN_STARTED_FIELD_NUMBER: _ClassVar[int]
     RUN_ENDED_FIELD_NUMBER: _ClassVar[int]
     INTENT_DECLARED_FIELD_NUMBER: _ClassVar[int]
@@ -371,6 +386,8 @@ class Event(_message.Message):
     self_test: bool
     collector_memory: CollectorMemory
     token_request: TokenRequest
+    request: CallerRequest
+    unasked: bool
     run_started: RunStarted
     run_ended: RunEnded
     intent_declared: IntentDeclared
@@ -395,21 +412,27 @@ class Event(_message.Message):
     heartbeat: Heartbeat
     annotation: Annotation
     loss_report: LossReport
-    def __init__(self, event_id: _Optional[bytes] = ..., tenant_id: _Optional[str] = ..., observed_unix_ns: _Optional[int] = ..., vantage: _Optional[_Union[Vantage, str]] = ..., session: _Optional[_Union[SessionRef, _Mapping]] = ..., attribution: _Optional[_Union[Attribution, _Mapping]] = ..., correlation: _Optional[_Union[Correlation, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[Commitment, _Mapping]]] = ..., history: bool = ..., provenance: _Optional[_Union[Provenance, _Mapping]] = ..., deduplicate: bool = ..., can_confirm: bool = ..., self_test: bool = ..., collector_memory: _Optional[_Union[CollectorMemory, _Mapping]] = ..., token_request: _Optional[_Union[TokenRequest, _Mapping]] = ..., run_started: _Optional[_Union[RunStarted, _Mapping]] = ..., run_ended: _Optional[_Union[RunEnded, _Mapping]] = ..., intent_declared: _Optional[_Union[IntentDeclared, _Mapping]] = ..., model_call: _Optional[_Union[ModelCall, _Mapping]] = ..., action_intent: _Optional[_Union[ActionIntent, _Mapping]] = ..., action_outcome: _Optional[_Union[ActionOutcome, _Mapping]] = ..., data_access: _Optional[_Union[DataAccess, _Mapping]] = ..., mcp_connected: _Optional[_Union[McpConnected, _Mapping]] = ..., sub_agent_spawned: _Optional[_Union[SubAgentSpawned, _Mapping]] = ..., handed_off: _Optional[_Union[HandedOff, _Mapping]] = ..., credential_issued: _Optional[_Union[CredentialIssued, _Mapping]] = ..., credential_used: _Optional[_Union[CredentialUsed, _Mapping]] = ..., credential_revoked: _Optional[_Union[CredentialRevoked, _Mapping]] = ..., policy_decision: _Optional[_Union[PolicyDecision, _Mapping]] = ..., approval_requested: _Optional[_Union[ApprovalRequested, _Mapping]] = ..., approval_resolved: _Optional[_Union[ApprovalResolved, _Mapping]] = ..., step_up_cleared: _Optional[_Union[StepUpCleared, _Mapping]] = ..., memory_access: _Optional[_Union[MemoryAccess, _Mapping]] = ..., tool_defined: _Optional[_Union[ToolDefined, _Mapping]] = ..., agent_seen: _Optional[_Union[AgentSeen, _Mapping]] = ..., identity_linked: _Optional[_Union[IdentityLinked, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., annotation: _Optional[_Union[Annotation, _Mapping]] = ..., loss_report: _Optional[_Union[LossReport, _Mapping]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[bytes] = ..., tenant_id: _Optional[str] = ..., observed_unix_ns: _Optional[int] = ..., vantage: _Optional[_Union[Vantage, str]] = ..., session: _Optional[_Union[SessionRef, _Mapping]] = ..., attribution: _Optional[_Union[Attribution, _Mapping]] = ..., correlation: _Optional[_Union[Correlation, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[Commitment, _Mapping]]] = ..., history: bool = ..., provenance: _Optional[_Union[Provenance, _Mapping]] = ..., deduplicate: bool = ..., can_confirm: bool = ..., self_test: bool = ..., collector_memory: _Optional[_Union[CollectorMemory, _Mapping]] = ..., token_request: _Optional[_Union[TokenRequest, _Mapping]] = ..., request: _Optional[_Union[CallerRequest, _Mapping]] = ..., unasked: bool = ..., run_started: _Optional[_Union[RunStarted, _Mapping]] = ..., run_ended: _Optional[_Union[RunEnded, _Mapping]] = ..., intent_declared: _Optional[_Union[IntentDeclared, _Mapping]] = ..., model_call: _Optional[_Union[ModelCall, _Mapping]] = ..., action_intent: _Optional[_Union[ActionIntent, _Mapping]] = ..., action_outcome: _Optional[_Union[ActionOutcome, _Mapping]] = ..., data_access: _Optional[_Union[DataAccess, _Mapping]] = ..., mcp_connected: _Optional[_Union[McpConnected, _Mapping]] = ..., sub_agent_spawned: _Optional[_Union[SubAgentSpawned, _Mapping]] = ..., handed_off: _Optional[_Union[HandedOff, _Mapping]] = ..., credential_issued: _Optional[_Union[CredentialIssued, _Mapping]] = ..., credential_used: _Optional[_Union[CredentialUsed, _Mapping]] = ..., credential_revoked: _Optional[_Union[CredentialRevoked, _Mapping]] = ..., policy_decision: _Optional[_Union[PolicyDecision, _Mapping]] = ..., approval_requested: _Optional[_Union[ApprovalRequested, _Mapping]] = ..., approval_resolved: _Optional[_Union[ApprovalResolved, _Mapping]] = ..., step_up_cleared: _Optional[_Union[StepUpCleared, _Mapping]] = ..., memory_access: _Optional[_Union[MemoryAccess, _Mapping]] = ..., tool_defined: _Optional[_Union[ToolDefined, _Mapping]] = ..., agent_seen: _Optional[_Union[AgentSeen, _Mapping]] = ..., identity_linked: _Optional[_Union[IdentityLinked, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., annotation: _Optional[_Union[Annotation, _Mapping]] = ..., loss_report: _Optional[_Union[LossReport, _Mapping]] = ...) -> None: ...
 
 class CollectorMemory(_message.Message):
-    __slots__ = ("id", "claims_whole", "unseen_text", "project", "keys")
+    __slots__ = ("id", "claims_whole", "unseen_text", "project", "keys", "local_only", "claims_local_past", "project_path")
     ID_FIELD_NUMBER: _ClassVar[int]
     CLAIMS_WHOLE_FIELD_NUMBER: _ClassVar[int]
     UNSEEN_TEXT_FIELD_NUMBER: _ClassVar[int]
     PROJECT_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_ONLY_FIELD_NUMBER: _ClassVar[int]
+    CLAIMS_LOCAL_PAST_FIELD_NUMBER: _ClassVar[int]
+    PROJECT_PATH_FIELD_NUMBER: _ClassVar[int]
     id: bytes
     claims_whole: bool
     unseen_text: bool
     project: bytes
     keys: bytes
-    def __init__(self, id: _Optional[bytes] = ..., claims_whole: bool = ..., unseen_text: bool = ..., project: _Optional[bytes] = ..., keys: _Optional[bytes] = ...) -> None: ...
+    local_only: bool
+    claims_local_past: bool
+    project_path: bytes
+    def __init__(self, id: _Optional[bytes] = ..., claims_whole: bool = ..., unseen_text: bool = ..., project: _Optional[bytes] = ..., keys: _Optional[bytes] = ..., local_only: bool = ..., claims_local_past: bool = ..., project_path: _Optional[bytes] = ...) -> None: ...
 
 class TokenRequest(_message.Message):
     __slots__ = ("audience", "scopes", "lifetime_s", "key_id", "tool_maps_digest")
@@ -711,7 +734,7 @@ class TargetOrigin(_message.Message):
     def __init__(self, argument: _Optional[str] = ..., origin: _Optional[_Union[ValueOrigin, str]] = ..., source_event_id: _Optional[bytes] = ...) -> None: ...
 
 class ActionOutcome(_message.Message):
-    __slots__ = ("intent_event_id", "status", "error_type", "records", "bytes_in", "bytes_out", "duration_ms", "accesses", "amount_minor", "currency")
+    __slots__ = ("intent_event_id", "status", "error_type", "records", "bytes_in", "bytes_out", "duration_ms", "accesses", "amount_minor", "currency", "report_digest")
     INTENT_EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     ERROR_TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -722,6 +745,7 @@ class ActionOutcome(_message.Message):
     ACCESSES_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_MINOR_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
+    REPORT_DIGEST_FIELD_NUMBER: _ClassVar[int]
     intent_event_id: bytes
     status: OutcomeStatus
     error_type: str
@@ -732,7 +756,8 @@ class ActionOutcome(_message.Message):
     accesses: _containers.RepeatedCompositeFieldContainer[DataAccess]
     amount_minor: int
     currency: str
-    def __init__(self, intent_event_id: _Optional[bytes] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., records: _Optional[int] = ..., bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., duration_ms: _Optional[int] = ..., accesses: _Optional[_Iterable[_Union[DataAccess, _Mapping]]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ...) -> None: ...
+    report_digest: bytes
+    def __init__(self, intent_event_id: _Optional[bytes] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., records: _Optional[int] = ..., bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., duration_ms: _Optional[int] = ..., accesses: _Optional[_Iterable[_Union[DataAccess, _Mapping]]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ..., report_digest: _Optional[bytes] = ...) -> None: ...
 
 class DataAccess(_message.Message):
     __slots__ = ("resource", "verb", "records", "size_bytes", "document_ids", "status")
@@ -983,3 +1008,17 @@ class LossReport(_message.Message):
     acknowledged_epoch: int
     acknowledged_sequence: int
     def __init__(self, log: _Optional[int] = ..., survived_epoch: _Optional[int] = ..., survived_sequence: _Optional[int] = ..., acknowledged_epoch: _Optional[int] = ..., acknowledged_sequence: _Optional[int] = ...) -> None: ...
+
+class CallerRequest(_message.Message):
+    __slots__ = ("kind", "key", "fingerprint", "received_unix_ns", "kept_s")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    KEPT_S_FIELD_NUMBER: _ClassVar[int]
+    kind: RequestKind
+    key: bytes
+    fingerprint: bytes
+    received_unix_ns: int
+    kept_s: int
+    def __init__(self, kind: _Optional[_Union[RequestKind, str]] = ..., key: _Optional[bytes] = ..., fingerprint: _Optional[bytes] = ..., received_unix_ns: _Optional[int] = ..., kept_s: _Optional[int] = ...) -> None: ...

@@ -4,11 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use proofline_client::outcome_event;
 use proofline_proto::v1;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::OutcomeRecorder;
+use super::{OutcomeRecorder, has_ended_elsewhere};
+use crate::sessions::{
+    call_record::{CallRecord, LATE_CALL_KEPT_S},
+    judged_calls::VIA_HOOK,
+};
 use crate::{
-    authorization::open_requests::{Authorization, OpenRequest, RequestState},
+    authorization::open_requests::{OpenRequest, RequestState},
     clock::now_s,
     storage::{content::UnclaimedSweep, store::WriteOp},
 };
@@ -27,52 +32,91 @@ impl OutcomeRecorder {
                 _ = ticks.tick() => (),
             }
 
+            let lookups_until = self.logged.deadline(true);
             for (key, open) in self.requests.all() {
-                self.end_if_overdue(&key, &open).await;
+                self.end_if_overdue(&key, &open, lookups_until).await;
             }
             self.expire_records(&mut sweep).await;
         }
     }
 
     /// Reports the outcome UNKNOWN for a call whose deadline has passed.
-    async fn end_if_overdue(&self, key: &str, open: &OpenRequest) {
+    async fn end_if_overdue(&self, key: &str, open: &OpenRequest, lookups_until: Instant) {
         // A request that is locked is being worked on, and the next tick looks again.
         let Ok(mut state) = open.state.try_lock() else {
             return;
         };
-        let RequestState::Running(answer, running) = &*state else {
+        let RequestState::Running(running) = &*state else {
             return;
         };
         if !running.deadline.has_passed() {
             return;
         }
 
-        // The result may have gone to another relay. After a fault the next tick retries.
+        // After a fault the next tick retries.
+        if self
+            .has_other_outcome(key, &running.record, lookups_until)
+            .await
+        {
+            drop(self.release(key, &mut state).await);
+            return;
+        }
+
         let (caller, _) = key.rsplit_once('/').unwrap_or_default();
         let marking = self
             .sessions
-            .mark(caller, &running.session, running.result.if_lost);
+            .mark(caller, running.record.session(), running.result.if_lost);
         if marking.await.is_err() {
             return;
         }
 
-        let answer = answer.clone();
         let unknown = v1::ActionOutcome {
             status: v1::OutcomeStatus::Unknown.into(),
             ..Default::default()
         };
-        if let Authorization::FailOpen(intent) = &running.authorization {
-            let event = outcome_event((**intent).clone(), unknown.clone(), Vec::new());
+        self.storage
+            .store
+            .write_best_effort(vec![running.record.write_for(key, LATE_CALL_KEPT_S)])
+            .await;
+        if running.permit.is_none() {
+            let event = outcome_event(running.record.intent.clone(), unknown.clone(), Vec::new());
             if self.queue.enqueue(&[event], Vec::new()).await.is_err() {
                 // The call stays open, and the next tick retries.
                 return;
             }
         }
 
-        if let Some(permit) = state.complete(answer) {
+        if let Some(permit) = state.end() {
             permit.report_in_background(unknown);
         }
         self.requests.close(key);
+    }
+
+    /// Returns whether the ledger confirms that another relay has taken the call's outcome. If it does
+    /// not say, an UNKNOWN does no harm: it supersedes nothing.
+    async fn has_other_outcome(&self, key: &str, record: &CallRecord, deadline: Instant) -> bool {
+        let logged = match record.action() {
+            Some(action) if record.intent.request.is_none() && record.via() == VIA_HOOK => {
+                let calls = self
+                    .logged
+                    .of_hook(key, record.session(), action.clone(), deadline)
+                    .await;
+                calls.map(|calls| {
+                    calls
+                        .into_iter()
+                        .find(|it| Some(it.index) == record.index())
+                })
+            }
+            _ => {
+                self.logged
+                    .by_key(v1::RequestKind::Call, key, deadline)
+                    .await
+            }
+        };
+        logged
+            .ok()
+            .flatten()
+            .is_some_and(|logged| has_ended_elsewhere(record, &logged))
     }
 
     /// Removes old idempotency records, and content whose event was never sent.

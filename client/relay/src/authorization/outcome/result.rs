@@ -6,64 +6,101 @@ use std::{collections::BTreeSet, sync::atomic::Ordering};
 use proofline_client::{exceeded_limit, owner_tags, truncate_event};
 use proofline_ledger::UNREADABLE_RESULT;
 use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{Call, CallEffects, ResultTrust, SessionText, ToolResult};
+use proofline_tools::{
+    Call, CallClassifier, CallEffects, Pseudonyms, ResultTrust, SessionText, ToolResult,
+};
+use prost::Message as _;
 use serde_json::Value;
 
 use super::OutcomeRecorder;
 use crate::{
-    authorization::open_requests::Payment,
-    protocol::{
-        request::{OutcomeReport, ReportedStatus},
-        response::AuthorizationResponse,
-    },
+    protocol::request::{OutcomeReport, ReportedStatus},
     sessions::{
+        call_record::{CallRecord, request_of},
         context::ContextUpdate,
         context_store::TreeState,
+        judged_calls::VIA_HOOK,
         memory::{MemoryItem, TEXT_BYTES_MAX, TextSource},
         tool_call::ToolCall,
     },
     storage::fault::Fault,
 };
 
-/// The call that a report is about.
-pub(super) struct EndedCall<'a> {
-    pub(super) key: &'a str,
-    pub(super) answer: &'a AuthorizationResponse,
-    pub(super) session: &'a str,
-    /// The id of its intent.
-    pub(super) event_id: Vec<u8>,
-    /// If absent, the session's memory may have it.
-    pub(super) call: Option<&'a ToolCall>,
-    /// What it paid if it succeeded, as far as can be told without the call.
-    pub(super) payment: &'a Payment,
-}
-
 impl OutcomeRecorder {
+    /// Turns a report into an outcome and the commitment to its result, and adds both to the record.
+    /// The session's next call may use the result, so it is remembered on return.
+    pub(super) async fn read_report(
+        &self,
+        record: &mut CallRecord,
+        call: Option<&ToolCall>,
+        report: &mut OutcomeReport,
+    ) -> Result<(v1::ActionOutcome, Option<v1::Commitment>), Fault> {
+        let (digest, status) = (report.digest(), report.status);
+        let result = report.take_result();
+        // A tool's own error shows that it ran despite its hook.
+        if record.via() == VIA_HOOK && !record.may_run() {
+            report.status = status;
+        }
+
+        let (_, caller, _) = request_of(&record.intent);
+        let mut update = self.sessions.update(caller);
+        let mut outcome = self
+            .read_result(&mut update, (record, call), report, result.as_ref())
+            .await?;
+        // A call that was given up has shown the session nothing.
+        if record.answer.go || report.status != ReportedStatus::Cancelled || result.is_some() {
+            update.commit().await?;
+        }
+
+        outcome.intent_event_id.clone_from(&record.intent.event_id);
+        if record.intent.request.is_some() {
+            outcome.report_digest = self.sessions.derived_id(&["report", &digest])?;
+        }
+        let commitment = self
+            .storage
+            .content
+            .push_result(caller, result.as_ref().map(|result| &result.value))?;
+        record.outcome = Some((digest, outcome.encode_to_vec()));
+        record.result = commitment.as_ref().map(v1::Commitment::encode_to_vec);
+        record.grant = None;
+        Ok((outcome, commitment))
+    }
+
     /// Applies the tool map to a result, and remembers the result and its records for the session's
     /// later calls.
-    pub(super) async fn read_result(
+    async fn read_result(
         &self,
         update: &mut ContextUpdate<'_>,
-        ended: EndedCall<'_>,
+        (record, call): (&CallRecord, Option<&ToolCall>),
         report: &OutcomeReport,
         result: Option<&ToolResult>,
     ) -> Result<v1::ActionOutcome, Fault> {
-        let tree = update.tree(ended.session)?;
-        let recalled = match ended.call {
+        let session = call.map_or(record.session(), |call| &call.session);
+        let tree = update.tree(session)?;
+        let recalled = match call {
             Some(_) => None,
-            None => self.sessions.memory().call(&tree.key, ended.key).await,
+            None => {
+                self.sessions
+                    .memory()
+                    .call(&tree.key, request_of(&record.intent).0)
+                    .await
+            }
         };
 
-        // Without the call no map can read the result, so the session may have seen anything.
-        let Some(call) = ended.call.or(recalled.as_deref()) else {
-            update.mark(ended.session, TreeState::UNKNOWN)?;
-
-            let (mut outcome, _) = self.outcome(report, CallEffects::default())?;
-            if report.status == ReportedStatus::Succeeded {
-                outcome.amount_minor = outcome.amount_minor.max(ended.payment.amount_minor);
-            }
-            outcome.currency.clone_from(&ended.payment.currency);
-            return Ok(outcome);
+        // Without the arguments nothing vouches for the result, so the session may have seen anything.
+        let Some(call) = call.or(recalled.as_deref()) else {
+            update.mark(session, TreeState::UNKNOWN)?;
+            let intent = record.action().cloned().unwrap_or_default();
+            let effects = if report.status == ReportedStatus::Succeeded {
+                CallClassifier::new(&self.policy.maps.active().tools, "", &Pseudonyms::AsGiven)
+                    .happen_as_intended(&intent, result.map(|result| &result.value))
+            } else {
+                CallEffects::default()
+            };
+            return Ok(v1::ActionOutcome {
+                currency: intent.currency,
+                ..self.outcome(report, effects)?.0
+            });
         };
 
         // The maps that classified the call also read its result, unless a restart has lost them.
@@ -95,12 +132,8 @@ impl OutcomeRecorder {
         let mut scope = call.scope.clone();
         scope.subjects.extend(owners.iter().cloned());
         let source = TextSource {
-            event_id: ended.event_id,
-            index: ended
-                .answer
-                .index
-                .as_ref()
-                .and_then(|index| index.parse().ok()),
+            event_id: record.intent.event_id.clone(),
+            index: record.index(),
             tool: call.tool.clone(),
             owners,
         };
@@ -125,12 +158,8 @@ impl OutcomeRecorder {
             .into_records()
             .into_iter()
             .map(|(uri, record)| MemoryItem::Record(uri, record));
-        self.sessions.remember(
-            update,
-            ended.session,
-            &scope,
-            text.into_iter().chain(records),
-        )?;
+        self.sessions
+            .remember(update, session, &scope, text.into_iter().chain(records))?;
 
         // The part of a result that the relay did not see may hold any instruction.
         let may_have_result = matches!(
@@ -144,7 +173,7 @@ impl OutcomeRecorder {
             read_free_text: is_unread || accessed_untrusted,
             ..TreeState::default()
         };
-        update.mark(ended.session, state)?;
+        update.mark(session, state)?;
 
         Ok(outcome)
     }

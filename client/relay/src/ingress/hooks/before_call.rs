@@ -15,6 +15,7 @@ use crate::{
     sessions::judged_calls::VIA_HOOK,
     tenant::Tenant,
 };
+use crate::{recording::event::request_id, sessions::call_record::CallRecord};
 
 /// Long enough for the ledger to elect a new leader, and shorter than an agent's hook timeout.
 const AUTHORIZATION_TIMEOUT_MS: u64 = 10_000;
@@ -28,23 +29,41 @@ pub(super) async fn authorize(
     tenant: &Arc<Tenant>,
 ) -> Result<AuthorizationResponse, ApiError> {
     let ids = CallIds::new(agent, &call);
+    let mut request = request_of(agent, call, &ids, &id_prefix(agent, &ids.action, tenant)?);
 
+    // A call that an earlier release has answered keeps its id.
+    if let Some(id) = ids.call
+        && CallRecord::read(&tenant.storage.store, &request_id(caller, &id))?
+            .is_some_and(|it| it.outcome.is_none())
+    {
+        request.id = Some(id);
+    }
+
+    tenant
+        .authorizer
+        .authorize_action(request, &ids.action, caller)
+        .await
+}
+
+/// Builds the request of a call. Its id covers the arguments, because agents reuse their call ids.
+pub(super) fn request_of(
+    agent: CodingAgent,
+    call: HookInput,
+    ids: &CallIds,
+    prefix: &str,
+) -> AuthorizationRequest {
     // Without an id each hook is a separate call: two equal calls never share one verdict.
-    let id = match ids.call {
-        Some(id) => id,
-        None => format!(
-            "{}.{}",
-            id_prefix(agent, &ids.action, tenant)?,
-            uuid::Uuid::now_v7().simple()
-        ),
+    let id = match ids.call.as_ref().and_then(|id| id.rsplit_once(':')) {
+        Some((_, digest)) => format!("{prefix}.{digest}"),
+        None => format!("{prefix}.{}", uuid::Uuid::now_v7().simple()),
     };
 
-    let request = AuthorizationRequest {
+    AuthorizationRequest {
         can_confirm: agent.asks_its_user(&call),
         is_self_test: call.proofline_self_test,
         id: Some(id.clone()),
-        session: ids.session,
-        parent_session: ids.parent_session,
+        session: ids.session.clone(),
+        parent_session: ids.parent_session.clone(),
         agent: None,
         subject: None,
         purpose: None,
@@ -64,11 +83,7 @@ pub(super) async fn authorize(
         timeout_ms: AUTHORIZATION_TIMEOUT_MS,
         via: VIA_HOOK,
         token_recipient: TokenRecipient::Nobody,
-    };
-    tenant
-        .authorizer
-        .authorize_action(request, &ids.action, caller)
-        .await
+    }
 }
 
 /// Explains to the model and the user why a call is stopped, and what to do next.

@@ -46,7 +46,7 @@ impl CallIds {
     }
 }
 
-/// Returns the prefix of the request id for a call that the agent gives no id. The request id
+/// Returns the prefix of the request id. The request id
 /// enters the log, so the digest is keyed: it must not reveal the arguments.
 pub(super) fn id_prefix(
     agent: CodingAgent,

@@ -10,6 +10,7 @@ use std::{
 };
 
 use proofline_daemon::panic;
+use proofline_proto::relayed::LOST_DIRECTORY;
 use proofline_proto::{clock, durable, v1};
 use prost::Message as _;
 use redb::{
@@ -38,7 +39,25 @@ pub(crate) struct GapPolicy {
 impl GapPolicy {
     /// Returns the queued event that stands for a lost one. Audits list it as a gap.
     pub(super) fn event(&self) -> Vec<u8> {
-        let event = v1::Event {
+        QueuedEvent::new(&self.heartbeat()).encode_to_vec()
+    }
+
+    /// Returns the queued event for all that a lost directory may have held, since a time.
+    pub(crate) fn lost_directory(&self, since_unix_ns: u64) -> Vec<u8> {
+        let correlation = v1::Correlation {
+            protocol: LOST_DIRECTORY.to_owned(),
+            ..Default::default()
+        };
+        QueuedEvent::new(&v1::Event {
+            observed_unix_ns: since_unix_ns,
+            correlation: Some(correlation),
+            ..self.heartbeat()
+        })
+        .encode_to_vec()
+    }
+
+    fn heartbeat(&self) -> v1::Event {
+        v1::Event {
             event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
             observed_unix_ns: clock::now_unix_ns(),
             tenant_id: self.tenant_id.clone(),
@@ -52,8 +71,7 @@ impl GapPolicy {
                 dropped_since_last: 1,
             })),
             ..Default::default()
-        };
-        QueuedEvent::new(&event).encode_to_vec()
+        }
     }
 }
 

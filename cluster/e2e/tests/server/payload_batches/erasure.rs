@@ -146,8 +146,8 @@ async fn erasures_reach_all_nodes_and_are_proven() {
     );
     assert_eq!(
         accesses(&world).await.len(),
-        before + 2,
-        "one for the entries, one for all payloads"
+        before + 3,
+        "one for the entries, one for their outcomes, one for all payloads"
     );
     let verify = [
         "evidence",

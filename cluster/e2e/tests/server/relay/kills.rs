@@ -225,6 +225,7 @@ fn logged(relayed: &RelayFixture, session: &str) -> BTreeMap<String, Vec<String>
         let core = &entry["core"];
         let event = &core["event"]["event"];
         if event["action_outcome"] != Value::Null
+            || core["decision"]["same_call_as"] != Value::Null
             || event["event_id"]
                 .as_str()
                 .is_some_and(|id| unheard.contains(id))

@@ -14,7 +14,7 @@ const NO_TAIL: SmallLimits = &[(Limit::RecentEntriesInherited, 0)];
 const RULES: &str = r#"@id("no-purge") @containment("deny") @severity("critical")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "purge" };
 @id("ask") @containment("require_approval") @severity("high")
-forbid(principal, action in Action::"intent", resource) when { context.tool == "deploy" && !context.approval_covers };
+forbid(principal, action in Action::"intent", resource) when { context.tool == "deploy" && !(context has approval_covers && context.approval_covers) };
 @id("confirm") @containment("require_approval") @approver("initiator") @severity("high")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "push" };"#;
 

@@ -301,3 +301,79 @@ async fn erasure_and_query_name_the_subject_under_other_issuers() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn product_is_registered_contained_and_held_as_a_whole() {
+    let company = Company::start();
+    let kit = &company.kit;
+    let goes = async |person: &str, agent: &str| {
+        let request = with(
+            super::shell_request(&format!("{person}-{agent}"), "ls"),
+            &json!({ "agent": agent }),
+        );
+        company
+            .post(&company.person(person), "/v1/ask", &request)
+            .await
+            .1["go"]
+            == true
+    };
+    kit.sign(
+        "alice",
+        &[
+            "agent",
+            "register",
+            "codex",
+            "--business-owner=pat",
+            "--technical-owner=lee",
+        ],
+    );
+    assert!(goes("dana", "codex").await);
+    assert!(!format!("{:?}", kit.entries()).contains("agent-unregistered"));
+
+    kit.sign("rita", &["contain", "agent", "codex", "--reason=test"]);
+    assert!(
+        !goes("dana", "codex").await
+            && !goes("eli", "codex").await
+            && goes("dana", "claude-code").await
+    );
+
+    let pack = kit.path("pack.zip");
+    kit.of_tenant(&["audit", "--from=0", "--out", &pack]);
+    let agents = proofline_kit::AuditFile::read(pack.as_ref())
+        .table("agents", "business_owner|contained_by");
+    assert_eq!(agents, ["|", "pat|1", "pat|1", "pat|1"]);
+    assert_eq!(
+        kit.of_tenant(&["agent", "list"])
+            .to_string()
+            .matches("\"pat\"")
+            .count(),
+        3
+    );
+    crate::interop::assert_verifies(kit, "verify_audit.py", "pack.zip", "complete");
+
+    let reached = kit.text(&[
+        "lineage",
+        "--agent=codex",
+        "--direction=down",
+        "--tenant=acme",
+    ]);
+    assert!(
+        reached.contains("dana-codex")
+            && reached.contains("eli-codex")
+            && !reached.contains("dana-claude"),
+        "{reached}"
+    );
+    let erase = [
+        "payload",
+        "erase",
+        "--session=dana-codex",
+        "--tenant=acme",
+        "--ground=test",
+        "--signer",
+        &kit.signer("alice"),
+        "--signer",
+        &kit.signer("bob"),
+    ];
+    let refused = kit.proofline_as("admin", &erase);
+    assert!(refused.exit_code != 0 && (refused.stdout + &refused.stderr).contains("hold"));
+}

@@ -94,7 +94,7 @@ impl Site {
                 let path = format!("/v1/ask/{}/outcome", answer["id"].as_str().unwrap());
                 let outcome = json!({ "status": "succeeded", "result": result });
                 let (status, _) = self.relays[told].call("POST", &path, &outcome).await;
-                assert_eq!(status, if told == asked { 202 } else { 404 });
+                assert_eq!(status, 202);
             }
         }
         verdicts
@@ -322,6 +322,13 @@ async fn relay_with_other_tenant_keys_is_reported() {
     };
     assert!(!has_warning(&site.relays[0], "a").await && !has_warning(&site.relays[1], "b").await);
     assert!(has_warning(&own_keys, "c").await && has_warning(&site.relays[0], "d").await);
+
+    site.relays[0].ask("shared", "notes").await;
+    let (status, answer) = own_keys.call("GET", "/v1/ask/shared", &Value::Null).await;
+    assert!(
+        status == 404 && answer.to_string().contains("cannot share calls"),
+        "{answer}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -375,4 +382,53 @@ async fn turn_that_was_scheduled_through_the_other_relay_vouches_for_nothing() {
         let said = hook(1, "PreToolUse", fetch).await;
         assert_eq!(said == "allowed", is_allowed, "{said}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moved_session_is_suspect_only_after_text_from_outside() {
+    let site = Site::start("");
+    let run = async |relay, call: Value| {
+        let said = site.hook(relay, &call).await;
+        if said == "allowed" {
+            site.hook(
+                relay,
+                &with(
+                    call,
+                    &json!({ "hook_event_name": "PostToolUse", "tool_response": "ok" }),
+                ),
+            )
+            .await;
+        }
+        said
+    };
+    let next_door = |id, command| {
+        with(
+            shell_hook(id, command),
+            &json!({ "cwd": "/home/dana/next" }),
+        )
+    };
+
+    assert_eq!(run(0, shell_hook("a", "ls")).await, "allowed");
+    assert!(
+        run(1, next_door("b", "rm -rf dist"))
+            .await
+            .contains("Needs your confirmation")
+    );
+    assert!(
+        run(1, next_door("c", "rm -rf ../shop"))
+            .await
+            .contains("Blocked")
+    );
+    assert_eq!(
+        run(1, shell_hook("d", "cat ../lib/README.md")).await,
+        "allowed"
+    );
+
+    let search = json!({ "tool_name": "WebSearch", "tool_input": { "query": "news" } });
+    assert_eq!(run(0, with(shell_hook("e", ""), &search)).await, "allowed");
+    assert!(
+        run(1, shell_hook("f", "cat ../other/README.md"))
+            .await
+            .contains("needs approval")
+    );
 }

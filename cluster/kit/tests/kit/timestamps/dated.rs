@@ -55,7 +55,7 @@ async fn proof_says_who_dates_it_and_doubt_can_fail_a_script() {
         stamped.expect_strictly(file, 0, "according to the timestamp authority");
     }
 
-    interop::assert_verifies(&stamped.kit, "verify_evidence.py", "entry", "not_claimed");
+    interop::assert_verifies(&stamped.kit, "verify_evidence.py", "entry", "verified");
 
     stamped.work(5 * 24 * HOUR).await;
     stamped.prove(&["--session", "run", "--dated"], "late");

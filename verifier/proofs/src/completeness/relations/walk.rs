@@ -153,7 +153,7 @@ enum Visit {
     Instance,
     /// Goes up from a credential to the session that got it.
     Issuer,
-    /// Goes down to the uses of a credential after the entry that issued it.
+    /// Goes down to the uses of a credential that an entry issued or handed on.
     Uses(u64),
     /// Goes to the reads of a resource or a store after an entry that wrote it.
     LaterReaders(u64),
@@ -230,6 +230,12 @@ impl<'a> RelationWalk<'a> {
                 events.extend(self.outside(state, &[key], &names));
                 events.sort_by_key(|(index, _)| *index);
                 self.sessions_of_identity(state, &events);
+
+                if key.dimension == Agent && self.may_leave(0) {
+                    for (index, event) in self.links(key, &[], &["product"], &(0..self.horizon)) {
+                        self.step(state, &event.session, Visit::Down, index);
+                    }
+                }
             }
             (Collector | Rule | Server, Visit::Up | Visit::Down)
             | (Resource | Tool | System, Visit::Up) => {
@@ -453,13 +459,13 @@ impl<'a> RelationWalk<'a> {
     }
 
     fn uses(&mut self, state: &State, issued: u64) {
-        // A target's records arrive in any order, so a use may precede the report of the issue.
-        let is_of_target = self
+        // An issuer may report late. But a credential that a spawn hands on may have had other users.
+        let is_spawn = self
             .reader
             .lists
             .event(issued)
-            .is_some_and(|it| it.is_of_target);
-        let from = if is_of_target { 0 } else { issued };
+            .is_some_and(|it| it.is_spawn);
+        let from = if is_spawn { issued } else { 0 };
         let indexes = self.reader.read(&state.key, &state.key, from..self.horizon);
         self.result
             .shown

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proofline_proto::relayed::product_of;
 use proofline_proto::v1::{self, TargetKind, event::Body};
 
 use super::committed::ArchivedEntries;
@@ -131,7 +132,8 @@ fn names(event: &v1::Event, target: &v1::Target) -> bool {
             .session
             .as_ref()
             .is_some_and(|session| session.session_id == id),
-        TargetKind::Agent => agent.is_some_and(|agent| agent.agent_id == id),
+        TargetKind::Agent => agent
+            .is_some_and(|agent| agent.agent_id == id || product_of(&agent.agent_id) == Some(id)),
         // An event may leave its agent's id to the session.
         TargetKind::AgentInstance => agent.is_some_and(|agent| {
             let held_agent = id.strip_suffix(&format!("/{}", agent.instance_id));

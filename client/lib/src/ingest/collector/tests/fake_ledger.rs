@@ -409,6 +409,13 @@ impl Ingest for FakeLedger {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn get_call(
+        &self,
+        _: Request<v1::GetCallRequest>,
+    ) -> Result<Response<v1::GetCallResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn check_token(
         &self,
         _: Request<v1::CheckTokenRequest>,

@@ -127,6 +127,13 @@ impl Permit {
             .deliver(&Handle::current(), self.pending(outcome), None);
     }
 
+    /// Gives the permit up without an outcome, because another collector has reported that.
+    #[doc(hidden)]
+    pub async fn release(mut self) -> Result<(), AppendError> {
+        self.status_on_drop = None;
+        self.lane.collector().await?.release(self.submission)
+    }
+
     /// The permit of a verdict that no caller has received yet.
     pub(super) fn new(
         lane: Arc<Lane>,

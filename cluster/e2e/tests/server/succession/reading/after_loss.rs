@@ -141,8 +141,8 @@ async fn shorter_history_needs_a_loss_notice() {
     audit(
         &world,
         "lineage --session s TENANT --from 1000000000000",
-        DONE,
-        "",
+        UNDECIDED,
+        "links or outcomes may be among the lost entries",
     );
     audit(
         &world,

@@ -293,7 +293,10 @@ impl Story {
             ..Default::default()
         };
         let event = v1::Event {
-            attribution: None,
+            attribution: Some(v1::Attribution {
+                unattributed: v1::UnattributedReason::SystemInternal.into(),
+                ..Default::default()
+            }),
             ..self.event(session, Body::ActionOutcome(outcome))
         };
         self.record(session, &event, Deed::Outcome { call, records })

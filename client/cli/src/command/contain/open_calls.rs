@@ -1,0 +1,70 @@
+//! Says which calls may still run although a containment covers them.
+
+use proofline_proto::{feature::Feature, v1};
+use proofline_views::{self as views, action::OpenCalls};
+
+use super::{Connection, could_not_check, describe, table};
+
+const CALLS_SHOWN: usize = 20;
+
+/// Returns the text, and the calls if they are known.
+pub(super) async fn of(
+    containment_id: u64,
+    tenant: &str,
+    connection: &Connection,
+) -> (String, Option<OpenCalls>) {
+    let (open, version) = tokio::join!(
+        views::action::open_calls(containment_id, tenant, connection),
+        views::rules::apply_version(connection)
+    );
+    let open = match open {
+        Ok(open) => open,
+        Err(error) => {
+            return (
+                format!(
+                    "warning: {}\n",
+                    could_not_check("which calls are still open", &error)
+                ),
+                None,
+            );
+        }
+    };
+
+    let mut text = String::new();
+    if !open.calls.is_empty() {
+        text += "STILL OPEN: these calls had their answer before, and may run\n";
+        text += &table(
+            ["ENTRY", "SINCE", "SESSION", "TOOL", "STATE"],
+            open.calls
+                .iter()
+                .rev()
+                .take(CALLS_SHOWN)
+                .map(|call| row(&call.0)),
+        );
+    }
+    if open.calls.len() > CALLS_SHOWN {
+        text += &format!("--output json lists all {}\n", open.calls.len());
+    }
+    if !open.complete {
+        text += "warning: older calls may be open too\n";
+    }
+    if version.is_ok_and(|version| !Feature::SharedCalls.is_in(version)) {
+        text += "note: calls that await a confirmation are listed from apply version 5 on\n";
+    }
+    (text, Some(open))
+}
+
+fn row(call: &v1::UnresolvedIntent) -> [String; 5] {
+    let state = if call.awaits_confirmation {
+        "awaits a confirmation"
+    } else {
+        "allowed"
+    };
+    [
+        call.index.to_string(),
+        describe::minute(call.committed_unix_ns),
+        call.session_id.clone(),
+        call.tool.clone(),
+        state.to_owned(),
+    ]
+}

@@ -1,0 +1,230 @@
+//! Recognizes a caller's request through any relay: docs/reference/formats.md, section 6.9.
+//!
+//! Invariants:
+//! - Only the repeat of a running call is recorded, because that renews a permission.
+//! - An outcome is recorded only if it says more than the call's last one.
+
+use proofline_proto::{
+    relayed::state_after,
+    units::SECOND_NS,
+    v1::{self, CallState, RequestKind, Verdict, event::Body},
+};
+
+use crate::commands::approvals;
+use crate::ids::EntryIndex;
+use crate::model::event::EventRejection;
+use crate::state::blocked_calls::{self, BlockedCallRow};
+use crate::state::log::Log;
+use crate::state::requests::{RequestRow, row_key};
+use crate::storage::key::RowKey;
+use crate::storage::sets;
+use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::writes::WriteSet;
+
+/// The reports of a call whose outcomes are recognized. The first is always among them.
+const REPORTS_MAX: usize = 16;
+
+/// How an event relates to the earlier ones of its request.
+pub(super) enum RequestMatch {
+    /// It has no request, or ends an attempt that a later one has replaced.
+    Unrelated,
+    First,
+    /// It asks again for this running call.
+    Repeat(RequestRow),
+    Outcome(RequestRow),
+    Rejected(EventRejection),
+}
+
+/// Changes nothing, because a rejection is replayed without its event.
+pub(super) fn find<S: Store>(
+    log: &Log,
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+) -> Result<RequestMatch, StoreFault> {
+    let Some(request) = &event.request else {
+        return Ok(RequestMatch::Unrelated);
+    };
+    let row = RequestRow::find(writes, &key_of(event, request), log.now())?;
+    let is_event = request.kind() == RequestKind::Event;
+    if let Some(Body::ActionOutcome(outcome)) = &event.body
+        && !is_event
+    {
+        let row = row.filter(|row| row.event_ids.contains(&outcome.intent_event_id));
+        return Ok(row.map_or(RequestMatch::Unrelated, |row| match_outcome(row, outcome)));
+    }
+
+    // A queue may deliver an old event after a newer one. A held call keeps its first time.
+    let is_recent = |row: &RequestRow| {
+        let (new, old) = (request.received_unix_ns, row.received_unix_ns);
+        (if is_event {
+            new.abs_diff(old)
+        } else {
+            new.saturating_sub(old)
+        }) / SECOND_NS
+            <= request.kept_s
+    };
+    let Some(row) = row.filter(is_recent) else {
+        return Ok(RequestMatch::First);
+    };
+    let is_free = match request.kind() {
+        RequestKind::FailOpenCall => true,
+        RequestKind::ReusableCall => row.state() != CallState::Open,
+        _ => row.state() == CallState::Undelivered || row.verdict() == Verdict::StepUp,
+    };
+    if is_free {
+        return Ok(RequestMatch::First);
+    }
+    if row.fingerprint != fingerprint(event, request) {
+        return Ok(RequestMatch::Rejected(v1::RejectionReason::IdReused.into()));
+    }
+
+    let is_answered = !row.approval_digest.is_empty()
+        && !approvals::is_pending(log, writes, event, &row.approval_digest)?;
+    Ok(match (row.verdict(), row.state()) {
+        (Verdict::Allow, CallState::Open) => RequestMatch::Repeat(row),
+        (Verdict::StepUp, _) => RequestMatch::First,
+        _ if is_answered => RequestMatch::First,
+        _ => RequestMatch::Rejected(EventRejection::duplicate(EntryIndex(row.index))),
+    })
+}
+
+fn match_outcome(row: RequestRow, outcome: &v1::ActionOutcome) -> RequestMatch {
+    // Another report's verdict may have reached the caller.
+    let state = state_after(outcome);
+    let may_be_delivered = state == CallState::Undelivered && row.event_ids.len() > 1;
+    let is_reported = !row.report_digest.is_empty();
+    let is_final =
+        is_reported && row.state() == CallState::Ended && row.verdict() == Verdict::Allow;
+    if (state, !outcome.report_digest.is_empty()) > (row.state(), is_reported)
+        && !is_final
+        && !may_be_delivered
+    {
+        return RequestMatch::Outcome(row);
+    }
+
+    let adds_nothing =
+        outcome.report_digest.is_empty() || outcome.report_digest == row.report_digest;
+    RequestMatch::Rejected(if adds_nothing {
+        EventRejection::duplicate(EntryIndex(row.outcome_index.max(row.index)))
+    } else {
+        v1::RejectionReason::IdReused.into()
+    })
+}
+
+impl RequestMatch {
+    /// Updates the request's row, as part of the next entry and before its call is resolved.
+    pub(super) fn record<S: Store>(
+        self,
+        log: &Log,
+        writes: &mut WriteSet<'_, S>,
+        event: &v1::Event,
+        decision: &v1::Decision,
+    ) -> Result<(), StoreFault> {
+        let Some(request) = &event.request else {
+            return Ok(());
+        };
+        let row = match (self, &event.body) {
+            (Self::First, _) => first_row(log.next(), event, request, decision),
+            // It claims other arguments or more money, and was judged as a call of its own.
+            (Self::Repeat(_), _) if decision.same_call_as == 0 => {
+                first_row(log.next(), event, request, decision)
+            }
+            (Self::Repeat(mut row), _) if decision.verdict() == Verdict::Allow => {
+                if row.event_ids.len() >= REPORTS_MAX {
+                    row.event_ids.remove(1);
+                }
+                row.event_ids.push(event.event_id.clone());
+                row
+            }
+            (Self::Outcome(mut row), Some(Body::ActionOutcome(outcome))) => {
+                note_end(log, writes, &event.tenant_id, &row, state_after(outcome))?;
+                row.set_state(state_after(outcome));
+                row.outcome_index = log.next().0;
+                row.report_digest.clone_from(&outcome.report_digest);
+                row.received_unix_ns = row.received_unix_ns.max(event.observed_unix_ns);
+                row
+            }
+            _ => return Ok(()),
+        };
+
+        // Only a first report is listed as unresolved, which keeps it beyond its log's end.
+        if row.state() == CallState::Open
+            && decision.verdict() == Verdict::Allow
+            && decision.same_call_as != 0
+        {
+            blocked_calls::remember(writes, log.next(), log.now(), Vec::new())?;
+        }
+        row.write(writes, &key_of(event, request), log.now())
+    }
+}
+
+fn first_row(
+    index: EntryIndex,
+    event: &v1::Event,
+    request: &v1::CallerRequest,
+    decision: &v1::Decision,
+) -> RequestRow {
+    let row = RequestRow {
+        fingerprint: fingerprint(event, request),
+        received_unix_ns: request.received_unix_ns,
+        index: index.0,
+        ..RequestRow::default()
+    };
+    if request.kind() == RequestKind::Event {
+        return row;
+    }
+
+    RequestRow {
+        received_unix_ns: request.received_unix_ns.max(event.observed_unix_ns),
+        event_ids: vec![event.event_id.clone()],
+        verdict: decision.verdict,
+        approval_digest: decision.action_digest.clone(),
+        state: CallState::Open.into(),
+        call_index: if decision.same_call_as == 0 {
+            index.0
+        } else {
+            decision.same_call_as
+        },
+        ..row
+    }
+}
+
+/// A call whose end is unknown is remembered like a blocked one, so that its late outcome counts once.
+fn note_end<S: Store>(
+    log: &Log,
+    writes: &mut WriteSet<'_, S>,
+    tenant: &str,
+    row: &RequestRow,
+    state: CallState,
+) -> Result<(), StoreFault> {
+    let call = EntryIndex(row.call_index);
+    if state < CallState::Ended {
+        if writes.has(Table::Unresolved, &sets::unresolved(tenant, call))? {
+            blocked_calls::remember(writes, call, log.now(), Vec::new())?;
+        }
+    } else if row.state() == CallState::Unknown
+        && row.verdict() == Verdict::Allow
+        && let Some(mut remembered) = BlockedCallRow::find(writes, call, log.now())?
+    {
+        remembered.has_run = true;
+        remembered.write(writes, call);
+    }
+    Ok(())
+}
+
+fn key_of(event: &v1::Event, request: &v1::CallerRequest) -> RowKey {
+    row_key(&event.tenant_id, event.vantage(), &request.key)
+}
+
+/// Adds what the ledger can compare itself, so that no repeat takes a permission into another session.
+fn fingerprint(event: &v1::Event, request: &v1::CallerRequest) -> Vec<u8> {
+    let session = event.session.as_ref().map_or("", |it| &it.session_id);
+    let mut digest = vec![0; 16];
+    blake3::Hasher::new()
+        .update(&request.fingerprint)
+        .update(&[u8::from(request.kind() == RequestKind::Event)])
+        .update(session.as_bytes())
+        .finalize_xof()
+        .fill(&mut digest);
+    digest
+}
