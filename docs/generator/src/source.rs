@@ -11,17 +11,22 @@ pub(crate) fn items(repository: &Repository, path: &str) -> Result<Vec<Item>> {
         .items)
 }
 
+/// A factor that names an earlier constant is replaced by that constant's expression.
 pub(crate) fn constants(repository: &Repository, path: &str) -> Result<Vec<ItemConst>> {
-    Ok(items(repository, path)?
-        .into_iter()
-        .filter_map(|item| {
-            if let Item::Const(constant) = item {
-                Some(constant)
-            } else {
-                None
-            }
-        })
-        .collect())
+    let mut constants: Vec<ItemConst> = Vec::new();
+    for item in items(repository, path)? {
+        let Item::Const(mut constant) = item else {
+            continue;
+        };
+        if let Expr::Binary(product) = &mut *constant.expr
+            && let Expr::Path(name) = &*product.right
+            && let Some(earlier) = constants.iter().find(|it| name.path.is_ident(&it.ident))
+        {
+            product.right.clone_from(&earlier.expr);
+        }
+        constants.push(constant);
+    }
+    Ok(constants)
 }
 
 /// Returns the doc comment of the item `name`, which must have one.

@@ -78,6 +78,13 @@ fn with(mut request: Value, members: &Value) -> Value {
     request
 }
 
+/// Writes a caller's token to a file that only its owner reads.
+fn token_file(kit: &Kit, token: &str) -> String {
+    let path = kit.write("caller.token", token);
+    std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    path
+}
+
 /// Starts a ledger with the usual [`RULES`].
 fn ruled() -> Kit {
     let kit = Kit::start();

@@ -174,6 +174,11 @@ async fn pack_and_review_count_every_limit_and_what_did_not_run() {
             })
         }));
     }
+
+    // Only an open call is inherited, so the two outcomes of the last come before the end.
+    for outcome in &outcomes.split_off(7) {
+        scene.append(outcome).await;
+    }
     scene.stage.kit.end_log();
     for outcome in &outcomes {
         scene.append(outcome).await;

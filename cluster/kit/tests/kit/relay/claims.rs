@@ -23,7 +23,10 @@ struct Company {
 
 impl Company {
     fn start() -> Self {
-        let kit = Kit::start();
+        Self::on(Kit::start())
+    }
+
+    fn on(kit: Kit) -> Self {
         kit.activate(&["proofline", "coding-agents"]);
         let lines = format!("{CODING_MAPS}\ncontent = \"all\"");
         let relay = kit.plan_relay(RelaySettings {
@@ -229,8 +232,8 @@ async fn contained_person_is_stopped_in_old_and_new_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containing_the_name_of_admitted_agents_warns_that_they_continue() {
-    let company = Company::start();
+async fn containing_a_product_on_an_older_log_warns_that_its_agents_continue() {
+    let company = Company::on(Kit::with_apply_version(4));
     company.shell(&company.person("00u1"), "s", "ls").await;
     company.kit.publish();
 
@@ -325,6 +328,7 @@ async fn product_is_registered_contained_and_held_as_a_whole() {
             "codex",
             "--business-owner=pat",
             "--technical-owner=lee",
+            "--revocation-path=idp:revoke",
         ],
     );
     assert!(goes("dana", "codex").await);

@@ -43,7 +43,7 @@ async fn every_form_gives_the_same_event_through_both_ways() {
     );
     let appended = fixture.kit.proofline_as(
         "relay",
-        &["event", "append", &file, "--lane=1", "--journal", &journal],
+        &["event", "append", &file, "--lane=1", "--journals", &journal],
     );
     assert_eq!(
         appended.exit_code, 0,

@@ -36,7 +36,7 @@ impl Pair {
     fn on(kit: Kit) -> Self {
         kit.activate(&[&kit.write("rules.cedar", &format!("{RULES}{MORE_RULES}"))]);
         let lines = format!("tools = [{:?}, 'claude-code']", recording("office.toml"));
-        let token = kit.write("stranger", &"x".repeat(32));
+        let token = super::token_file(&kit, &"x".repeat(32));
         let relays = ["first", "second"].map(|name| {
             let relay = kit.plan_relay(RelaySettings { name, lines: &lines, ..Default::default() });
             let table = format!("[[caller]]\nname = 'stranger'\ntenant = 'acme'\ntoken_file = {token:?}\nagents = ['agent-1']\nsubjects = ['you']\n");
@@ -111,6 +111,8 @@ fn describe(core: &Value) -> Option<String> {
         (Some(_), _) if !decision["same_call_as"].is_null() => return None,
         (Some(tool), _) => vec![tool, verdict],
         (_, Some(status)) => vec![status],
+        // The relay's own notes on telemetry.
+        _ if !event["annotation"].is_null() => return None,
         _ => vec!["event"],
     };
 
@@ -316,7 +318,12 @@ async fn rewritten_call_is_recorded_as_what_ran() {
 
     assert_eq!(
         pair.log("s"),
-        ["Bash allow", "Bash allow", "succeeded", "cancelled"]
+        [
+            "Bash allow",
+            "Bash allow",
+            "succeeded shell:Bash",
+            "cancelled"
+        ]
     );
     let ran = pair
         .kit

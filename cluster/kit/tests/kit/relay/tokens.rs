@@ -278,7 +278,7 @@ async fn hooks_local_maps_and_outages_yield_no_token() {
         .health_until(|_, health| health["knows_stopped"] == true)
         .await;
     site.kit.stop_node();
-    assert_no_token(&site.ask(0, &running).await, "has not confirmed");
+    assert_refused(&site.ask(0, &running).await, "does not say");
     assert_no_token(
         &site.ask(0, &json!({ "timeout_ms": 300 })).await,
         "no verdict",
@@ -484,4 +484,14 @@ fn older_log_says_that_it_needs_the_upgrade() {
             "{refused:?}"
         );
     }
+}
+
+#[track_caller]
+fn assert_refused(answer: &Value, why: &str) {
+    assert!(
+        answer["go"] == false
+            && answer["token"].is_null()
+            && answer["message"].to_string().contains(why),
+        "{answer}"
+    );
 }

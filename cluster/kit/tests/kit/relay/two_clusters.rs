@@ -31,7 +31,7 @@ fn second_tenant(kit: &Kit, token: &str) -> String {
     format!(
         "[[tenant]]\nid = 'globex'\nprofile = {profile:?}\n\
          [[caller]]\nname = 'them'\ntenant = 'globex'\ntoken_file = {:?}\nagents = ['a']\nsubjects = ['b']\n",
-        kit.write("token", token)
+        super::token_file(kit, token)
     )
 }
 

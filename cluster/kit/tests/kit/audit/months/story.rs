@@ -21,6 +21,7 @@ pub(super) struct Story {
     pub(super) stage: Stage,
     pub(super) oracle: Oracle,
     random: blake3::OutputReader,
+    tool_maps_digest: Vec<u8>,
     /// The calls without an outcome: their session, their entry and their event id.
     running: Vec<(usize, u64, Vec<u8>)>,
     tokens: Vec<String>,
@@ -29,7 +30,29 @@ pub(super) struct Story {
 impl Story {
     pub(super) async fn begin(seed: u64, version: u32, limits: SmallLimits) -> Self {
         let mut stage = Stage::on(Kit::with_version_and_limits(version, limits));
-        stage.activate(RULES, "first");
+
+        // Only rules with tool maps grant tokens.
+        let (rules, map) = (
+            stage.kit.write("own.cedar", RULES),
+            proofline_kit::inputs::recording("office.toml"),
+        );
+        stage
+            .kit
+            .activate(&[&rules, "--tools", map.to_str().unwrap()]);
+        let call = |link: proofline_client::Link| async move {
+            link.control_api()
+                .get_rules(v1::GetRulesRequest::default())
+                .await
+        };
+        let bundle = stage
+            .kit
+            .client("admin")
+            .call(call)
+            .await
+            .unwrap()
+            .bundle
+            .unwrap();
+
         stage.add_tenant("acme");
         stage.add_tenant("globex");
 
@@ -58,6 +81,7 @@ impl Story {
                 .finalize_xof(),
             running: Vec::new(),
             tokens: Vec::new(),
+            tool_maps_digest: proofline_ledger::tool_maps_digest(&bundle).0.to_vec(),
         }
     }
 
@@ -263,9 +287,7 @@ impl Story {
             scopes: vec!["deploy".to_owned()],
             lifetime_s: 60,
             key_id: "key".to_owned(),
-            tool_maps_digest: proofline_ledger::tool_maps_digest(&v1::RuleBundle::default())
-                .0
-                .to_vec(),
+            tool_maps_digest: self.tool_maps_digest.clone(),
         });
 
         let index = self.record(session, &event, Deed::Start).await;

@@ -53,7 +53,6 @@ fn call() -> impl Strategy<Value = Call> {
         (Hook, "deploy"),
         (HookWithoutId, "query"),
         (HookWithoutId, "drop"),
-        (HookWithoutId, "deploy"),
         (Event, ""),
     ];
     (

@@ -189,7 +189,12 @@ async fn every_kind_of_stop_reaches_a_retry_on_either_relay() {
         let words: Vec<_> = command.split(' ').chain(["--reason", "odd"]).collect();
         site.kit.sign(signer, &words);
 
-        assert_no_token(&site.ask(0, &request).await, "contained");
+        let retry = site.ask(0, &request).await;
+        if command.contains("credential") {
+            assert_no_token(&retry, "contained");
+        } else {
+            super::assert_refused(&retry, "was stopped");
+        }
         let moved = site.ask(1, &request).await;
         assert!(
             moved["verdict"].is_string() && moved.get("token").is_none(),
@@ -205,7 +210,9 @@ async fn only_a_running_call_gets_its_token_again() {
     let first = site.claims(&site.ask(0, &request).await).await;
 
     // A synced write follows the call's record, which is not synced by itself.
-    site.ask(0, &json!({ "tool": "drop" })).await;
+    site.relays[0]
+        .record(json!({ "session": "other", "run_started": {} }))
+        .await;
     site.relays[0].restart();
     assert_eq!(site.claims(&site.ask(0, &request).await).await, first);
 
@@ -213,7 +220,7 @@ async fn only_a_running_call_gets_its_token_again() {
     site.relays[0]
         .call("POST", "/v1/ask/q/outcome", &outcome)
         .await;
-    assert_no_token(&site.ask(0, &request).await, "new id");
+    super::assert_refused(&site.ask(0, &request).await, "new id");
 }
 
 #[tokio::test(flavor = "multi_thread")]
