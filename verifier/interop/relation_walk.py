@@ -124,7 +124,7 @@ class Walk:
         if self.data:
             if event.written_record:
                 self.step(visit, event.written_record, Action.RECORD_READERS, event.index)
-            for key in event.may_write:
+            for key in (key for key in event.may_write if not key[2].startswith(("shell:", "tool:"))):
                 self.step(visit, key, Action.LATER_READERS, event.index)
                 if event.index not in self.window and CUT_RESOURCE.fullmatch(key[2]):
                     self.gaps.add(f"entry {event.index} lists only some of its resources")

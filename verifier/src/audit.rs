@@ -42,6 +42,7 @@ pub struct Audit {
     controls: Vec<Control>,
     topics: Vec<Topic>,
     proof: RecordProof,
+    coverage: proofline_proofs::RelationCoverage,
     exported_unix_ns: u64,
 
     rules: RuleHistory,

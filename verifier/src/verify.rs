@@ -9,8 +9,8 @@ mod record;
 use proofline_proofs::{
     Attestation, Attestations, BundleContents, Checked, Completeness, EventRun, EvidenceKind,
     HeldCheckpoint, LineageQuery, LogEntry, Moment, Policy, ProvenEntry, ProvenRows, ProvenSession,
-    VerifiedPage, check_bundle, check_cose_receipt, check_inherited_rows, check_session_evidence,
-    check_session_proof, check_tlog_proof, check_unrecognised,
+    VerifiedPage, check_bundle_with_walk, check_cose_receipt, check_inherited_rows,
+    check_session_evidence, check_session_proof, check_tlog_proof, check_unrecognised,
     internal::{DatedProof, ProvenDates},
     recognise,
 };
@@ -242,11 +242,11 @@ fn verify_bundle(
 ) -> (Report, Contents) {
     let policy = trust.for_checks();
     let mut tally = AnswerTally::default();
-    let (checklist, bundle) = check_bundle(file, policy, held, &mut |page| {
+    let (checklist, bundle) = check_bundle_with_walk(file, policy, held, &mut |page| {
         tally.add(page);
         on_page(page);
     });
-    let Some(bundle) = bundle else {
+    let Some((bundle, walk)) = bundle else {
         return (Report::from(checklist), Contents::default());
     };
 
@@ -255,7 +255,8 @@ fn verify_bundle(
         BundleContents::Answer(answer) => {
             let mut report = Report::from(checklist);
             contents.question = Some(answer.summary.question.clone());
-            let entries = answer::describe(&mut report, &bundle, answer, policy, tally);
+            let entries =
+                answer::describe(&mut report, &bundle, (answer, walk.as_ref()), policy, tally);
             (report, entries)
         }
         BundleContents::Record(proven) => {

@@ -11,7 +11,7 @@ pub(crate) fn items(repository: &Repository, path: &str) -> Result<Vec<Item>> {
         .items)
 }
 
-/// A factor that names an earlier constant is replaced by that constant's expression.
+/// A factor that names an earlier constant is replaced by that constant's value.
 pub(crate) fn constants(repository: &Repository, path: &str) -> Result<Vec<ItemConst>> {
     let mut constants: Vec<ItemConst> = Vec::new();
     for item in items(repository, path)? {
@@ -21,8 +21,9 @@ pub(crate) fn constants(repository: &Repository, path: &str) -> Result<Vec<ItemC
         if let Expr::Binary(product) = &mut *constant.expr
             && let Expr::Path(name) = &*product.right
             && let Some(earlier) = constants.iter().find(|it| name.path.is_ident(&it.ident))
+            && let Some(value) = integer(&earlier.expr)
         {
-            product.right.clone_from(&earlier.expr);
+            *product.right = syn::parse_str(&value.to_string())?;
         }
         constants.push(constant);
     }

@@ -46,7 +46,8 @@ pub use map::{MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT, MapError};
 pub use page_entries::{AnswerEntry, CommitmentError, PageEntryError};
 pub use query::{DEPTH_MAX, Direction, LineageQuery, LineageQueryError, STARTS_MAX};
 pub use record::{
-    ActivityTally, EventRun, Moment, PeriodLoss, Placement, RecordContext, RecordProof, Unproven,
+    ActivityTally, EventRun, Moment, PeriodLoss, Placement, RecordContext, RecordProof,
+    RelationCoverage, Unproven,
 };
 pub(crate) use record::{RecordError, RecordVerifier};
 pub use relations::{

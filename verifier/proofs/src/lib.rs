@@ -71,9 +71,9 @@ pub use completeness::{
     KEY_ENTRY_CONTEXT, KeyHash, LineageEdge, LineageNode, LineageQuery, LineageQueryError,
     LogSegment, MAP_KEY_CONTEXT, MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT, MapError, Moment,
     PageEntryError, PeriodLoss, Placement, RAN_DESPITE_BLOCK, RangeError, RecordContext,
-    RecordProof, STARTS_MAX, SetProofError, SpanVerifier, Unproven, VerifiedPage, WATCH_KEY,
-    WalkError, WindowError, action_of, activity_of, dimension_name, fold_set, is_unasked, kinds_of,
-    sample_positions, signed_command,
+    RecordProof, RelationCoverage, STARTS_MAX, SetProofError, SpanVerifier, Unproven, VerifiedPage,
+    WATCH_KEY, WalkError, WindowError, action_of, activity_of, dimension_name, fold_set,
+    is_unasked, kinds_of, sample_positions, signed_command,
 };
 pub use consistency::{
     CONSISTENCY_PROOF_BYTES_MAX, CONSISTENCY_PROOF_HEADER, ConsistencyError, ConsistencyProof,
@@ -86,9 +86,10 @@ pub use evidence::{
     AUDIT_FORMAT, BundleContents, Checked, DisclosedPayloads, EVIDENCE_FORMAT, InheritedRows,
     Manifest, ManifestError, ManifestMember, PayloadList, PayloadStatus, ProvenAnswer,
     ProvenBundle, ProvenEntry, ProvenLog, ProvenReceipt, ProvenRecord, ProvenRows, ProvenSession,
-    REPORT_MEMBER, RebuiltTables, SESSION_EVIDENCE_FORMAT, check_bundle, check_cose_receipt,
-    check_inherited_rows, check_session_evidence, check_session_proof, check_tlog_proof,
-    check_unrecognised, checkpoint_in, recognise, verify_inherited_row,
+    ProvenWalk, REPORT_MEMBER, RebuiltTables, SESSION_EVIDENCE_FORMAT, check_bundle,
+    check_bundle_with_walk, check_cose_receipt, check_inherited_rows, check_session_evidence,
+    check_session_proof, check_tlog_proof, check_unrecognised, checkpoint_in, recognise,
+    verify_inherited_row,
 };
 pub use hash::{
     BATCH_STATEMENT_CONTEXT, BatchDigest, ContentHash, FACTS_CONTEXT, LogHash, TREE_LEAF_CONTEXT,

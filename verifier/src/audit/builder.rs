@@ -34,6 +34,7 @@ impl<'a> AuditBuilder<'a> {
     pub(crate) fn new(
         scope: v1::AuditScope,
         proof: RecordProof,
+        coverage: proofline_proofs::RelationCoverage,
         lists: &'a ProvenLists,
         exported_unix_ns: u64,
     ) -> Self {
@@ -57,6 +58,7 @@ impl<'a> AuditBuilder<'a> {
             controls,
             topics,
             proof,
+            coverage,
             exported_unix_ns,
             ..Audit::default()
         };

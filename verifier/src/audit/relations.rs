@@ -137,7 +137,7 @@ impl Audit {
     pub(super) fn has_kinds(&self, kinds: &[EntryKind]) -> bool {
         kinds
             .iter()
-            .all(|kind| !self.proof.context.lacking_kinds.contains(kind))
+            .all(|kind| !self.coverage.lacking_kinds.contains(kind))
     }
 
     /// Adds the next event from the period, or from before it.
@@ -247,7 +247,7 @@ impl Audit {
         }
 
         let has_refusals =
-            self.unjudged_after_end(&lists).is_empty() || self.proof.context.has_earlier_refusals;
+            self.unjudged_after_end(&lists).is_empty() || self.coverage.has_earlier_refusals;
         self.relations.has_late_outcomes =
             has_refusals && self.missing_for_late_outcomes(&lists).is_empty();
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proofline_proofs::{
     AnswerExtent, Completeness, Direction, EventRun, LineageQuery, LogSegment, Manifest, Moment,
-    Policy, ProvenAnswer, ProvenBundle, VerifiedPage,
+    Policy, ProvenAnswer, ProvenBundle, ProvenWalk, VerifiedPage,
 };
 use proofline_proto::v1::{DataLinks, Dimension};
 
@@ -42,7 +42,7 @@ impl AnswerTally {
 pub(super) fn describe(
     report: &mut Report,
     bundle: &ProvenBundle<'_>,
-    answer: &ProvenAnswer,
+    (answer, walk): (&ProvenAnswer, Option<&ProvenWalk>),
     policy: &Policy,
     mut tally: AnswerTally,
 ) -> Vec<EventRun> {
@@ -50,7 +50,9 @@ pub(super) fn describe(
     report
         .facts
         .extend(facts::of_checkpoint(&bundle.checkpoint));
-    report.facts.extend(facts_of(manifest, answer));
+    report
+        .facts
+        .extend(facts_of(manifest, answer, walk.is_some()));
     facts::add_segments(report, &answer.segments);
     report.facts.extend(facts::of_payloads(&bundle.payloads));
 
@@ -82,8 +84,11 @@ pub(super) fn describe(
         AnswerExtent::Complete => Completeness::Complete,
         AnswerExtent::CutShort { .. } => Completeness::Incomplete,
     };
-    describe_walk(report, answer);
-    if let Some(gap) = answer.walk_gap.as_ref().or(answer.resource_gap.as_ref()) {
+    describe_walk(report, answer, walk);
+    if let Some(gap) = walk
+        .and_then(|walk| walk.gap.as_ref())
+        .or(answer.resource_gap.as_ref())
+    {
         report.facts.retain(|fact| fact.name != "complete");
         report.facts.push(fact("incomplete", gap));
         report.completeness = Completeness::Incomplete;
@@ -96,8 +101,8 @@ pub(super) fn describe(
     tally.entries
 }
 
-fn describe_walk(report: &mut Report, answer: &ProvenAnswer) {
-    let Some(walk) = &answer.walk else {
+fn describe_walk(report: &mut Report, answer: &ProvenAnswer, walk: Option<&ProvenWalk>) {
+    let Some(walk) = walk else {
         let is_by_key = !answer.summary.question.starts.is_empty();
         report
             .warnings
@@ -105,7 +110,7 @@ fn describe_walk(report: &mut Report, answer: &ProvenAnswer) {
         return;
     };
 
-    let data = match walk.data() {
+    let data = match walk.query.data() {
         DataLinks::Unspecified => "stored data is not followed",
         DataLinks::Memory => {
             "memory records are followed, and later readers of other resources named"
@@ -121,21 +126,23 @@ fn describe_walk(report: &mut Report, answer: &ProvenAnswer) {
         .collect();
     report.facts.push(fact(
         "links",
-        format!("links and outcomes before entry {}; {data}", walk.horizon),
+        format!(
+            "links and outcomes before entry {}; {data}",
+            walk.query.horizon
+        ),
     ));
     report.facts.extend(
         (!kinds.is_empty())
             .then(|| fact("not followed", format!("any kind but {}", kinds.join(", ")))),
     );
     report.facts.extend(
-        answer
-            .depth_note
+        walk.depth_note
             .iter()
             .map(|note| fact("not followed", note)),
     );
     report
         .facts
-        .retain(|fact| answer.walk_gap.is_none() || fact.name != "incomplete from");
+        .retain(|fact| walk.gap.is_none() || fact.name != "incomplete from");
 }
 
 /// Returns a warning about the ledger's logs that the answer does not cover.
@@ -147,7 +154,7 @@ fn logs_outside(stretches: &[LogSegment], policy: &Policy) -> Option<String> {
     (!outside.is_empty()).then(|| format!("the answer says nothing about {}", outside.join(", ")))
 }
 
-fn facts_of(manifest: &Manifest, answer: &ProvenAnswer) -> Vec<Fact> {
+fn facts_of(manifest: &Manifest, answer: &ProvenAnswer, is_walk: bool) -> Vec<Fact> {
     let summary = &answer.summary;
     let query = &summary.question;
     let mut facts = vec![
@@ -159,7 +166,7 @@ fn facts_of(manifest: &Manifest, answer: &ProvenAnswer) -> Vec<Fact> {
                 rfc3339::of_nanoseconds(manifest.exported_unix_ns)
             ),
         ),
-        fact("question", describe_query(answer)),
+        fact("question", describe_query(answer, is_walk)),
         fact("window", describe_window(query)),
     ];
 
@@ -194,8 +201,8 @@ fn facts_of(manifest: &Manifest, answer: &ProvenAnswer) -> Vec<Fact> {
     facts
 }
 
-fn describe_query(answer: &ProvenAnswer) -> String {
-    let (query, is_walk) = (&answer.summary.question, answer.walk.is_some());
+fn describe_query(answer: &ProvenAnswer, is_walk: bool) -> String {
+    let query = &answer.summary.question;
     if query.starts.is_empty() {
         return "every entry of the window".to_owned();
     }

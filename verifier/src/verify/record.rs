@@ -105,6 +105,7 @@ impl AuditFile<'_> {
         let mut builder = AuditBuilder::new(
             scope.clone(),
             proof.clone(),
+            self.record.coverage.clone(),
             &self.record.lists,
             exported_unix_ns,
         );

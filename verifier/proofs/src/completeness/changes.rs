@@ -62,7 +62,7 @@ impl ChangeList {
                     .map(|included| included.entry),
             );
         }
-        let proof = record
+        let (proof, _) = record
             .finish(checkpoint.log(), None)
             .map_err(ChangeListError)?;
 

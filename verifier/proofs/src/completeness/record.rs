@@ -15,7 +15,7 @@ use std::ops::Range;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension, EntryKind};
 
-pub use self::context::RecordContext;
+pub use self::context::{RecordContext, RelationCoverage};
 pub(crate) use self::error::RecordError;
 use self::log::LogRecord;
 pub use self::log::{ActivityTally, EventRun, Moment, Placement};
@@ -152,7 +152,7 @@ impl<'a> RecordVerifier<'a> {
         self,
         newest: u32,
         sample: Option<&v1::AuditSample>,
-    ) -> Result<RecordProof, RecordError> {
+    ) -> Result<(RecordProof, RelationCoverage), RecordError> {
         if self
             .logs
             .last()
@@ -212,11 +212,12 @@ impl<'a> RecordVerifier<'a> {
             proof.add_log(log, &period, &covered);
         }
 
-        proof.context = self.context(&proof, &period, newest)?;
+        let (context, coverage) = self.context(&proof, &period, newest)?;
+        proof.context = context;
         if let Some(sample) = sample {
             self.draw(&mut proof, sample, &strata)?;
         }
-        Ok(proof)
+        Ok((proof, coverage))
     }
 
     /// Returns the narrowest window that the entries in the file prove to hold the period.

@@ -10,10 +10,11 @@
 mod lists;
 mod reader;
 mod result;
+mod starts;
 mod walk;
 
 pub use self::lists::ProvenLists;
 pub use self::reader::{ListReader, MissingList};
 pub use self::result::WalkResult;
-pub use self::walk::walk_of_subjects;
+pub use self::starts::walk_of_subjects;
 pub use super::links::link_keys;

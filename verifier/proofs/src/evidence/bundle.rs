@@ -29,7 +29,7 @@ pub use manifest::{AUDIT_FORMAT, EVIDENCE_FORMAT, Manifest, ManifestError, Manif
 pub use members::REPORT_MEMBER;
 use members::{BundleMembers, MemberError};
 use pages::PageVerifier;
-pub use pages::ProvenAnswer;
+pub use pages::{ProvenAnswer, ProvenWalk};
 use payloads::PayloadVerifier;
 pub use payloads::{PayloadList, PayloadStatus};
 pub use record::{ProvenRecord, RebuiltTables};
@@ -104,6 +104,18 @@ pub fn check_bundle<'a>(
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> Checked<ProvenBundle<'a>> {
+    let (checklist, proven) = check_bundle_with_walk(file, policy, held, on_page);
+    (checklist, proven.map(|(bundle, _)| bundle))
+}
+
+/// Like [`check_bundle`], and also returns the file's walk.
+#[doc(hidden)]
+pub fn check_bundle_with_walk<'a>(
+    file: &'a [u8],
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+    on_page: &mut dyn FnMut(&VerifiedPage),
+) -> Checked<(ProvenBundle<'a>, Option<ProvenWalk>)> {
     let mut checklist = begin(EvidenceKind::Evidence, &CHECKS, held);
     checklist.not_proven.extend(NOT_PROVEN);
     let proven = walk(&mut checklist, file, policy, held, on_page);
@@ -116,7 +128,7 @@ fn walk<'a>(
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
-) -> Option<ProvenBundle<'a>> {
+) -> Option<(ProvenBundle<'a>, Option<ProvenWalk>)> {
     let describe = |members: &BundleMembers<'_>| {
         let format = if members.is_audit {
             AUDIT_FORMAT
@@ -171,22 +183,18 @@ fn walk<'a>(
     };
 
     let mut entries = EntryVerifier::new(&members, disclosed);
-    let contents = if members.is_audit {
-        BundleContents::Record(Box::new(record::check(
-            checklist,
-            &members,
-            &logs,
-            &mut entries,
-        )?))
+    let (contents, walk) = if members.is_audit {
+        let record = record::check(checklist, &members, &logs, &mut entries)?;
+        (BundleContents::Record(Box::new(record)), None)
     } else {
-        let pages = (&members, &logs[..]);
-        BundleContents::Answer(Box::new(check_answer(
+        let (answer, walk) = check_answer(
             checklist,
-            pages,
+            (&members, &logs[..]),
             policy,
             &mut entries,
             on_page,
-        )?))
+        )?;
+        (BundleContents::Answer(Box::new(answer)), walk)
     };
 
     if entries.has_unsigned {
@@ -205,14 +213,15 @@ fn walk<'a>(
         .collect();
     let attestations = attestations::check(checklist, members.attestations(), &attested, policy)?;
 
-    Some(ProvenBundle {
+    let bundle = ProvenBundle {
         manifest: members.manifest,
         checkpoint,
         logs,
         payloads,
         attestations,
         contents,
-    })
+    };
+    Some((bundle, walk))
 }
 
 fn check_answer(
@@ -221,22 +230,21 @@ fn check_answer(
     policy: &Policy,
     entries: &mut EntryVerifier<'_>,
     on_page: &mut dyn FnMut(&VerifiedPage),
-) -> Option<ProvenAnswer> {
+) -> Option<(ProvenAnswer, Option<ProvenWalk>)> {
     let checkpoint = &logs.last()?.checkpoint;
     let expected = logs::expected(checklist, members, checkpoint, policy)?;
     let reported = logs::readable(checklist, members.loss_reports())?;
 
-    let answer = PageVerifier::new(members, logs, entries).verify(expected, checklist, on_page)?;
+    let (mut answer, walk) =
+        PageVerifier::new(members, logs, entries).verify(expected, checklist, on_page)?;
 
     checklist.record(
         CheckName::Manifest,
         |()| "sizes, pages and entries are those of the file".to_owned(),
         check_counts(members, checkpoint, &answer.summary),
     )?;
-    Some(ProvenAnswer {
-        loss_reports: reported.reports,
-        ..answer
-    })
+    answer.loss_reports = reported.reports;
+    Some((answer, walk))
 }
 
 pub(super) fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {

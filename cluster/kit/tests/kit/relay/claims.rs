@@ -362,9 +362,7 @@ async fn product_is_registered_contained_and_held_as_a_whole() {
         "--tenant=acme",
     ]);
     assert!(
-        reached.contains("dana-codex")
-            && reached.contains("eli-codex")
-            && !reached.contains("dana-claude"),
+        reached.contains("dana") && reached.contains("eli") && !reached.contains("claude-code"),
         "{reached}"
     );
     let erase = [

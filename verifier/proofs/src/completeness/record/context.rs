@@ -47,6 +47,12 @@ pub struct RecordContext {
     pub has_earlier_approvals: bool,
     /// Whether it has every outcome of the period which shows that a blocked call ran.
     pub has_blocked_calls_that_ran: bool,
+}
+
+/// What a record has of the entries that relate calls.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct RelationCoverage {
     /// Whether it has every denied or held call up to the end of the period.
     pub has_earlier_refusals: bool,
     /// The kinds of which it may lack an entry of the period that states its relations.
@@ -59,7 +65,7 @@ impl RecordVerifier<'_> {
         proof: &RecordProof,
         period: &Range<u64>,
         newest: u32,
-    ) -> Result<RecordContext, RecordError> {
+    ) -> Result<(RecordContext, RelationCoverage), RecordError> {
         let (start, end) = self.bounds(proof, period);
         let is_log = |stretch: &Unproven| matches!(stretch, Unproven::Log(_));
         let has_entry = |index| {
@@ -76,8 +82,11 @@ impl RecordVerifier<'_> {
             has_end_time: !ends_by_index || has_entry(period.end - 1),
             has_earlier_containments: !proof.unproven_before.iter().any(is_log),
             has_blocked_calls_that_ran: proof.unproven.is_empty(),
-            has_earlier_refusals: !proof.unproven_before.iter().any(is_log),
             ..RecordContext::default()
+        };
+        let mut coverage = RelationCoverage {
+            has_earlier_refusals: !proof.unproven_before.iter().any(is_log),
+            lacking_kinds: Vec::new(),
         };
 
         // A missing log matters to approvals unless a later one shows that it is too old.
@@ -108,13 +117,13 @@ impl RecordVerifier<'_> {
                 log.outcomes_judged_from,
             );
 
-            context.has_earlier_refusals &=
+            coverage.has_earlier_refusals &=
                 has_all(EntryKind::Refusal, 0..period.end, log.kinds_from);
             if let Some(from) = log.relations_from {
                 let lacks = |kind: &EntryKind| {
                     !has_all(*kind, period.start.max(from)..period.end, Some(from))
                 };
-                context
+                coverage
                     .lacking_kinds
                     .extend(EXCEPTIONS.into_iter().filter(lacks));
             }
@@ -125,7 +134,7 @@ impl RecordVerifier<'_> {
                 self.add_runs(&mut context, log, &overlap(period, &keyed))?;
             }
         }
-        Ok(context)
+        Ok((context, coverage))
     }
 
     fn bounds(&self, proof: &RecordProof, period: &Range<u64>) -> (Moment, Moment) {

@@ -5,55 +5,17 @@ use std::ops::Range;
 
 use proofline_proto::cut;
 use proofline_proto::logs;
-use proofline_proto::v1::{self, DataLinks, Dimension, LineageDirection, TargetKind};
+use proofline_proto::v1::{self, DataLinks, Dimension};
 
 use super::lists::ProvenLists;
 use super::reader::{ListReader, overlap};
 use super::result::WalkResult;
+use super::starts::parse;
 use crate::completeness::key::EntryKey;
 use crate::completeness::links::{CallPart, EventLinks, Key, link_key, link_name, readers_key};
-use crate::completeness::query::{
-    DEPTH_MAX, Direction, LineageQuery, LineageQueryError, STARTS_MAX,
-};
+use crate::completeness::query::{DEPTH_MAX, Direction, LineageQuery, LineageQueryError};
 use crate::completeness::walk::{LineageEdge, LineageNode};
 use crate::coordinate::EntryIndex;
-
-/// Returns the walk to everything that contained subjects reached, without a window. `None` if they
-/// are only tenants.
-#[must_use]
-pub fn walk_of_subjects<'a>(
-    subjects: impl IntoIterator<Item = &'a v1::Target>,
-) -> Option<v1::WalkQuery> {
-    let (mut starts, mut instances) = (BTreeSet::new(), BTreeSet::new());
-    for subject in subjects {
-        let (keys, dimension) = match subject.kind() {
-            TargetKind::Session => (&mut starts, Dimension::Session),
-            TargetKind::Agent => (&mut starts, Dimension::Agent),
-            TargetKind::AgentInstance => (&mut instances, Dimension::Agent),
-            TargetKind::Credential => (&mut starts, Dimension::Credential),
-            TargetKind::Server => (&mut starts, Dimension::Server),
-            TargetKind::Person => (&mut starts, Dimension::Principal),
-            TargetKind::Tenant | TargetKind::Unspecified => continue,
-        };
-        keys.insert(EntryKey {
-            dimension,
-            tenant_id: subject.tenant_id.clone(),
-            value: subject.id.clone(),
-        });
-    }
-
-    let question = v1::LineageQuestion {
-        starts: starts.iter().map(EntryKey::to_message).collect(),
-        direction: LineageDirection::Down.into(),
-        depth: DEPTH_MAX,
-        ..Default::default()
-    };
-    (starts.len() + instances.len() > 0).then(|| v1::WalkQuery {
-        question: Some(question),
-        instances: instances.iter().map(EntryKey::to_message).collect(),
-        ..Default::default()
-    })
-}
 
 impl ProvenLists {
     /// Walks a query whose window is given by indexes.
@@ -120,24 +82,6 @@ impl ProvenLists {
         }
         Ok(walk.run())
     }
-}
-
-/// A walk may have more starts than one query of a node.
-fn parse(question: &v1::LineageQuestion) -> Result<LineageQuery, LineageQueryError> {
-    let mut part = v1::LineageQuestion {
-        starts: Vec::new(),
-        ..question.clone()
-    };
-    let mut query = LineageQuery::parse(&part)?;
-    for starts in question.starts.chunks(STARTS_MAX) {
-        part.starts = starts.to_vec();
-        query.starts.extend(LineageQuery::parse(&part)?.starts);
-    }
-
-    if BTreeSet::from_iter(&query.starts).len() < query.starts.len() {
-        return Err(LineageQueryError::Another("starts"));
-    }
-    Ok(query)
 }
 
 /// What the walk does at a key.
@@ -436,7 +380,19 @@ impl<'a> RelationWalk<'a> {
                 .filter(|it| it.is_write)
                 .map(|it| &it.key);
             self.step_to_each(state, written, Visit::RecordReaders(index), index);
-            self.step_to_each(state, &event.writes, Visit::LaterReaders(index), index);
+
+            // These stand for a tool, so everybody who calls that would count as a reader.
+            let holds_data = |key: &&Key| {
+                !["shell:", "tool:"]
+                    .iter()
+                    .any(|it| key.value.starts_with(it))
+            };
+            self.step_to_each(
+                state,
+                event.writes.iter().filter(holds_data),
+                Visit::LaterReaders(index),
+                index,
+            );
 
             if !self.window.contains(&index)
                 && event

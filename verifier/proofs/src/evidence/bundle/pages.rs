@@ -47,14 +47,19 @@ pub struct ProvenAnswer {
     pub segments: Vec<LogSegment>,
     /// Which entries list only some of their resources, if that matters to the query.
     pub resource_gap: Option<String>,
-    /// The walk that it answers; `None` for a window, and for the traversal of earlier releases.
-    pub walk: Option<v1::WalkQuery>,
-    /// Where that walk was cut.
-    pub walk_gap: Option<String>,
-    /// Where the chosen depth stopped it.
-    pub depth_note: Option<String>,
     /// What collectors have reported as lost, according to the exporter.
     pub loss_reports: Vec<v1::RecordedLossReport>,
+}
+
+/// The walk that a file answers. A window has none, and neither has a file of an earlier release.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct ProvenWalk {
+    pub query: v1::WalkQuery,
+    /// Where it was cut.
+    pub gap: Option<String>,
+    /// Where the chosen depth stopped it.
+    pub depth_note: Option<String>,
 }
 
 /// Verifies the pages of a file.
@@ -85,8 +90,8 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
         expected: SpanVerifier,
         checklist: &mut Checklist,
         on_page: &mut dyn FnMut(&VerifiedPage),
-    ) -> Option<ProvenAnswer> {
-        let answer = self
+    ) -> Option<(ProvenAnswer, Option<ProvenWalk>)> {
+        let (answer, walk) = self
             .verify_pages(expected, on_page)
             .map_err(|error| error.record(checklist, &PAGE_CHECKS))
             .ok()?;
@@ -103,14 +108,14 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
                 Ok::<_, PageError>(()),
             );
         }
-        Some(answer)
+        Some((answer, walk))
     }
 
     fn verify_pages(
         &mut self,
         mut span: SpanVerifier,
         on_page: &mut dyn FnMut(&VerifiedPage),
-    ) -> Result<ProvenAnswer, PageError> {
+    ) -> Result<(ProvenAnswer, Option<ProvenWalk>), PageError> {
         let walk = self.members.read(WALK).map_err(FormatError::from)?;
         let walk = walk
             .map(|bytes| decode_file::<v1::WalkQuery>("WalkQuery", &bytes))
@@ -163,22 +168,31 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
                 .iter()
                 .find(|it| result.loss_logs.contains(&it.log) && is_outside(it.log))
             {
-                walk_gap.get_or_insert(format!("links or outcomes may be among the events of log {} that collectors report as lost", report.log));
+                walk_gap.get_or_insert(format!(
+                    "links or outcomes may be among the events of log {} that \
+                     collectors report as lost",
+                    report.log
+                ));
             }
             depth_note = result.depth_note();
             self.show(result, lists, on_page)?;
         }
 
         self.entries.finish()?;
-        Ok(ProvenAnswer {
+        let answer = ProvenAnswer {
             resource_gap: self.cut.gap(&summary.question),
             summary,
             segments,
-            walk,
-            walk_gap,
-            depth_note,
             loss_reports: Vec::new(),
-        })
+        };
+        Ok((
+            answer,
+            walk.map(|query| ProvenWalk {
+                query,
+                gap: walk_gap,
+                depth_note,
+            }),
+        ))
     }
 
     /// The first answer proves which indexes the times stand for, so the walk must cover its window.

@@ -10,6 +10,7 @@ use super::lists::{self, PageBasis};
 use super::logs::{ProvenLog, readable};
 use super::members::{BundleMembers, MemberError, REPORT_MEMBER, SCOPE};
 use crate::check::{CheckName, Checklist, NotProven};
+use crate::completeness::RelationCoverage;
 use crate::completeness::{EntryKinds, ProvenLists, RecordError, RecordProof, RecordVerifier};
 use crate::coordinate::TreeSize;
 use crate::entry::LogEntry;
@@ -47,6 +48,8 @@ pub struct ProvenRecord<'a> {
     /// The further lists that its tables need.
     #[doc(hidden)]
     pub lists: ProvenLists,
+    #[doc(hidden)]
+    pub coverage: RelationCoverage,
     size: TreeSize,
     members: BundleMembers<'a>,
 }
@@ -87,7 +90,7 @@ pub(super) fn check<'a>(
     let scope: v1::AuditScope = readable(checklist, read)?;
     let query = readable(checklist, part(scope.query.clone(), "query"))?;
 
-    let (proof, lists) = prove(&query, scope.sample.as_ref(), members, logs, entries)
+    let ((proof, coverage), lists) = prove(&query, scope.sample.as_ref(), members, logs, entries)
         .map_err(|error| error.record(checklist, &PAGE_CHECKS))
         .ok()?;
     for name in PAGE_CHECKS {
@@ -98,6 +101,7 @@ pub(super) fn check<'a>(
         scope,
         proof,
         lists,
+        coverage,
         size: logs.last()?.checkpoint.size,
         members: members.clone(),
     })
@@ -181,7 +185,7 @@ fn prove(
     members: &BundleMembers<'_>,
     logs: &[ProvenLog],
     entries: &mut EntryVerifier<'_>,
-) -> Result<(RecordProof, ProvenLists), PageError> {
+) -> Result<((RecordProof, RelationCoverage), ProvenLists), PageError> {
     let newest = logs.last().ok_or(FormatError::Missing("checkpoint"))?;
     let repairs = logs.iter().filter_map(ProvenLog::repair_before).collect();
     let mut record = RecordVerifier::new(query).after_repairs(repairs);
