@@ -221,7 +221,20 @@ impl Authorizer {
             }
             (own, best) => best.or(own),
         };
-        found.ok_or_else(|| self.logged.unknown_id(&report.prefix))
+
+        // Without an id, nothing shows that a report repeats the last one.
+        let has_ended = |it: &Candidate| {
+            let is_logged = it
+                .logged
+                .as_ref()
+                .is_some_and(|it| it.state() >= CallState::Ended);
+            it.record
+                .as_ref()
+                .is_some_and(|it| it.answer.go && (is_logged || it.outcome.is_some()))
+        };
+        found
+            .filter(|it| report.has_call_id() || !has_ended(it))
+            .ok_or_else(|| self.logged.unknown_id(&report.prefix))
     }
 
     fn own_candidate(

@@ -178,14 +178,15 @@ async fn old_copy_is_refused_until_recovered() {
     proofline_cluster::terminate(copy.0.id()).unwrap();
     assert_eq!(copy.0.wait().unwrap().code(), Some(1));
 
+    // One of them is the gap for the directory that this copy replaces.
     let said = recover(&snapshot.relay);
     assert!(
-        said.contains("in the log already: 5; events that wait for delivery: 2"),
+        said.contains("in the log already: 5; events that wait for delivery: 3"),
         "{said}"
     );
     assert!(
         recover(&snapshot.relay)
-            .contains("in the log already: 0; events that wait for delivery: 2"),
+            .contains("in the log already: 0; events that wait for delivery: 3"),
         "it can be repeated"
     );
     relayed.restart().await;

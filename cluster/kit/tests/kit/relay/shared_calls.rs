@@ -147,7 +147,9 @@ async fn hooks_are_finished_by_either_relay_on_an_older_log_too() {
     ] {
         pair.hook(0, &call).await;
         pair.after(1, &call).await;
-        pair.after(0, &call).await;
+        if call["tool_use_id"].is_string() {
+            pair.after(0, &call).await;
+        }
     }
     assert_eq!(
         pair.log("s"),
