@@ -128,7 +128,7 @@ from local_cluster import Cluster
 from test_kills import Run
 cluster = Cluster(pathlib.Path(sys.argv[1]))
 try:
-    cluster.start(1)
+    cluster.start(1, "--apply-version", sys.argv[3])
     old = Run(cluster, 0, "work", "after-store_signed-3")
     assert old.reaches_its_step()
     old.kill()
@@ -147,6 +147,7 @@ fn python_collector_continues_a_released_journal(version: Version) {
         python(&PYTHON_TOOLS.join("python"), &release.path("client/python"))
             .args(["-c", JOURNAL_UPGRADE])
             .args([release.path(""), in_checkout("client/python/src")])
+            .arg(version.apply_version().to_string())
             .env("PROOFLINE_PROGRAMS", today("proofline").parent().unwrap())
             .env("GRPC_ENABLE_FORK_SUPPORT", "0")
             .current_dir(release.path("client/python/tests/cluster")),

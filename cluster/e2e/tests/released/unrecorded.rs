@@ -300,22 +300,25 @@ async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
         .lists(&["run-42", "before-upgrade", "after-upgrade"])
         .await;
 
-    // An auditor may keep the old verifier, which checks all but the tables of a newer layout. The
-    // pack has both signatures of the passkey, and actions after the sample's end.
+    // The pack has both signatures of the passkey, and actions after the sample's end.
     stored.answer(
         "audit --from 0 --sample 1000 --seed tulip --payloads --consistent-with held --out \
          pack.zip",
     );
-    let by_old = if version == Version::V0_3 { 4 } else { 0 };
-    for (binaries, exit_code) in [(&old, by_old), (&new, 0)] {
+    let [by_old, by_new] = [&old, &new].map(|binaries| {
         let mut command = Command::new(binaries.path("proofline-verify"));
         command
             .args(["pack.zip", "--consistent-with", "held", "--policy"])
             .arg(version.file("policy.txt"));
-        let said = crate::say(command.current_dir(stored.release.path("")));
-        let is_verified = said.out.contains(": VERIFIED") && said.out.contains("Incidents: 3 ");
-        assert!(is_verified && said.code == Some(exit_code), "{said:?}");
-    }
+        crate::say(command.current_dir(stored.release.path("")))
+    });
+    let is_verified = by_new.out.contains(": VERIFIED") && by_new.out.contains("Incidents: 3 ");
+    assert!(is_verified && by_new.code == Some(0), "{by_new:?}");
+
+    // A released verifier calls a new pack neither complete nor forged.
+    let is_undecided = by_old.out.contains("COULD NOT BE DECIDED");
+    assert!(is_undecided && by_old.code == Some(4), "{by_old:?}");
+
     stored.answer("replay");
     drop(relay);
     cluster.stop_all().await.unwrap();
