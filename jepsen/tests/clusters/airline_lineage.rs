@@ -122,6 +122,14 @@ fn resources(event: &v1::Event) -> BTreeSet<&str> {
     named.into_iter().map(|it| it.uri.as_str()).collect()
 }
 
+/// The id that an intent and its outcome share.
+fn call_id(event: &v1::Event) -> &[u8] {
+    match &event.body {
+        Some(Body::ActionOutcome(outcome)) => &outcome.intent_event_id,
+        _ => &event.event_id,
+    }
+}
+
 fn fact<'a>(value: &'a Value, name: &str) -> &'a str {
     let found = value["facts"]
         .as_array()
@@ -206,11 +214,13 @@ async fn with_recordings_customer_lineage_is_complete() {
         (&"verified".into(), &"complete".into()),
         "{actions}"
     );
-    let touching = events
+    let calls: BTreeSet<_> = events
         .values()
         .filter(|it| !resources(it).is_disjoint(&reservations))
-        .count();
-    assert_eq!(fact(&actions, "entries"), touching.to_string());
+        .map(call_id)
+        .collect();
+    let of_calls = events.values().filter(|it| calls.contains(call_id(it)));
+    assert_eq!(fact(&actions, "entries"), of_calls.count().to_string());
 
     // One byte of what was carried away.
     let file: PathBuf = world.root.path().join("actions/answer.evidence.zip");
