@@ -16,7 +16,7 @@ pub(super) struct Session {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Deed {
+pub(super) enum Activity {
     Start,
     Spawn(usize),
     HandOff(usize),
@@ -42,7 +42,7 @@ pub(super) struct Event {
     pub(super) session: usize,
     /// Named or inherited.
     pub(super) credential: Option<String>,
-    pub(super) deed: Deed,
+    pub(super) activity: Activity,
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ pub(super) struct Oracle {
 
 /// The sessions that a query has reached, and single entries beside theirs.
 #[derive(Clone, Default, PartialEq)]
-struct Reached {
+struct Selection {
     up: BTreeSet<usize>,
     down: BTreeSet<usize>,
     entries: BTreeSet<u64>,
@@ -121,7 +121,7 @@ impl Oracle {
             .collect();
 
         for event in &self.events {
-            if matches!(event.deed, Deed::Outcome { call, .. } if shown.contains(&call)) {
+            if matches!(event.activity, Activity::Outcome { call, .. } if shown.contains(&call)) {
                 shown.insert(event.index);
             }
         }
@@ -133,7 +133,7 @@ impl Oracle {
         match option {
             "session" => session.id == value,
             "credential" => event.credential.as_deref() == Some(value),
-            _ if matches!(event.deed, Deed::Outcome { .. }) => false,
+            _ if matches!(event.activity, Activity::Outcome { .. }) => false,
             "agent" => session.agent == value,
             "principal" => session.person == value,
             "instance" => format!("{}/{}", session.agent, session.instance) == value,
@@ -142,22 +142,22 @@ impl Oracle {
     }
 
     fn mentions(&self, event: &Event, option: &str, value: &str) -> bool {
-        match (option, &event.deed) {
-            ("session", Deed::Spawn(next) | Deed::HandOff(next)) => {
+        match (option, &event.activity) {
+            ("session", Activity::Spawn(next) | Activity::HandOff(next)) => {
                 self.sessions[*next].id == value
             }
-            ("agent", Deed::Spawn(child)) => self.sessions[*child].agent == value,
-            ("credential", Deed::Call { token, .. }) => token.as_deref() == Some(value),
-            ("tool", Deed::Call { tool, .. }) => *tool == value,
-            ("resource", Deed::Call { file, .. }) => file == value,
-            ("resource", Deed::Remember(record) | Deed::Recall(record)) => {
+            ("agent", Activity::Spawn(child)) => self.sessions[*child].agent == value,
+            ("credential", Activity::Call { token, .. }) => token.as_deref() == Some(value),
+            ("tool", Activity::Call { tool, .. }) => *tool == value,
+            ("resource", Activity::Call { file, .. }) => file == value,
+            ("resource", Activity::Remember(record) | Activity::Recall(record)) => {
                 format!("memory:notes/{record}") == value
             }
             _ => false,
         }
     }
 
-    fn starts(&self, query: &Query) -> Reached {
+    fn starts(&self, query: &Query) -> Selection {
         let Query {
             option,
             value,
@@ -165,7 +165,7 @@ impl Oracle {
             data,
             window,
         } = query;
-        let mut reached = Reached::default();
+        let mut reached = Selection::default();
 
         for event in &self.events {
             let (acts, mentions) = (
@@ -173,9 +173,9 @@ impl Oracle {
                 self.mentions(event, option, value),
             );
             let is_match = mentions && window.contains(&event.index);
-            let is_followed_read = match &event.deed {
-                Deed::Recall(_) => *data != "none",
-                Deed::Call { tool, .. } => *data == "all" && *tool != "write",
+            let is_followed_read = match &event.activity {
+                Activity::Recall(_) => *data != "none",
+                Activity::Call { tool, .. } => *data == "all" && *tool != "write",
                 _ => false,
             };
             let (up, down) = match *option {
@@ -199,7 +199,7 @@ impl Oracle {
         reached
     }
 
-    fn follow(&self, event: &Event, query: &Query, reached: &mut Reached) {
+    fn follow(&self, event: &Event, query: &Query, reached: &mut Selection) {
         let mut link = |upper: usize, lower: usize| {
             reached
                 .down
@@ -214,16 +214,16 @@ impl Oracle {
             .above
             .into_iter()
             .for_each(|above| link(above, event.session));
-        match &event.deed {
-            Deed::HandOff(next) => link(event.session, *next),
-            Deed::Recall(record) if query.data != "none" => {
-                let writer = earlier.rfind(|it| it.deed == Deed::Remember(record.clone()));
+        match &event.activity {
+            Activity::HandOff(next) => link(event.session, *next),
+            Activity::Recall(record) if query.data != "none" => {
+                let writer = earlier.rfind(|it| it.activity == Activity::Remember(record.clone()));
                 writer
                     .into_iter()
                     .for_each(|writer| link(writer.session, event.session));
             }
-            Deed::TokenUse => {
-                let grant = earlier.find(|it| matches!(&it.deed, Deed::Call { token, .. } if *token == event.credential)).unwrap();
+            Activity::TokenUse => {
+                let grant = earlier.find(|it| matches!(&it.activity, Activity::Call { token, .. } if *token == event.credential)).unwrap();
                 reached
                     .entries
                     .extend(reached.down.contains(&grant.session).then_some(event.index));
@@ -231,8 +231,8 @@ impl Oracle {
                     .up
                     .extend(reached.up.contains(&event.session).then_some(grant.session));
             }
-            Deed::Call { tool, file, .. } if *tool != "write" && query.data != "none" => {
-                let writes = |it: &Event| matches!(&it.deed, Deed::Call { tool: "write", file: written, .. } if written == file);
+            Activity::Call { tool, file, .. } if *tool != "write" && query.data != "none" => {
+                let writes = |it: &Event| matches!(&it.activity, Activity::Call { tool: "write", file: written, .. } if written == file);
                 if earlier.any(|it| writes(it) && reached.down.contains(&it.session)) {
                     reached.entries.insert(event.index);
                     reached
@@ -250,8 +250,8 @@ impl Oracle {
 }
 
 fn next_of(event: &Event) -> Option<usize> {
-    match event.deed {
-        Deed::Spawn(next) | Deed::HandOff(next) => Some(next),
+    match event.activity {
+        Activity::Spawn(next) | Activity::HandOff(next) => Some(next),
         _ => None,
     }
 }

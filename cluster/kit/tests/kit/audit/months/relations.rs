@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 use super::{
     json, number,
-    oracle::{Deed, Query},
+    oracle::{Activity, Query},
     sorted,
     story::{Story, intent},
 };
@@ -160,7 +160,7 @@ fn records_of(story: &Story, entries: &BTreeSet<u64>) -> u64 {
         .filter(|it| entries.contains(&it.index));
     events
         .map(|it| {
-            if let Deed::Outcome { records, .. } = it.deed {
+            if let Activity::Outcome { records, .. } = it.activity {
                 records
             } else {
                 0
@@ -182,14 +182,14 @@ fn compare_packs(story: &Story) {
     // The period begins in the middle, so that some of its outcomes are those of earlier calls.
     let from = events[events.len() / 3].index;
     let is_denied = |call| {
-        events
-            .iter()
-            .any(|it| it.index == call && matches!(it.deed, Deed::Call { tool: "purge", .. }))
+        events.iter().any(|it| {
+            it.index == call && matches!(it.activity, Activity::Call { tool: "purge", .. })
+        })
     };
     let ran: Vec<_> = events
         .iter()
-        .filter_map(|it| match it.deed {
-            Deed::Outcome { call, records } if it.index >= from && is_denied(call) => {
+        .filter_map(|it| match it.activity {
+            Activity::Outcome { call, records } if it.index >= from && is_denied(call) => {
                 Some(format!("{call}|{}|{records}", it.index))
             }
             _ => None,
@@ -243,11 +243,11 @@ fn compare_packs(story: &Story) {
 
     let chains = events
         .iter()
-        .filter(|it| it.index >= from && matches!(it.deed, Deed::Call { .. }))
+        .filter(|it| it.index >= from && matches!(it.activity, Activity::Call { .. }))
         .map(|intent| {
-            let outcome = events
-                .iter()
-                .find(|it| matches!(it.deed, Deed::Outcome { call, .. } if call == intent.index));
+            let outcome = events.iter().find(
+                |it| matches!(it.activity, Activity::Outcome { call, .. } if call == intent.index),
+            );
             format!(
                 "{}|{}",
                 intent.index,

@@ -11,7 +11,7 @@ use proofline_proto::{
 
 use super::{
     super::stage::Stage,
-    oracle::{Deed, Event, Oracle, Query, Session},
+    oracle::{Activity, Event, Oracle, Query, Session},
 };
 
 const RULES: &str = r#"@id("no-purge") @containment("deny") @severity("critical")
@@ -201,14 +201,14 @@ impl Story {
         });
     }
 
-    async fn record(&mut self, session: usize, event: &v1::Event, deed: Deed) -> u64 {
+    async fn record(&mut self, session: usize, event: &v1::Event, activity: Activity) -> u64 {
         let (index, _) = self.stage.append(event).await;
         let credential = self.oracle.credential_of(session);
         self.oracle.events.push(Event {
             index,
             session,
             credential,
-            deed,
+            activity,
         });
         index
     }
@@ -246,7 +246,7 @@ impl Story {
                 self.record(
                     parent,
                     &self.event(parent, Body::SubAgentSpawned(spawn)),
-                    Deed::Spawn(session),
+                    Activity::Spawn(session),
                 )
                 .await;
             }
@@ -255,7 +255,7 @@ impl Story {
                 self.name_credential(session, &mut event, credential);
             }
         }
-        self.record(session, &event, Deed::Start).await;
+        self.record(session, &event, Activity::Start).await;
     }
 
     async fn hand_off(&mut self, session: usize) {
@@ -267,7 +267,7 @@ impl Story {
         self.record(
             session,
             &self.event(session, Body::HandedOff(handoff)),
-            Deed::HandOff(next),
+            Activity::HandOff(next),
         )
         .await;
     }
@@ -290,12 +290,12 @@ impl Story {
             tool_maps_digest: self.tool_maps_digest.clone(),
         });
 
-        let index = self.record(session, &event, Deed::Start).await;
+        let index = self.record(session, &event, Activity::Start).await;
         let token = event
             .token_request
             .map(|_| format!("{index}-{}", hex::encode(&event.event_id[8..])));
         self.tokens.extend(token.clone());
-        self.oracle.events.last_mut().unwrap().deed = Deed::Call { tool, file, token };
+        self.oracle.events.last_mut().unwrap().activity = Activity::Call { tool, file, token };
         self.running.push((session, index, event.event_id));
     }
 
@@ -321,15 +321,18 @@ impl Story {
             }),
             ..self.event(session, Body::ActionOutcome(outcome))
         };
-        self.record(session, &event, Deed::Outcome { call, records })
+        self.record(session, &event, Activity::Outcome { call, records })
             .await;
     }
 
     async fn use_memory(&mut self, session: usize) {
         let record_id = self.name("r", 3);
-        let (verb, deed) = match self.below(2) {
-            0 => (v1::MemoryVerb::Upsert, Deed::Remember(record_id.clone())),
-            _ => (v1::MemoryVerb::Search, Deed::Recall(record_id.clone())),
+        let (verb, activity) = match self.below(2) {
+            0 => (
+                v1::MemoryVerb::Upsert,
+                Activity::Remember(record_id.clone()),
+            ),
+            _ => (v1::MemoryVerb::Search, Activity::Recall(record_id.clone())),
         };
         let access = v1::MemoryAccess {
             store_id: "notes".to_owned(),
@@ -340,7 +343,7 @@ impl Story {
         self.record(
             session,
             &self.event(session, Body::MemoryAccess(access)),
-            deed,
+            activity,
         )
         .await;
     }
@@ -362,7 +365,7 @@ impl Story {
         event.set_vantage(v1::Vantage::TargetObserved);
         let token = self.pick(&self.tokens.clone());
         self.name_credential(session, &mut event, token);
-        self.record(session, &event, Deed::TokenUse).await;
+        self.record(session, &event, Activity::TokenUse).await;
     }
 }
 
