@@ -8,9 +8,9 @@ set -euo pipefail
 programs="${1:?usage: object-storage.sh PROGRAMS KIT_TESTS}"
 kit_tests="${2:?usage: object-storage.sh PROGRAMS KIT_TESTS}"
 
-server="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/seaweedfs"
+server="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/object-storage"
 if [ -z "${PROOFLINE_TEST_S3:-}" ]; then
-  [ -x "$server/bin/weed" ] || micromamba create --quiet --yes --prefix "$server" --channel conda-forge seaweedfs
+  [ -x "$server/bin/weed" ] || micromamba create --quiet --yes --prefix "$server" --channel conda-forge seaweedfs awscli=2
   PROOFLINE_TEST_S3=http://127.0.0.1:8333 exec unshare --net "$0" "$@"
 fi
 ip link set lo up
@@ -42,6 +42,7 @@ put 'locked?object-lock=' --data '<ObjectLockConfiguration><ObjectLockEnabled>En
   <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>'
 
 "$kit_tests" --ignored segments::acceptance::
+PATH="$(realpath "$programs"):$server/bin:$PATH" "$(dirname "$0")/protected-bucket.sh"
 
 # Backups under load, the loss of all three disks, and a restore.
 "$programs/proofline-jepsen" succession --scenario backup --out "$work/run" \

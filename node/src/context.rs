@@ -42,7 +42,10 @@ use crate::{
         published::LatestCheckpoint,
         replica::{Progress, Raft, RecentFacts, StateHistory},
     },
-    storage::{directories::DirectoryIds, last_backup::LastBackup, state::StateStore},
+    storage::{
+        backup_records::BackupRecords, directories::DirectoryIds, last_backup::LastBackup,
+        state::StateStore,
+    },
 };
 use crate::{checkpoint::witnesses::Witnesses, storage::log_keys::LogKeys};
 
@@ -127,6 +130,8 @@ pub struct NodeContext {
     pub recent_facts: RecentFacts,
     /// When the cluster was last backed up.
     pub last_backup: LastBackup,
+    /// How far each backup has reached.
+    pub backup_records: BackupRecords,
     /// Whether the disk takes writes.
     pub disk: DiskProbe,
     /// The recent progress, by which health is judged.

@@ -62,7 +62,10 @@ use crate::{
         replica::TallyHandle,
     },
     schedule::Schedule,
-    storage::{data_dir::DataDir, last_backup::LastBackup, log_keys::LogKeys},
+    storage::{
+        backup_records::BackupRecords, data_dir::DataDir, last_backup::LastBackup,
+        log_keys::LogKeys,
+    },
     succession::superseded,
 };
 
@@ -316,6 +319,7 @@ impl Node {
             log_servers: LogServers::default(),
             recent_facts: applies.facts.clone(),
             last_backup: LastBackup::open(&config.data_dir),
+            backup_records: BackupRecords::open(&config.data_dir),
             disk: DiskProbe::default(),
             progress_history: ProgressHistory::default(),
             failures: failures.clone(),

@@ -38,9 +38,7 @@ pub(crate) fn open_archive(path: &Path) -> Result<OpenArchive> {
 
     let objects = address.open()?;
     let manifest = Manifests::read(&*objects)?.newest(&*objects)?;
-    let manifest = manifest.with_context(|| {
-        format!("{address} is not a backup, or `proofline cluster backup` never finished there")
-    })?;
+    let manifest = manifest.with_context(|| address.not_a_backup())?;
     if let Some(segment) = manifest.continuation(&*objects)? {
         errln!("{}", continuation_warning(&segment));
     }

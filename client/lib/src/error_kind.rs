@@ -103,6 +103,7 @@ impl OperationError for BackupUpdateError {
             Self::UnknownEnd(_)
             | Self::ShortLog(_)
             | Self::LaterLog { .. }
+            | Self::Unreadable { .. }
             | Self::Unrepaired { .. } => ErrorKind::Failed,
         }
     }

@@ -4,23 +4,14 @@ use std::{
     env, fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
-use object_store::{
-    ClientOptions, ObjectStore, RetryConfig,
-    aws::{AmazonS3Builder, Checksum},
-    local::LocalFileSystem,
-    prefix::PrefixStore,
+use url::Url;
+
+use crate::{
+    Objects, bucket,
+    store::{DELETION_HINT, Store},
 };
-use url::{Host, Url};
-
-use crate::{Objects, store::Store};
-
-/// For one request, which may move a segment over a slow link.
-const REQUEST_TIMEOUT: Duration = Duration::from_mins(10);
-/// How long a failed request is retried.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The address of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,28 +120,36 @@ impl Address {
     /// # Errors
     /// When the directory cannot be used, or an option or the credentials are wrong.
     pub fn open(&self) -> io::Result<Arc<dyn Objects>> {
-        let back_end: Arc<dyn ObjectStore> = match self {
+        let store = match self {
             Self::Directory(path) if !path.is_dir() => {
                 return Err(invalid(format!(
                     "{self} is not a directory: name the one that `proofline cluster backup` wrote"
                 )));
             }
-            Self::Directory(path) => {
-                Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true))
-            }
+            Self::Directory(path) => Store::in_directory(path)?,
             Self::Bucket(url) => {
-                // An error means that the process has a provider already.
-                drop(rustls::crypto::ring::default_provider().install_default());
-                let bucket = builder(url, &|name| env::var(name).ok())?.build()?;
-                let prefix = object_store::path::Path::from_url_path(url.path());
-                Arc::new(PrefixStore::new(bucket, prefix.map_err(io::Error::other)?))
+                Store::in_bucket(url, bucket::builder(url, &|name| env::var(name).ok())?)?
             }
         };
+        Ok(Arc::new(store))
+    }
 
-        Ok(Arc::new(Store {
-            back_end,
-            address: self.to_string(),
-        }))
+    /// Returns what to append to a message about missing objects.
+    #[must_use]
+    pub fn deletion_hint(&self) -> &'static str {
+        match self {
+            Self::Directory(_) => "",
+            Self::Bucket(_) => DELETION_HINT,
+        }
+    }
+
+    /// Returns the message for an address without a manifest.
+    #[must_use]
+    pub fn not_a_backup(&self) -> String {
+        format!(
+            "{self} is not a backup, or `proofline cluster backup` never finished there{}",
+            self.deletion_hint()
+        )
     }
 }
 
@@ -163,87 +162,9 @@ impl fmt::Display for Address {
     }
 }
 
-/// Without keys, the library would ask the machine's metadata service. It may only if the address
-/// says so.
-fn builder(url: &Url, variable: &dyn Fn(&str) -> Option<String>) -> io::Result<AmazonS3Builder> {
-    let first_of = |names: &[&str]| {
-        let mut values = names.iter().filter_map(|name| variable(name));
-        values.find(|value| !value.is_empty())
-    };
-    let mut endpoint = first_of(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
-    let mut region = first_of(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
-    let mut asks_platform = false;
-    for (name, value) in url.query_pairs() {
-        match (&*name, &*value) {
-            ("endpoint", _) => endpoint = Some(value.into_owned()),
-            ("region", _) => region = Some(value.into_owned()),
-            ("credentials", "platform") => asks_platform = true,
-            _ => {
-                return Err(invalid(format!(
-                    "the address has an unknown option {name}: there are endpoint=URL, \
-                     region=NAME and credentials=platform"
-                )));
-            }
-        }
-    }
-
-    let keys = first_of(&["AWS_ACCESS_KEY_ID"]).zip(first_of(&["AWS_SECRET_ACCESS_KEY"]));
-    let mut builder = match keys {
-        _ if asks_platform => AmazonS3Builder::from_env(),
-        Some((id, secret)) => {
-            let builder = AmazonS3Builder::new()
-                .with_access_key_id(id)
-                .with_secret_access_key(secret);
-            let token = first_of(&["AWS_SESSION_TOKEN"]);
-            token.into_iter().fold(builder, AmazonS3Builder::with_token)
-        }
-        None => {
-            return Err(invalid(format!(
-                "no credentials for {url}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-                 add ?credentials=platform to use the role of this machine or pod"
-            )));
-        }
-    };
-
-    let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
-    if let Some(endpoint) = endpoint {
-        options = options.with_allow_http(is_plain_loopback(&endpoint)?);
-        builder = builder.with_endpoint(endpoint);
-    }
-    let retry = RetryConfig {
-        retry_timeout: RETRY_TIMEOUT,
-        ..RetryConfig::default()
-    };
-
-    // A locked bucket takes no object without a checksum.
-    Ok(region
-        .into_iter()
-        .fold(builder, AmazonS3Builder::with_region)
-        .with_bucket_name(url.host_str().unwrap_or_default())
-        .with_checksum_algorithm(Checksum::SHA256)
-        .with_client_options(options)
-        .with_retry(retry))
-}
-
-/// A backup is not encrypted, so it leaves the machine only over TLS.
-fn is_plain_loopback(endpoint: &str) -> io::Result<bool> {
-    let is_loopback = |host: Host<&str>| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    };
-    match Url::parse(endpoint) {
-        Ok(url) if url.scheme() == "https" => Ok(false),
-        Ok(url) if url.scheme() == "http" && url.host().is_some_and(is_loopback) => Ok(true),
-        _ => Err(invalid(format!(
-            "the endpoint {endpoint} must begin with https://, or with http:// on loopback"
-        ))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use object_store::aws::AmazonS3ConfigKey;
+    use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 
     use super::*;
 
@@ -256,7 +177,9 @@ mod tests {
             found.map(|(_, value)| (*value).to_owned())
         };
         match Address::parse(Path::new(address)).map_err(|error| error.to_string())? {
-            Address::Bucket(url) => builder(&url, &variable).map_err(|error| error.to_string()),
+            Address::Bucket(url) => {
+                bucket::builder(&url, &variable).map_err(|error| error.to_string())
+            }
             Address::Directory(_) => Err("a directory".to_owned()),
         }
     }
@@ -269,6 +192,11 @@ mod tests {
             ("s3://id:secret@bucket", &KEYS, "not in its address"),
             ("s3://bucket?regoin=x", &KEYS, "unknown option regoin"),
             ("s3://bucket", &[], "no credentials"),
+            (
+                "s3://bucket?credentials=platform",
+                &[("AWS_PROFILE", "backup")],
+                "AWS_PROFILE is set",
+            ),
             ("s3://bucket", &KEYS[..1], "no credentials"),
             ("s3://bucket?endpoint=http://s3.test", &KEYS, "https://"),
         ] {

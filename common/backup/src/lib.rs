@@ -13,6 +13,8 @@
 
 #[cfg(feature = "stores")]
 mod address;
+#[cfg(feature = "stores")]
+mod bucket;
 mod manifest;
 mod objects;
 mod part;
@@ -24,7 +26,7 @@ mod store;
 pub use self::address::{Address, ArchiveAddress};
 pub use self::{
     manifest::{BackedUpLog, LostEntries, Manifest, Manifests, continuation_warning},
-    objects::Objects,
+    objects::{Objects, has_conditional_writes},
     part::{PartRef, Segment, StatePart},
 };
 

@@ -21,6 +21,10 @@ pub struct Manifest {
     /// Where the payloads are, if they are backed up apart from the entries. Only for messages.
     #[prost(string, tag = "3")]
     pub payloads_address: String,
+    /// A random number, under which the nodes record how far this backup has reached. Release 0.4.0
+    /// leaves it at 0.
+    #[prost(fixed64, tag = "4")]
+    pub backup_id: u64,
 }
 
 /// One log, up to a checkpoint.

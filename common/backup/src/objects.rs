@@ -4,6 +4,8 @@ use std::{collections::BTreeMap, fmt, io};
 
 use bytes::Bytes;
 
+const CONDITIONAL_PROBE: &str = "conditional-write-probe";
+
 /// Named byte strings under one address. Every write is atomic, and durable on return. All methods
 /// block.
 pub trait Objects: fmt::Debug + fmt::Display + Send + Sync {
@@ -20,11 +22,17 @@ pub trait Objects: fmt::Debug + fmt::Display + Send + Sync {
     /// When the storage fails or refuses.
     fn create(&self, name: &str, content: Bytes) -> io::Result<bool>;
 
-    /// Writes an object in place of any other. Returns whether the storage keeps old versions.
+    /// Writes an object in place of any other.
     ///
     /// # Errors
     /// When the storage fails or refuses.
-    fn replace(&self, name: &str, content: Bytes) -> io::Result<bool>;
+    fn replace(&self, name: &str, content: Bytes) -> io::Result<()>;
+
+    /// Overwrites a probe, and returns whether its old version may still exist.
+    ///
+    /// # Errors
+    /// When the storage fails or refuses.
+    fn keeps_versions(&self) -> io::Result<bool>;
 
     /// Deletes an object.
     ///
@@ -37,4 +45,28 @@ pub trait Objects: fmt::Debug + fmt::Display + Send + Sync {
     /// # Errors
     /// When the storage fails or refuses.
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>>;
+
+    /// Returns what to append to a message about missing objects.
+    fn deletion_hint(&self) -> &'static str {
+        ""
+    }
+}
+
+/// Returns whether the storage refuses to create an object twice. Some servers accept the condition
+/// and ignore it.
+///
+/// # Errors
+/// When the storage fails or refuses, or does not return what it was given.
+pub fn has_conditional_writes(objects: &dyn Objects) -> io::Result<bool> {
+    let content = Bytes::from(format!("{:016x}", getrandom::u64()?));
+    if !objects.create(CONDITIONAL_PROBE, content.clone())? {
+        return Ok(true);
+    }
+
+    if objects.get(CONDITIONAL_PROBE)?.as_ref() != Some(&content) {
+        return Err(io::Error::other(format!(
+            "{objects} accepted the object {CONDITIONAL_PROBE}, but does not return it"
+        )));
+    }
+    Ok(!objects.create(CONDITIONAL_PROBE, content)?)
 }

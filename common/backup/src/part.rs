@@ -159,7 +159,11 @@ impl PartRef {
     }
 
     fn unusable(&self, objects: &dyn Objects) -> io::Error {
-        let message = format!("{} of {objects} is damaged or missing", self.name);
+        let message = format!(
+            "{} of {objects} is damaged or missing{}",
+            self.name,
+            objects.deletion_hint()
+        );
         io::Error::new(io::ErrorKind::InvalidData, message)
     }
 }

@@ -4,12 +4,17 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     sync::{Arc, LazyLock, mpsc},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, RetryError, path::Path};
+use object_store::{
+    Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, RetryConfig, RetryError,
+    aws::AmazonS3Builder, local::LocalFileSystem, path::Path, prefix::PrefixStore,
+};
 use tokio::runtime::{Builder, Runtime};
+use url::Url;
 
 use crate::Objects;
 
@@ -25,14 +30,64 @@ static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
 /// The Linux error number for a bad sector.
 const EIO: i32 = 5;
 
+/// How long a failed request is retried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRIES_MAX: usize = 10;
+/// The library also retries "501 Not Implemented", which for a probe is an answer.
+const PROBE_RETRIES_MAX: usize = 2;
+const VERSIONING_PROBE: &str = "versioning-probe";
+
+pub(crate) const DELETION_HINT: &str = ". In a versioned or locked bucket, delete markers may hide \
+    objects that still exist: see \"Undo a deletion\" in docs/operating/protect-a-bucket.md";
+
 #[derive(Debug)]
 pub(crate) struct Store {
-    pub(crate) back_end: Arc<dyn ObjectStore>,
+    back_end: Arc<dyn ObjectStore>,
+    /// The same bucket with few retries; `None` for a directory.
+    probed_bucket: Option<Arc<dyn ObjectStore>>,
     /// As the operator wrote it.
-    pub(crate) address: String,
+    address: String,
 }
 
 impl Store {
+    pub(crate) fn in_directory(path: &std::path::Path) -> io::Result<Self> {
+        Ok(Self {
+            back_end: Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true)),
+            probed_bucket: None,
+            address: path.display().to_string(),
+        })
+    }
+
+    pub(crate) fn in_bucket(url: &Url, builder: AmazonS3Builder) -> io::Result<Self> {
+        let prefix = Path::from_url_path(url.path()).map_err(io::Error::other)?;
+        let open = |builder: AmazonS3Builder, max_retries| -> io::Result<Arc<dyn ObjectStore>> {
+            let retry = RetryConfig {
+                max_retries,
+                retry_timeout: RETRY_TIMEOUT,
+                ..RetryConfig::default()
+            };
+            let bucket = builder.with_retry(retry).build()?;
+            Ok(Arc::new(PrefixStore::new(bucket, prefix.clone())))
+        };
+
+        Ok(Self {
+            back_end: open(builder.clone(), RETRIES_MAX)?,
+            probed_bucket: Some(open(builder, PROBE_RETRIES_MAX)?),
+            address: url.to_string(),
+        })
+    }
+
+    /// Returns the version that the storage gave the object, if any.
+    fn put(&self, name: &str, content: Bytes) -> io::Result<Option<String>> {
+        let written = self.run(name, |store, path| async move {
+            store.put(&path, content.into()).await
+        })?;
+        let version = written.map_err(self.failed("write", name))?.version;
+
+        // With versioning suspended, the one version of an object is `null`.
+        Ok(version.filter(|version| !version.is_empty() && version != "null"))
+    }
+
     /// The outer error is that of the runtime, and the inner one that of the storage.
     fn run<T, F>(
         &self,
@@ -91,13 +146,42 @@ impl Objects for Store {
         }
     }
 
-    fn replace(&self, name: &str, content: Bytes) -> io::Result<bool> {
-        let written = self.run(name, |store, path| async move {
-            store.put(&path, content.into()).await
+    fn replace(&self, name: &str, content: Bytes) -> io::Result<()> {
+        self.put(name, content).map(drop)
+    }
+
+    fn keeps_versions(&self) -> io::Result<bool> {
+        let Some(bucket) = self.probed_bucket.clone() else {
+            return Ok(false);
+        };
+        let Some(version) = self.put(VERSIONING_PROBE, "old".into())? else {
+            return Ok(false);
+        };
+
+        // Some servers name a version, and keep none.
+        self.put(VERSIONING_PROBE, "new".into())?;
+        let options = GetOptions {
+            version: Some(version),
+            ..GetOptions::default()
+        };
+        let old = self.run(VERSIONING_PROBE, |_, path| async move {
+            bucket.get_opts(&path, options).await?.bytes().await
         })?;
-        let version = written.map_err(self.failed("write", name))?.version;
-        // With versioning suspended, the one version of an object is `null`.
-        Ok(version.is_some_and(|version| !version.is_empty() && version != "null"))
+
+        match old {
+            Ok(content) => Ok(content != "new"),
+            Err(Error::NotFound { .. }) => Ok(false),
+            // Reading a version is a right of its own.
+            Err(Error::PermissionDenied { .. }) => Ok(true),
+            Err(error) if is_not_implemented(&error) => Ok(false),
+            Err(error) => Err(self.failed("read an old version of", VERSIONING_PROBE)(
+                error,
+            )),
+        }
+    }
+
+    fn deletion_hint(&self) -> &'static str {
+        self.probed_bucket.as_ref().map_or("", |_| DELETION_HINT)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -119,6 +203,12 @@ impl Objects for Store {
 fn causes(error: &Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
     let error: &(dyn std::error::Error + 'static) = error;
     std::iter::successors(Some(error), |error| error.source())
+}
+
+fn is_not_implemented(error: &Error) -> bool {
+    causes(error)
+        .filter_map(|error| error.downcast_ref::<RetryError>()?.status())
+        .any(|status| status.as_u16() == 501)
 }
 
 fn is_bad_sector(error: &Error) -> bool {
@@ -155,8 +245,6 @@ mod tests {
         thread,
     };
 
-    use object_store::{ClientOptions, RetryConfig, aws::AmazonS3Builder};
-
     use super::*;
 
     /// Lists a bucket whose server gives this response, and returns the error.
@@ -170,23 +258,17 @@ mod tests {
             stream.write_all(response.as_bytes()).unwrap();
         });
 
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let direct = ClientOptions::new()
-            .with_allow_http(true)
-            .with_proxy_url(&endpoint)
-            .with_proxy_excludes("127.0.0.1");
-        let bucket = AmazonS3Builder::new()
-            .with_client_options(direct)
-            .with_endpoint(endpoint)
-            .with_bucket_name("backups")
-            .with_access_key_id("id")
-            .with_secret_access_key("secret")
+        let url = Url::parse(&format!("s3://backups?endpoint={endpoint}")).unwrap();
+        let keys = |name: &str| name.contains("ACCESS_KEY").then(|| "key".to_owned());
+        let bucket = crate::bucket::builder(&url, &keys)
+            .unwrap()
             .with_retry(RetryConfig {
                 max_retries: 0,
                 ..RetryConfig::default()
             });
         let store = Store {
             back_end: Arc::new(bucket.build().unwrap()),
+            probed_bucket: None,
             address: "s3://backups".to_owned(),
         };
         store.list("manifests").unwrap_err().to_string()

@@ -82,9 +82,7 @@ impl BackupReader {
         };
 
         if heads.is_empty() {
-            return Err(io::Error::other(format!(
-                "{address} is not a backup, or `proofline cluster backup` never finished there"
-            )));
+            return Err(io::Error::other(address.not_a_backup()));
         }
         Ok(Self {
             name: address.to_string(),

@@ -24,11 +24,20 @@ const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(15);
 
 type FetchError = Box<dyn Error + Send + Sync>;
 
-/// Copies the time of the last backup from the other members.
+/// Copies the time of the last backup, and the sizes of backups, from the other members.
 pub(crate) async fn share_last_backup(context: NodeContext) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let newest = context.last_backup_among(&context.probed_members());
+        let members = context.probed_members();
+        let newest = context.last_backup_among(&members);
+
+        let records = context.backup_records.clone();
+        let theirs = members.into_iter().flat_map(|node| node.backups);
+        if let Ok(Err(error)) = spawn_blocking(move || records.merge(theirs)).await {
+            tracing::warn!(%error, "cannot record the sizes of backups");
+            tokio::time::sleep(STALL_TIMEOUT).await;
+        }
+
         let last = context.last_backup.clone();
         if newest > last.unix_ns()
             && let Ok(Err(error)) = spawn_blocking(move || last.set(newest)).await

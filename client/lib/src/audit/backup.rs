@@ -23,6 +23,7 @@ mod pages;
 mod payloads;
 mod segmented;
 mod signatures;
+mod unreadable;
 mod update;
 
 use std::{
@@ -161,7 +162,7 @@ impl Backup {
     ///
     /// # Errors
     /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are still
-    /// extended.
+    /// extended. So is a backup in segments whose old objects cannot be read.
     pub async fn update(
         &self,
         client: &Client,

@@ -256,6 +256,8 @@ pub struct BackupResult {
     pub reread_bytes: Decimal,
     /// The files that were damaged or missing, relative to the directory.
     pub repaired: Vec<String>,
+    /// The old files that the storage did not give.
+    pub unreadable: Vec<String>,
     /// With `--payloads`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payloads: Option<PayloadBackupResult>,
@@ -279,6 +281,10 @@ pub struct PayloadBackupResult {
     pub unavailable: Decimal,
     /// Files of payloads and of keys that were damaged or missing, and are repaired.
     pub repaired_files: Decimal,
+    /// The size of the older files of payloads that this run read again.
+    pub reread_bytes: Decimal,
+    /// The size of the segments of entries, old and new, that this run read for the payloads.
+    pub read_segment_bytes: Decimal,
 }
 
 /// The archive of tiles that was written from a backup.
@@ -300,6 +306,15 @@ pub struct BackupVerification {
     /// False if there was no trust policy, so the files were compared only with the backup's own
     /// checkpoints.
     pub compared_with_policy: bool,
+    /// The index after the last entry of the intact logs. Absent if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<Decimal>,
+    /// When that entry was committed. Absent for a backup in tiles.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_committed_unix_ns: Option<Decimal>,
+    /// The size that the ledger recorded for the backup. Absent if they were not compared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recorded_size: Option<Decimal>,
     /// The number of intact logs.
     pub logs: Decimal,
     /// The number of entries in the intact logs.

@@ -36,7 +36,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     ("proofline-daemon", &[], &[]),
     ("proofline-http", &["proofline-proto"], &[]),
-    ("proofline-backup", &["proofline-proto"], &[]),
+    (
+        "proofline-backup",
+        &["proofline-http", "proofline-proto"],
+        &[],
+    ),
     ("proofline-payload-backup", &["proofline-backup"], &[]),
     (
         "proofline-node",
@@ -62,7 +66,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &[],
     ),
     ("proofline-forms", &["proofline-proto"], &[]),
-    ("proofline-joining", &["proofline-client"], &[]),
+    (
+        "proofline-joining",
+        &["proofline-client", "proofline-proto"],
+        &[],
+    ),
     (
         "proofline-relay",
         &[

@@ -388,7 +388,9 @@ async fn about_everything(kit: &Kit, identity: &str) -> Vec<Called> {
             "FinishBackup",
             about,
             "Ok",
-            cluster.finish_backup(v1::FinishBackupRequest {}).await,
+            cluster
+                .finish_backup(v1::FinishBackupRequest::default())
+                .await,
         ),
         called(
             "AcceptClock",

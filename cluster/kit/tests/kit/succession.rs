@@ -2,6 +2,7 @@
 
 mod answers;
 mod backup;
+mod buckets;
 mod payload_backup;
 mod reading;
 mod segments;

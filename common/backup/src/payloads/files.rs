@@ -192,15 +192,20 @@ impl BackupFiles {
     /// # Errors
     /// When either directory cannot be read.
     pub fn belong_to(&self, keys: &Path) -> io::Result<bool> {
-        let own_ids = [
-            self.inventory()?
-                .map(|inventory| inventory.key_directory_id),
-            self.progress()?.map(|file| file.key_directory_id),
-        ];
-        let id = read(&keys.join("id"))?;
+        // The progress file is never rewritten, so it may be in cold storage.
+        if let Some(id) = read(&keys.join("id"))?
+            && (self
+                .inventory()?
+                .is_some_and(|file| file.key_directory_id == id)
+                || self
+                    .progress()?
+                    .is_some_and(|file| file.key_directory_id == id))
+        {
+            return Ok(true);
+        }
+
         let names = self.names()?;
-        let has_folder = |name: &String| names.contains(name);
-        Ok((id.is_some() && own_ids.contains(&id)) || stems(keys, ".key")?.iter().any(has_folder))
+        Ok(stems(keys, ".key")?.iter().any(|name| names.contains(name)))
     }
 }
 

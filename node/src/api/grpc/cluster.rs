@@ -169,9 +169,22 @@ impl Cluster for LogRouter {
             TenantScope::Everything,
         )?;
 
+        // No backup could ever reach a size that is too large.
+        let record = request.into_inner().record;
+        if let Some(record) = &record
+            && record.size > api.own_status().await?.tree_size
+        {
+            return Err(Status::unavailable(
+                "the backup has entries that this node lacks",
+            ));
+        }
+
         let last = api.last_backup.clone();
+        let records = api.backup_records.clone();
         blocking(move || {
-            last.set(unix_ns())
+            records
+                .merge(record)
+                .and_then(|()| last.set(unix_ns()))
                 .map_err(|error| Status::internal(format!("cannot record the backup: {error}")))
         })
         .await?;

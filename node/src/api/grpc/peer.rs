@@ -609,6 +609,7 @@ impl NodeContext {
                 .into_iter()
                 .collect(),
             last_backup_unix_ns: self.last_backup.unix_ns(),
+            backups: self.backup_records.all(),
             problems: self.problems(),
             retention_unix_ns: self.payloads.vault().retention_clock().now(),
             unchecked_entries: self.cosigner.unchecked_entries(),

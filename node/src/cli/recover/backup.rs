@@ -182,7 +182,8 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
         "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature \
          and state commitment.\n\
          {described}\n\
-         Nothing was kept. To check whose backup it is: proofline cluster backup {} --check",
+         Nothing was kept. To check whose backup it is, and that no later run is missing: \
+         proofline cluster backup {} --check",
         backup.name,
         sizes.iter().copied().map(logs::within).sum::<u64>(),
         sizes.len(),

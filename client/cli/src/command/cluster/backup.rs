@@ -1,5 +1,7 @@
 //! `proofline cluster backup`: everything that a new cluster needs to continue.
 
+mod reach;
+
 use std::{
     fs::{self, Permissions},
     io,
@@ -10,9 +12,10 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
-use proofline_backup::{Address, Manifest, continuation_warning};
+use proofline_backup::{Address, Manifest, continuation_warning, has_conditional_writes};
 use proofline_client::{
-    Backup, BackupReport, CallError, Link, PayloadBackupCheck, PayloadBackupReport,
+    Backup, BackupReport, BackupUpdateError, CallError, Link, PayloadBackupCheck,
+    PayloadBackupReport,
 };
 use proofline_proto::{shell, v1};
 use proofline_views::{
@@ -24,6 +27,7 @@ use proofline_views::{
 };
 use rustix::fs::Mode;
 
+use self::reach::Reach;
 use crate::{
     arguments::GlobalOptions,
     backup_address,
@@ -76,7 +80,8 @@ pub(crate) struct BackupArguments {
     /// Write the backup's entries into this new directory as an archive of tiles; needs no cluster
     #[arg(long, value_name = "DIR", conflicts_with_all = ["purpose", "reread", "uses_keys"])]
     to_archive: Option<PathBuf>,
-    /// Verify every file of the backup offline, and change nothing
+    /// Verify every file of the backup, and change nothing. It needs no cluster, but asks one that
+    /// answers how far the backup should reach
     #[arg(long, conflicts_with_all = ["purpose", "reread", "payloads"])]
     check: bool,
     /// Trust policy for --check [default: that of the profile, if there is one]
@@ -107,7 +112,7 @@ pub(super) async fn run(
 
     match &arguments.to_archive {
         Some(archive) => export(arguments, archive),
-        None if arguments.check => check(arguments, global),
+        None if arguments.check => check(arguments, global, connect).await,
         None => update(arguments, &connect()?).await,
     }
 }
@@ -161,9 +166,7 @@ fn ensure_payloads_are_kept_up(arguments: &BackupArguments, backup: &Backup) -> 
 async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<CommandOutput> {
     // New files are for their owner alone.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    if let Address::Directory(directory) = Address::parse(&arguments.directory)? {
-        make_private(&directory).with_context(|| directory.display().to_string())?;
-    }
+    prepare_storage(&Address::parse(&arguments.directory)?)?;
     let mut backup =
         open_with_payloads(arguments)?.rereading(arguments.reread.saturating_mul(1 << 20));
     if arguments.destroy_lost_payloads {
@@ -194,7 +197,19 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         )
         .await;
     bar.finish_and_clear();
+
+    // The payloads are saved before unreadable objects fail the run.
+    let (report, unreadable, failure) = match report {
+        Ok(report) => (report, Vec::new(), None),
+        Err(error) => match &error {
+            BackupUpdateError::Unreadable { report, files, .. } => {
+                ((**report).clone(), files.clone(), Some(error))
+            }
+            _ => return Err(error.into()),
+        },
+    };
     let BackupReport {
+        backup_id,
         entries,
         fetched_entries,
         fetched_signature_bytes,
@@ -206,7 +221,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         set_aside,
         without_state,
         ..
-    } = report?;
+    } = report;
     for folder in set_aside {
         errln!(
             "the backup has entries that the ledger lost: they are kept in {}",
@@ -221,20 +236,31 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     }
 
     let payloads = match &arguments.keys {
-        Some(keys) => Some(update_payloads(&backup, keys, &request.purpose, connection).await?),
+        Some(keys) => {
+            let updated = update_payloads(&backup, keys, &request.purpose, connection).await;
+            if let (Err(_), Some(failure)) = (&updated, &failure) {
+                errln!("error: {failure}");
+            }
+            Some(updated?)
+        }
         None => None,
     };
     let unavailable = payloads
         .as_ref()
         .map_or(0, |payloads| payloads.unavailable.0);
-    if unavailable == 0 {
-        report_finished(connection).await;
+    if unavailable == 0 && failure.is_none() {
+        let size = checkpoint.size.0;
+        report_finished(connection, v1::BackupRecord { backup_id, size }).await;
     }
+
+    let state = failure
+        .as_ref()
+        .map_or("verified", |_| "extended, but partly UNREADABLE");
     let directory = arguments.directory.display().to_string();
     let reread = HumanBytes(reread_bytes);
     let old = HumanBytes(bytes - written_bytes);
     let mut rows = vec![
-        ("backup", format!("{directory}, verified")),
+        ("backup", format!("{directory}, {state}")),
         ("origin", checkpoint.origin.to_string()),
         ("entries", entries.to_string()),
         (
@@ -257,8 +283,14 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         (
             "payloads",
             format!(
-                "{} added, {} destroyed, {} not uploaded yet; {} files repaired",
-                counts.added, counts.destroyed, counts.waiting, counts.repaired_files
+                "{} added, {} destroyed, {} not uploaded yet; {} files repaired; reread {} of \
+                 payloads; read {} of segments",
+                counts.added,
+                counts.destroyed,
+                counts.waiting,
+                counts.repaired_files,
+                HumanBytes(counts.reread_bytes.0),
+                HumanBytes(counts.read_segment_bytes.0)
             ),
         )
     }));
@@ -282,9 +314,13 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         written_bytes: written_bytes.into(),
         reread_bytes: reread_bytes.into(),
         repaired,
+        unreadable,
         payloads,
     };
     let output = CommandOutput::new(facts(rows), result);
+    if let Some(failure) = failure {
+        return Ok(output.with_error(failure.into()));
+    }
     if unavailable > 0 {
         let error = anyhow!(
             "{unavailable} payloads are not in the backup, because no node could read them: see \
@@ -293,6 +329,20 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         return Ok(output.with_error(error).with_exit(Exit::Undecided));
     }
     Ok(output)
+}
+
+fn prepare_storage(address: &Address) -> Result<()> {
+    if let Some(directory) = address.directory() {
+        return make_private(directory).with_context(|| address.to_string());
+    }
+
+    if !has_conditional_writes(&*address.open()?)? {
+        errln!(
+            "warning: {address} ignores conditional writes (If-None-Match), so one run can \
+             overwrite the manifest of another: never let two overlap"
+        );
+    }
+    Ok(())
 }
 
 /// Creates a directory, or closes an existing one to all but its owner and group.
@@ -338,6 +388,8 @@ async fn update_payloads(
         waiting,
         unavailable,
         repaired_files,
+        reread_bytes,
+        read_segment_bytes,
         ..
     } = report?;
 
@@ -370,14 +422,18 @@ async fn update_payloads(
         waiting: waiting.into(),
         unavailable: unavailable.into(),
         repaired_files: repaired_files.into(),
+        reread_bytes: reread_bytes.into(),
+        read_segment_bytes: read_segment_bytes.into(),
     })
 }
 
-/// Tells the nodes the time of this backup. Earlier releases do not keep it.
-async fn report_finished(connection: &Connection) {
+/// Tells the nodes the time and size of this backup. Earlier releases do not keep them.
+async fn report_finished(connection: &Connection, record: v1::BackupRecord) {
     let call = |link: Link| async move {
         link.cluster_api()
-            .finish_backup(v1::FinishBackupRequest {})
+            .finish_backup(v1::FinishBackupRequest {
+                record: Some(record),
+            })
             .await
     };
     match connection.with_short_timeout().client.call(call).await {
@@ -389,19 +445,30 @@ async fn report_finished(connection: &Connection) {
     }
 }
 
-/// Works offline.
-fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandOutput> {
+/// Works offline too.
+async fn check(
+    arguments: &BackupArguments,
+    global: &GlobalOptions,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     let directory = arguments.directory.display().to_string();
     let backup = open_with_payloads(arguments)?;
-    let has_policy =
-        arguments.policy.is_some() || global.profile.is_some() || identity::profile().is_some();
+    let has_profile = global.profile.is_some() || identity::profile().is_some();
+    let has_policy = arguments.policy.is_some() || has_profile;
     let policy = has_policy
         .then(|| verify::policy(arguments.policy.as_deref(), global))
         .transpose()?;
+
+    let status = if has_profile {
+        reach::ledger_status(connect()).await
+    } else {
+        Err(anyhow!("there is no profile"))
+    };
     let bar = progress::bar(0, "entries");
     let found = backup.check(policy.as_ref(), advancing(&bar));
     bar.finish_and_clear();
     let mut found = found?;
+    let reach = Reach::of(&found, status);
     if let Some(segment) = &found.continuation {
         errln!("{}", continuation_warning(segment));
     }
@@ -437,12 +504,15 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
         "repair it with `proofline cluster backup {} --reread all{with_payloads}`",
         shell::quote(&directory)
     );
+    let hint = Address::parse(&arguments.directory)?.deletion_hint();
     let (verdict, exit) = if !found.damaged.is_empty() {
         (format!("DAMAGED: {repair}"), Exit::ProvenWrong)
     } else if found.missing == [Manifest::name(1)] {
         (
-            "INCOMPLETE: this is not a backup, or `proofline cluster backup` never finished there"
-                .to_owned(),
+            format!(
+                "INCOMPLETE: this is not a backup, or `proofline cluster backup` never finished \
+                 there{hint}"
+            ),
             Exit::Undecided,
         )
     } else if !found.missing.is_empty()
@@ -450,7 +520,7 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
             .as_ref()
             .is_some_and(|payloads| payloads.lacking > 0)
     {
-        (format!("INCOMPLETE: {repair}"), Exit::Undecided)
+        (format!("INCOMPLETE: {repair}{hint}"), Exit::Undecided)
     } else if let Some((log, error)) = found.untrusted {
         return Err(error).with_context(|| {
             format!(
@@ -458,6 +528,14 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
                  {log}"
             )
         });
+    } else if reach.is_short() {
+        (
+            format!(
+                "INCOMPLETE: it is shorter than the ledger recorded, so it is an old copy or has \
+                 lost its last runs{hint}"
+            ),
+            Exit::Undecided,
+        )
     } else if has_policy {
         (
             "VERIFIED: every file is intact, and the policy trusts every checkpoint".to_owned(),
@@ -480,6 +558,8 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
     let rows = [
         ("backup", directory.clone()),
         ("verdict", verdict.clone()),
+        ("reaches", reach.describe_end()),
+        ("ledger", reach.describe_record()),
         (
             "intact logs",
             format!("{logs}, with {entries} entries in {} files", found.files),
@@ -493,6 +573,9 @@ fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandO
         verdict,
         directory,
         compared_with_policy: has_policy,
+        size: reach.size.map(Into::into),
+        last_committed_unix_ns: reach.last_committed_unix_ns.map(Into::into),
+        recorded_size: reach.recorded.ok().map(Into::into),
         logs: logs.into(),
         entries: entries.into(),
         files: found.files.into(),
@@ -530,11 +613,9 @@ fn describe_payloads(backup: &Backup, found: Option<&PayloadBackupCheck>) -> Res
 }
 
 fn export(arguments: &BackupArguments, archive: &Path) -> Result<CommandOutput> {
-    let address = arguments.directory.display();
+    let address = Address::parse(&arguments.directory)?;
     ensure!(
-        Address::parse(&arguments.directory)?
-            .tile_directory()
-            .is_none(),
+        address.tile_directory().is_none(),
         "this backup has an archive already: {address}/archive"
     );
     ensure!(
@@ -545,9 +626,7 @@ fn export(arguments: &BackupArguments, archive: &Path) -> Result<CommandOutput> 
 
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let entries = backup_address::open(&arguments.directory)?.export_archive(archive)?;
-    let entries = entries.with_context(|| {
-        format!("{address} is not a backup, or `proofline cluster backup` never finished there")
-    })?;
+    let entries = entries.with_context(|| address.not_a_backup())?;
 
     let result = BackupExport {
         directory: archive.display().to_string(),

@@ -15,6 +15,12 @@ pub struct BackupCheck {
     /// Damaged files. For a log without an inventory, only the first damaged or missing file is
     /// listed.
     pub damaged: Vec<String>,
+    /// The id in its manifest; 0 if it has none.
+    #[doc(hidden)]
+    pub backup_id: u64,
+    /// When the last verified entry was committed. Unknown for a backup in tiles.
+    #[doc(hidden)]
+    pub last_committed_unix_ns: Option<u64>,
     /// A segment beyond the last manifest: a run was interrupted, or its manifest is gone.
     pub continuation: Option<String>,
     /// The first intact log whose checkpoint the policy does not trust, and why.

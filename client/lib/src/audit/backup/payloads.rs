@@ -15,7 +15,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -35,7 +35,7 @@ use self::{
     history::PayloadHistory,
     store::{PayloadStore, at},
 };
-use super::Backup;
+use super::{Backup, unreadable::UnreadableObjects};
 use crate::{CallError, Client, PayloadError, PayloadState, TileArchive, TileArchiveError};
 
 /// How long after its entry a payload may still be uploaded.
@@ -66,6 +66,15 @@ pub enum PayloadBackupError {
         /// The I/O error.
         source: io::Error,
     },
+    /// New payloads were saved, but old entries could not be read.
+    #[error(
+        "the new payloads are saved, but erasures, expiry and repairs wait until the backup's old \
+         entries can be read"
+    )]
+    UnreadableEntries(#[source] TileArchiveError),
+    /// New payloads were saved, but files of old ones could not be read.
+    #[error("the new payloads are saved, but {0} files of old ones could not be read")]
+    UnreadablePayloads(usize, #[source] io::Error),
     /// Every copy of the backup would have the keys, and no erasure would reach those.
     #[error("{0} is inside the backup: keep the keys where no old copy of them survives")]
     KeysInsideBackup(PathBuf),
@@ -116,6 +125,10 @@ pub struct PayloadBackupReport {
     /// Files of payloads and of keys that were damaged or missing, and that it repaired or
     /// replaced.
     pub repaired_files: u64,
+    /// Size of the old files of payloads that it checked.
+    pub reread_bytes: u64,
+    /// Size of the segments of entries, old and new, that it read.
+    pub read_segment_bytes: u64,
 }
 
 impl Backup {
@@ -177,6 +190,8 @@ impl Backup {
             entries,
             destroys_lost: self.destroys_lost_payloads,
             history: OnceCell::new(),
+            unreadable: UnreadableObjects::default(),
+            unreadable_entries: OnceLock::new(),
             retention_time: OnceCell::new(),
             report: PayloadBackupReport::default(),
         };
@@ -199,7 +214,15 @@ impl Backup {
                 "a damaged or missing file of the payloads was repaired"
             )
         });
+
+        if let Some(error) = run.unreadable_entries.into_inner() {
+            return Err(PayloadBackupError::UnreadableEntries(error));
+        }
+        if let Some((files, error)) = run.unreadable.finish() {
+            return Err(PayloadBackupError::UnreadablePayloads(files.len(), error));
+        }
         Ok(PayloadBackupReport {
+            read_segment_bytes: run.entries.read_bytes(),
             repaired_files: run.store.repaired.len() as u64,
             ..run.report
         })
@@ -226,13 +249,27 @@ struct PayloadRun<'a> {
     store: PayloadStore,
     entries: ArchivedEntries,
     destroys_lost: bool,
-    /// Read only if the nodes no longer keep some payload.
-    history: OnceCell<PayloadHistory>,
+    /// Read only if the nodes no longer keep some payload. `None` if that failed.
+    history: OnceCell<Option<PayloadHistory>>,
+    unreadable: UnreadableObjects,
+    /// The first failure to read entries.
+    unreadable_entries: OnceLock<TileArchiveError>,
     retention_time: OnceCell<u64>,
     report: PayloadBackupReport,
 }
 
 impl PayloadRun<'_> {
+    /// Keeps a failure to read entries for the end of the run, and returns `None` for it.
+    fn defer_unreadable<T>(&self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(PayloadBackupError::Archive(error)) => {
+                self.unreadable_entries.get_or_init(|| error);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
     /// Fetches the payloads of new entries and of those that are awaited, unless the backup has a
     /// record of them.
     async fn add_missing(&mut self, progress: &impl Fn()) -> Result<()> {
@@ -252,19 +289,20 @@ impl PayloadRun<'_> {
         let known = self.recorded(is_due)?;
 
         let (mut wanted, mut reached) = (Vec::new(), 0);
+        let mut has_gap = false;
         for bundle in self.entries.bundles.clone() {
-            reached = bundle.end;
             if bundle.end > next_index || awaited.range(bundle.clone()).next().is_some() {
+                let payloads = self.entries.payloads(&bundle).map_err(Into::into);
+                let Some(payloads) = self.defer_unreadable(payloads)? else {
+                    has_gap |= bundle.end > next_index;
+                    continue;
+                };
+
                 let is_missing = |payload: &CommittedPayload| {
                     is_due(payload.index)
                         && !known.contains(&(payload.index, payload.commitment.digest.clone()))
                 };
-                wanted.extend(
-                    self.entries
-                        .payloads(&bundle)?
-                        .into_iter()
-                        .filter(is_missing),
-                );
+                wanted.extend(payloads.into_iter().filter(is_missing));
                 self.store
                     .inventory
                     .waiting
@@ -275,6 +313,10 @@ impl PayloadRun<'_> {
                     .retain(|index| !bundle.contains(index));
             }
 
+            // The next run must come back to entries that no run has read.
+            if !has_gap {
+                reached = bundle.end;
+            }
             if wanted.len() >= PAYLOAD_READ_MAX / 2 {
                 self.fetch(std::mem::take(&mut wanted), &awaited, reached, progress)
                     .await?;
@@ -390,9 +432,9 @@ impl PayloadRun<'_> {
             added.map_err(at(&self.store.files.root))?;
 
             if segment.sealed.len() >= SEGMENT_BYTES {
-                self.store.add(std::mem::take(&mut segment))?;
+                self.store.add(std::mem::take(&mut segment), Some(tenant))?;
             }
         }
-        self.store.add(segment)
+        self.store.add(segment, Some(tenant))
     }
 }

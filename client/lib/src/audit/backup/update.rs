@@ -53,6 +53,9 @@ pub struct BackupReport {
     pub set_aside: Vec<PathBuf>,
     /// Why the backup lacks the rows from which its newest log begins, if a node did not give them.
     pub without_state: Option<String>,
+    /// The id in its manifest; 0 for a backup in tiles.
+    #[doc(hidden)]
+    pub backup_id: u64,
 }
 
 /// An error that kept a run from producing a verified backup.
@@ -103,6 +106,21 @@ pub enum BackupUpdateError {
         files: Vec<String>,
         /// Why the repair failed.
         source: Box<Self>,
+    },
+    /// The backup was extended, but the storage did not give some of its old files.
+    #[error(
+        "the new entries are saved, but a restore also needs these objects, which could not be \
+         read: {}",
+        named(files)
+    )]
+    #[non_exhaustive]
+    Unreadable {
+        /// Relative to the backup.
+        files: Vec<String>,
+        /// What the run did.
+        report: Box<BackupReport>,
+        /// Why the first of them could not be read.
+        source: std::io::Error,
     },
 }
 

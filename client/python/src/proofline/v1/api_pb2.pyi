@@ -1271,7 +1271,7 @@ class LogServer(_message.Message):
     def __init__(self, log: _Optional[int] = ..., client_address: _Optional[str] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "name", "peer_address", "client_address", "role", "error", "tree_size", "log_root", "state_digest", "applied_log_index", "checkpoint_size", "clock_offset_ms", "version", "commitment_size", "payloads", "answered_size", "commit", "apply_version_known", "unreached", "ending", "ended_logs", "applied_log_index_exact", "diverged", "moved_logs", "last_backup_unix_ns", "problems", "retention_unix_ns", "unchecked_entries")
+    __slots__ = ("node_id", "name", "peer_address", "client_address", "role", "error", "tree_size", "log_root", "state_digest", "applied_log_index", "checkpoint_size", "clock_offset_ms", "version", "commitment_size", "payloads", "answered_size", "commit", "apply_version_known", "unreached", "ending", "ended_logs", "applied_log_index_exact", "diverged", "moved_logs", "last_backup_unix_ns", "problems", "retention_unix_ns", "unchecked_entries", "backups")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -1300,6 +1300,7 @@ class NodeStatus(_message.Message):
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     RETENTION_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     UNCHECKED_ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    BACKUPS_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     name: str
     peer_address: str
@@ -1328,7 +1329,16 @@ class NodeStatus(_message.Message):
     problems: _containers.RepeatedCompositeFieldContainer[HealthProblem]
     retention_unix_ns: int
     unchecked_entries: int
-    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ...) -> None: ...
+    backups: _containers.RepeatedCompositeFieldContainer[BackupRecord]
+    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ...) -> None: ...
+
+class BackupRecord(_message.Message):
+    __slots__ = ("backup_id", "size")
+    BACKUP_ID_FIELD_NUMBER: _ClassVar[int]
+    SIZE_FIELD_NUMBER: _ClassVar[int]
+    backup_id: int
+    size: int
+    def __init__(self, backup_id: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class HealthProblem(_message.Message):
     __slots__ = ("kind", "effect", "message")

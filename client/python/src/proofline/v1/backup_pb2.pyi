@@ -21,18 +21,20 @@ class PayloadInventory(_message.Message):
     def __init__(self, key_directory_id: _Optional[bytes] = ..., next_index: _Optional[int] = ..., waiting: _Optional[_Iterable[int]] = ..., unavailable: _Optional[_Iterable[int]] = ..., segments: _Optional[_Iterable[_Union[PayloadSegment, _Mapping]]] = ...) -> None: ...
 
 class PayloadSegment(_message.Message):
-    __slots__ = ("name", "records", "size", "blake3", "checked_in_run")
+    __slots__ = ("name", "records", "size", "blake3", "checked_in_run", "tenant_id")
     NAME_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
     BLAKE3_FIELD_NUMBER: _ClassVar[int]
     CHECKED_IN_RUN_FIELD_NUMBER: _ClassVar[int]
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     name: str
     records: int
     size: int
     blake3: bytes
     checked_in_run: int
-    def __init__(self, name: _Optional[str] = ..., records: _Optional[int] = ..., size: _Optional[int] = ..., blake3: _Optional[bytes] = ..., checked_in_run: _Optional[int] = ...) -> None: ...
+    tenant_id: str
+    def __init__(self, name: _Optional[str] = ..., records: _Optional[int] = ..., size: _Optional[int] = ..., blake3: _Optional[bytes] = ..., checked_in_run: _Optional[int] = ..., tenant_id: _Optional[str] = ...) -> None: ...
 
 class SealedPayloads(_message.Message):
     __slots__ = ("payloads",)

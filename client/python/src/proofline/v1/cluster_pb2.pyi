@@ -82,8 +82,10 @@ class NodeClock(_message.Message):
     def __init__(self, name: _Optional[str] = ..., error: _Optional[str] = ..., step_s: _Optional[int] = ...) -> None: ...
 
 class FinishBackupRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("record",)
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    record: _api_pb2.BackupRecord
+    def __init__(self, record: _Optional[_Union[_api_pb2.BackupRecord, _Mapping]] = ...) -> None: ...
 
 class FinishBackupResponse(_message.Message):
     __slots__ = ()

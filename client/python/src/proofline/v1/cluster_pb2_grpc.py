@@ -113,7 +113,7 @@ class ClusterServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def FinishBackup(self, request, context):
-        """Reports that a backup is complete. The nodes share its time; it is not in the log.
+        """Reports that a backup is complete. The nodes share its time and size; they are not in the log.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -229,9 +229,12 @@ impl Objects for Unsteady {
         self.write(|| self.objects.create(name, content))
     }
 
-    /// Like a versioned bucket.
-    fn replace(&self, name: &str, content: Bytes) -> io::Result<bool> {
-        self.write(|| self.objects.replace(name, content).map(|_| true))
+    fn replace(&self, name: &str, content: Bytes) -> io::Result<()> {
+        self.write(|| self.objects.replace(name, content))
+    }
+
+    fn keeps_versions(&self) -> io::Result<bool> {
+        Ok(true)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

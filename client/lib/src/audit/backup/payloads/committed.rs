@@ -1,6 +1,8 @@
 //! Reads from a backup's entries which payloads the log commits to.
 
 use std::{
+    collections::BTreeMap,
+    io,
     ops::Range,
     sync::{Arc, Mutex, PoisonError},
 };
@@ -39,9 +41,35 @@ enum EntrySource {
     Segments {
         objects: Arc<dyn Objects>,
         segments: Vec<PartRef>,
-        /// The segment that was read last, by its first index.
-        cached: Mutex<Option<(u64, Vec<Bytes>)>>,
+        cached: Mutex<SegmentCache>,
     },
+}
+
+/// Segments are known by their first index.
+#[derive(Default)]
+struct SegmentCache {
+    last: Option<(u64, Vec<Bytes>)>,
+    /// Why a segment could not be read. It is not requested again.
+    failures: BTreeMap<u64, (io::ErrorKind, String)>,
+    read_bytes: u64,
+}
+
+impl SegmentCache {
+    fn entries(&mut self, part: &PartRef, objects: &dyn Objects) -> io::Result<&[Bytes]> {
+        if let Some((kind, reason)) = self.failures.get(&part.first) {
+            return Err(io::Error::new(*kind, reason.clone()));
+        }
+        if let Some(last) = self.last.take().filter(|(first, _)| *first == part.first) {
+            return Ok(&self.last.insert(last).1);
+        }
+
+        let segment = part.read_segment(objects).inspect_err(|error| {
+            self.failures
+                .insert(part.first, (error.kind(), error.to_string()));
+        })?;
+        self.read_bytes += part.size;
+        Ok(&self.last.insert((part.first, segment.entries)).1)
+    }
 }
 
 impl EntrySource {
@@ -66,17 +94,13 @@ impl EntrySource {
             file: format!("the segment of entry {}", bundle.start),
         })?;
         let mut cached = cached.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, entries) = match cached.take().filter(|(first, _)| *first == part.first) {
-            Some(known) => cached.insert(known),
-            None => {
-                let segment = part.read_segment(&**objects);
-                let segment = segment.map_err(|source| TileArchiveError::File {
+        let entries =
+            cached
+                .entries(part, &**objects)
+                .map_err(|source| TileArchiveError::File {
                     path: part.name.clone().into(),
                     source,
                 })?;
-                cached.insert((part.first, segment.entries))
-            }
-        };
 
         let indexed = (part.first..).zip(entries.iter());
         let skipped = usize::try_from(bundle.start - part.first).unwrap_or(usize::MAX);
@@ -123,6 +147,19 @@ impl ArchivedEntries {
             source: EntrySource::Tiles(archive),
             bundles: ranges,
         })
+    }
+
+    /// Returns how many bytes of segments were read.
+    pub(super) fn read_bytes(&self) -> u64 {
+        match &self.source {
+            EntrySource::Tiles(_) => 0,
+            EntrySource::Segments { cached, .. } => {
+                cached
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .read_bytes
+            }
+        }
     }
 
     /// Returns the bundle that has an entry.

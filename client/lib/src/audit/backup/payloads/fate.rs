@@ -32,8 +32,12 @@ pub(super) enum Fate {
 }
 
 impl PayloadRun<'_> {
-    /// Returns the fate of each of one tenant's payloads.
-    pub(super) async fn fates(&self, payloads: &[v1::PayloadRef]) -> Result<Vec<Fate>> {
+    /// Returns the fate of each of one tenant's payloads. Without a tenant, their entries are lost.
+    pub(super) async fn fates(
+        &self,
+        tenant: Option<&str>,
+        payloads: &[v1::PayloadRef],
+    ) -> Result<Vec<Fate>> {
         let of_lost_entry = if self.destroys_lost {
             Fate::Destroyed
         } else {
@@ -42,7 +46,7 @@ impl PayloadRun<'_> {
         let mut fates = vec![of_lost_entry; payloads.len()];
 
         let mut cache = BundleCache::default();
-        let Some(tenant) = self.tenant_of(payloads, &mut cache)? else {
+        let Some(tenant) = tenant else {
             return Ok(fates);
         };
 
@@ -56,7 +60,7 @@ impl PayloadRun<'_> {
                 .iter()
                 .map(|(payload, _)| (*payload).clone())
                 .collect();
-            let results = self.read_statuses(&tenant, wanted).await?;
+            let results = self.read_statuses(tenant, wanted).await?;
 
             for ((payload, fate), result) in batch.iter_mut().zip(results) {
                 let is_missing = result.missing_here;
@@ -74,8 +78,12 @@ impl PayloadRun<'_> {
     }
 
     pub(super) async fn judge(&self, payload: &CommittedPayload, claim: NodeClaim) -> Result<Fate> {
-        let reading = || async { PayloadHistory::read(&self.entries) };
-        let history = self.history.get_or_try_init(reading).await?;
+        let reading = || async {
+            self.defer_unreadable(PayloadHistory::read(&self.entries).map_err(Into::into))
+        };
+        let Some(history) = self.history.get_or_try_init(reading).await? else {
+            return Ok(Fate::Unconfirmed);
+        };
         if history.is_erased(payload) {
             return Ok(Fate::Destroyed);
         }
@@ -116,13 +124,10 @@ impl PayloadRun<'_> {
     }
 
     /// Returns `None` if the backup has the entry of none of them.
-    fn tenant_of(
-        &self,
-        payloads: &[v1::PayloadRef],
-        cache: &mut BundleCache,
-    ) -> Result<Option<String>> {
+    pub(super) fn tenant_of(&self, payloads: &[v1::PayloadRef]) -> Result<Option<String>> {
+        let mut cache = BundleCache::default();
         for payload in payloads {
-            if let Some(found) = self.entries.find(payload, cache)? {
+            if let Some(found) = self.entries.find(payload, &mut cache)? {
                 return Ok(Some(found.tenant.clone()));
             }
         }

@@ -31,7 +31,7 @@ impl PayloadRun<'_> {
                         segment.add(&payload).map_err(at(&file))?;
                     }
                 }
-                self.store.add(segment)?;
+                self.store.add(segment, None)?;
             }
         }
         Ok(())
@@ -62,7 +62,8 @@ impl PayloadRun<'_> {
                 .into_iter()
                 .flat_map(|index| index.payloads)
                 .collect();
-            let fates = self.fates(&payloads).await?;
+            let tenant = self.tenant_of(&payloads)?;
+            let fates = self.fates(tenant.as_deref(), &payloads).await?;
             if fates.contains(&Fate::Destroyed) {
                 doomed.push(group);
             } else if fates.is_empty() || fates.contains(&Fate::Lost) {

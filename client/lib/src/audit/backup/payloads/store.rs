@@ -25,9 +25,6 @@ use prost::Message as _;
 use super::{PayloadBackupError, Result};
 use crate::IfExists;
 
-/// An empty object, which each run with payloads writes to a bucket.
-const PROBE: &str = "versioning-probe";
-
 pub(super) struct PayloadStore {
     pub(super) files: BackupFiles,
     pub(super) keys: PathBuf,
@@ -101,7 +98,11 @@ impl PayloadStore {
     fn bind_keys(&mut self) -> Result<()> {
         let (root, id_file) = (&self.files.root, self.keys.join("id"));
         let existed = self.files.exist().map_err(at(root))?;
-        let progress = self.files.progress().map_err(at(root))?;
+        let progress = match self.files.progress() {
+            // It only repeats the inventory's id, so one in cold storage is written again.
+            Err(_) if !self.inventory.key_directory_id.is_empty() => None,
+            progress => progress.map_err(at(root))?,
+        };
 
         let id = &mut self.inventory.key_directory_id;
         if id.is_empty() {
@@ -149,14 +150,31 @@ impl PayloadStore {
     }
 
     /// Writes a new segment, unless it is empty.
-    pub(super) fn add(&mut self, Segment { keys, sealed }: Segment) -> Result<()> {
+    pub(super) fn add(
+        &mut self,
+        Segment { keys, sealed }: Segment,
+        tenant: Option<&str>,
+    ) -> Result<()> {
         let Some(first) = keys.records().next() else {
             return Ok(());
         };
         let name = SegmentName::new(first.index).map_err(at(&self.keys))?;
 
         self.write_sealed(&name, &keys, &sealed)?;
+        self.record_tenant(&name, tenant);
         write(&name.key_file(&self.keys), &keys.encode())
+    }
+
+    /// Returns the tenant of a segment's payloads, if the inventory has it.
+    pub(super) fn tenant(&self, name: &SegmentName) -> Option<String> {
+        let tenant = &self.segments.get(name)?.tenant_id;
+        (!tenant.is_empty()).then(|| tenant.clone())
+    }
+
+    pub(super) fn record_tenant(&mut self, name: &SegmentName, tenant: Option<&str>) {
+        if let Some((segment, tenant)) = self.segments.get_mut(name).zip(tenant) {
+            tenant.clone_into(&mut segment.tenant_id);
+        }
     }
 
     /// Writes a segment's sealed file, and records it as intact. A segment without keys has none.
@@ -194,6 +212,7 @@ impl PayloadStore {
             size: sealed.len() as u64,
             blake3: blake3::hash(sealed).as_bytes().to_vec(),
             checked_in_run: self.run,
+            tenant_id: self.tenant(name).unwrap_or_default(),
         };
         self.segments.insert(name.clone(), segment);
     }
@@ -233,10 +252,9 @@ impl PayloadStore {
 /// Refuses places where an erasure would not reach the payloads or their keys. `entries` is the
 /// directory of the backup's entries, if they are in one.
 pub(super) fn check_places(files: &BackupFiles, entries: Option<&Path>, keys: &Path) -> Result<()> {
-    // A lock on objects requires versioning. Only a write shows whether that is on.
+    // A lock on objects requires versioning.
     if let Some(bucket) = &files.bucket {
-        let keeps_versions = bucket.replace(PROBE, Bytes::new());
-        if keeps_versions.map_err(at(&files.root))? {
+        if bucket.keeps_versions().map_err(at(&files.root))? {
             return Err(PayloadBackupError::VersionedBucket(bucket.to_string()));
         }
     } else {
@@ -262,7 +280,7 @@ fn store(files: &BackupFiles, name: &str, content: &[u8]) -> Result<()> {
         return write(&path, content);
     };
     let written = bucket.replace(name, Bytes::copy_from_slice(content));
-    written.map(drop).map_err(at(&files.root))
+    written.map_err(at(&files.root))
 }
 
 fn create_private(directory: &Path) -> Result<()> {

@@ -28,7 +28,8 @@ impl PayloadRun<'_> {
         }
 
         for name in &names {
-            self.destroy_keys(name).await?;
+            let destroyed = self.destroy_keys(name).await;
+            self.defer_unreadable(destroyed)?;
         }
 
         names.sort_by_key(|name| {
@@ -39,8 +40,9 @@ impl PayloadRun<'_> {
         });
         let mut left = reread_bytes;
         for name in &names {
-            if !self.is_sealed_file_intact(name, &mut left)? {
-                self.repair_sealed_file(name).await?;
+            if self.is_sealed_file_intact(name, &mut left)? == Some(false) {
+                let repaired = self.repair_sealed_file(name).await;
+                self.defer_unreadable(repaired)?;
             }
         }
         self.store.save_inventory()
@@ -82,7 +84,12 @@ impl PayloadRun<'_> {
                 digest: record.digest.to_vec(),
             })
             .collect();
-        let fates = self.fates(&live).await?;
+        let tenant = match self.store.tenant(name) {
+            None => self.tenant_of(&live)?,
+            recorded => recorded,
+        };
+        self.store.record_tenant(name, tenant.as_deref());
+        let fates = self.fates(tenant.as_deref(), &live).await?;
 
         for (record, fate) in keys.live_mut().zip(&fates) {
             match fate {
@@ -113,43 +120,54 @@ impl PayloadRun<'_> {
     }
 
     /// Compares the size with the inventory, and the hash too while `left` bytes may be read.
-    fn is_sealed_file_intact(&mut self, name: &SegmentName, left: &mut u64) -> Result<bool> {
+    /// Returns `None` if the file cannot be read.
+    fn is_sealed_file_intact(
+        &mut self,
+        name: &SegmentName,
+        left: &mut u64,
+    ) -> Result<Option<bool>> {
         let Some(segment) = self
             .store
             .segments
             .get_mut(name)
             .filter(|segment| !segment.blake3.is_empty())
         else {
-            return Ok(false);
+            return Ok(Some(false));
         };
         let (files, path) = (&self.store.files, name.sealed_file());
         if segment.size == 0 {
-            return Ok(self.read_keys(name)?.live().next().is_none());
+            return Ok(Some(self.read_keys(name)?.live().next().is_none()));
         }
         if *left == 0 {
             return files
                 .has_sealed(name, segment.size)
+                .map(Some)
                 .map_err(at(&files.root));
         }
 
+        let Some(sealed) = self.unreadable.attempt(&path, || files.read(&path)) else {
+            return Ok(None);
+        };
+        self.report.reread_bytes += segment.size;
         *left = left.saturating_sub(segment.size);
         segment.checked_in_run = self.store.run;
-        Ok(files
-            .read(&path)
-            .map_err(at(&files.root))?
-            .is_some_and(|sealed| blake3::hash(&sealed) == segment.blake3[..]))
+        Ok(Some(sealed.is_some_and(|sealed| {
+            blake3::hash(&sealed) == segment.blake3[..]
+        })))
     }
 
     /// Fetches the payloads that no longer decrypt, and encrypts them under their old keys, which
     /// older copies of the backup need.
     async fn repair_sealed_file(&mut self, name: &SegmentName) -> Result<()> {
         let (keys, path) = (self.read_keys(name)?, name.sealed_file());
-        let mut sealed = self
-            .store
-            .files
-            .read(&path)
-            .map_err(at(&self.store.files.root))?
-            .unwrap_or_default();
+        let Some(sealed) = self
+            .unreadable
+            .attempt(&path, || self.store.files.read(&path))
+        else {
+            return Ok(());
+        };
+
+        let mut sealed = sealed.unwrap_or_default();
         let broken: Vec<_> = keys
             .live()
             .filter(|record| record.open(&sealed).is_none())

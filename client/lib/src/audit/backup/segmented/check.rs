@@ -2,7 +2,7 @@
 
 use proofline_backup::{BackedUpLog, GENESIS, Manifest, Manifests, Objects, Segment};
 use proofline_proto::{logs, v1};
-use proofline_verifier::{Checkpoint, Policy, TreeHash as _};
+use proofline_verifier::{Checkpoint, LogEntry, Policy, TreeHash as _};
 use prost::Message as _;
 
 use super::LogChecker;
@@ -20,6 +20,7 @@ pub(in crate::audit::backup) fn check(
     let continuation = manifests.intact.continuation(objects);
     let mut found = BackupCheck {
         continuation: continuation.map_err(BackupError::storage)?,
+        backup_id: manifests.intact.backup_id,
         ..BackupCheck::default()
     };
 
@@ -44,13 +45,15 @@ pub(in crate::audit::backup) fn check(
             continue;
         };
 
-        let wrong = wrong_objects(objects, stored, (&checkpoint, *run), &mut progress)?;
+        let (wrong, last_entry) =
+            wrong_objects(objects, stored, (&checkpoint, *run), &mut progress)?;
         if wrong.is_empty() {
             let note = &stored.head.checkpoint;
             let untrusted = policy.and_then(|policy| policy.verify_checkpoint(note).err());
             found.untrusted = found.untrusted.or(untrusted.map(|error| (log, error)));
             found.files += stored.parts().count() as u64;
             found.checkpoints.push(checkpoint);
+            found.last_committed_unix_ns = last_entry.map(|entry| entry.committed_unix_ns);
         }
         faults.extend(wrong);
     }
@@ -77,20 +80,25 @@ fn authentic(log: u32, stored: &BackedUpLog, end: Option<&v1::Predecessor>) -> O
     checkpoint.filter(|checkpoint| logs::log_of(checkpoint.size.0) == log)
 }
 
-/// Returns the objects of a log that are damaged or missing.
+/// Returns the objects of a log that are damaged or missing, and its last entry.
 fn wrong_objects(
     objects: &dyn Objects,
     stored: &BackedUpLog,
     (checkpoint, run): (&Checkpoint, u64),
     progress: &mut impl FnMut(u64, u64),
-) -> Result<Vec<String>, BackupError> {
+) -> Result<(Vec<String>, Option<LogEntry>), BackupError> {
     let mut checker = LogChecker::of_log(logs::log_of(checkpoint.size.0));
     let mut wrong = Vec::new();
+    let mut last_entry = None;
 
     // After a gap, only the digests of the later segments can be compared.
     for part in &stored.segments {
         let segment = part.try_read::<Segment>(objects);
         let is_right = segment.map_err(BackupError::storage)?.is_some_and(|it| {
+            last_entry = it
+                .entries
+                .last()
+                .and_then(|entry| LogEntry::parse(entry).ok());
             !wrong.is_empty() || checker.take(&it).ok() == Some(part.first..part.next)
         });
         wrong.extend((!is_right).then(|| part.name.clone()));
@@ -108,5 +116,5 @@ fn wrong_objects(
         let intact = part.intact(objects).map_err(BackupError::storage)?;
         wrong.extend(intact.is_none().then(|| part.name.clone()));
     }
-    Ok(wrong)
+    Ok((wrong, last_entry))
 }

@@ -21,6 +21,7 @@ use crate::{
     audit::backup::{
         head::{self, authentic_checkpoint},
         signatures::SignatureChecker,
+        unreadable::UnreadableObjects,
         update::{fetch_last_checkpoint, is_last},
     },
 };
@@ -31,6 +32,7 @@ struct Run<'a> {
     peer_roots: &'a [Vec<u8>],
     number: u64,
     report: BackupReport,
+    unreadable: UnreadableObjects,
 }
 
 /// See [`Backup::update`].
@@ -50,13 +52,20 @@ pub(in crate::audit::backup) async fn update(
     manifest.payloads_address = backup
         .payloads_address()
         .unwrap_or(manifest.payloads_address);
+    if manifest.backup_id == 0 {
+        manifest.backup_id =
+            getrandom::u64().map_err(|error| BackupError::storage(error.into()))?;
+    }
+
     let mut run = Run {
         objects,
         client,
         peer_roots,
         number: manifest.run,
+        unreadable: UnreadableObjects::default(),
         report: BackupReport {
             repaired: found.damaged,
+            backup_id: manifest.backup_id,
             ..BackupReport::default()
         },
     };
@@ -102,8 +111,17 @@ pub(in crate::audit::backup) async fn update(
     if let Some(last) = manifest.logs.last_mut() {
         run.add_state(newest, last).await?;
     }
-    let report = run.finish(&manifest)?;
-    unrepaired.map_or(Ok(report), Err)
+    run.finish(&manifest)?;
+
+    match (unrepaired, run.unreadable.finish()) {
+        (Some(error), _) => Err(error),
+        (None, Some((files, source))) => Err(BackupUpdateError::Unreadable {
+            files,
+            report: Box::new(run.report),
+            source,
+        }),
+        (None, None) => Ok(run.report),
+    }
 }
 
 fn damaged(log: &BackedUpLog) -> Vec<String> {
@@ -113,7 +131,8 @@ fn damaged(log: &BackedUpLog) -> Vec<String> {
 
 impl Run<'_> {
     /// Compares the size of every object with its record, and rereads those that were checked
-    /// longest ago, up to `reread_bytes`. Marks the damaged and missing ones.
+    /// longest ago, up to `reread_bytes`. Marks the damaged and missing ones. An unreadable one
+    /// stays first in line for the next run.
     fn scrub(&mut self, manifest: &mut Manifest, reread_bytes: u64) -> Result<(), BackupError> {
         let mut sizes = BTreeMap::new();
         for folder in ["segments", "states"] {
@@ -132,7 +151,11 @@ impl Run<'_> {
                 part.is_damaged = true;
             } else if part.is_damaged || self.report.reread_bytes < reread_bytes {
                 // The operator may have copied a damaged object back.
-                let intact = part.intact(self.objects).map_err(BackupError::storage)?;
+                let read = || part.intact(self.objects);
+                let Some(intact) = self.unreadable.attempt(&part.name, read) else {
+                    continue;
+                };
+
                 part.is_damaged = intact.is_none();
                 part.checked_in_run = self.number;
                 self.report.reread_bytes += intact.map_or(0, |_| part.size);
@@ -259,9 +282,12 @@ impl Run<'_> {
         });
 
         let mut checker = LogChecker::of_log(to.log());
-        for part in &stored.segments {
+        for part in &mut stored.segments {
             let segment = part.read_segment(self.objects);
             checker.take(&segment.map_err(BackupError::storage)?)?;
+            if std::mem::replace(&mut part.checked_in_run, self.number) != self.number {
+                self.report.reread_bytes += part.size;
+            }
         }
         Ok(checker)
     }
@@ -313,7 +339,7 @@ impl Run<'_> {
     }
 
     /// Writes the genesis file if it is missing or wrong, and the manifest.
-    fn finish(mut self, manifest: &Manifest) -> Result<BackupReport, BackupError> {
+    fn finish(&mut self, manifest: &Manifest) -> Result<(), BackupError> {
         let objects = self.objects;
         let genesis = manifest.logs.first().and_then(BackedUpLog::genesis);
         let genesis = genesis.ok_or_else(|| BackupError::Wrong {
@@ -321,9 +347,10 @@ impl Run<'_> {
             problem: "it is not a genesis".to_owned(),
         })?;
         let genesis = genesis.encode_to_vec();
-        let stored = objects.get(GENESIS).map_err(BackupError::storage)?;
-        if stored.is_none_or(|stored| stored != genesis) {
-            let written = objects.replace(GENESIS, genesis.into());
+
+        let stored = self.unreadable.attempt(GENESIS, || objects.get(GENESIS));
+        if stored == Some(None) {
+            let written = objects.create(GENESIS, genesis.clone().into());
             written.map_err(BackupError::storage)?;
             let is_repair = self.number > 1;
             self.report
@@ -336,10 +363,20 @@ impl Run<'_> {
             return Err(TileArchiveError::InUse { path }.into());
         }
 
+        // After the manifest, because a bucket's policy may forbid overwriting.
+        if let Some(Some(stored)) = stored
+            && stored != genesis
+        {
+            objects
+                .replace(GENESIS, genesis.into())
+                .map_err(BackupError::storage)?;
+            self.report.repaired.push(GENESIS.to_owned());
+        }
+
         for part in manifest.logs.iter().flat_map(BackedUpLog::parts) {
             self.report.files += 1;
             self.report.bytes += part.size;
         }
-        Ok(self.report)
+        Ok(())
     }
 }

@@ -1,0 +1,79 @@
+//! How far each backup has reached, so that a check notices one that has become shorter. The node
+//! that is told stores it, and the others copy it from that node's status.
+
+use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use proofline_proto::{durable, v1::BackupRecord};
+use tokio::sync::watch;
+
+const RECORDS_MAX: usize = 16;
+
+/// The records of the backups that reach furthest. Clones share them.
+#[derive(Clone, Debug)]
+pub struct BackupRecords {
+    records: watch::Sender<Vec<BackupRecord>>,
+    /// Locked during a write.
+    file: Arc<Mutex<PathBuf>>,
+}
+
+impl BackupRecords {
+    /// An unreadable file is replaced from the other members, or by the next backup. A check that
+    /// finds no record says so.
+    pub(crate) fn open(data_dir: &Path) -> Self {
+        let file = data_dir.join("backup-sizes");
+        let records = read(&file).unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(%error, file = %file.display(), "cannot read the sizes of backups");
+            }
+            Vec::new()
+        });
+
+        Self {
+            records: watch::Sender::new(records),
+            file: Arc::new(Mutex::new(file)),
+        }
+    }
+
+    pub(crate) fn all(&self) -> Vec<BackupRecord> {
+        self.records.borrow().clone()
+    }
+
+    /// Keeps the larger size of each backup. Blocks on disk I/O.
+    pub(crate) fn merge(&self, others: impl IntoIterator<Item = BackupRecord>) -> io::Result<()> {
+        let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+
+        let mut merged = self.all();
+        merged.extend(others);
+        merged.sort_by_key(|record| (Reverse(record.size), record.backup_id));
+        let mut seen = BTreeSet::new();
+        merged.retain(|record| seen.insert(record.backup_id));
+        merged.truncate(RECORDS_MAX);
+
+        if merged != self.all() {
+            let line = |record: &BackupRecord| format!("{} {}\n", record.backup_id, record.size);
+            let text: String = merged.iter().map(line).collect();
+            durable::replace(&file, text.as_bytes())?;
+            self.records.send_replace(merged);
+        }
+        Ok(())
+    }
+}
+
+fn read(file: &Path) -> io::Result<Vec<BackupRecord>> {
+    let parse = |line: &str| {
+        let (id, size) = line.split_once(' ')?;
+        Some(BackupRecord {
+            backup_id: id.parse().ok()?,
+            size: size.parse().ok()?,
+        })
+    };
+
+    let records: Option<_> = fs::read_to_string(file)?.lines().map(parse).collect();
+    records.ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
