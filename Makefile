@@ -143,6 +143,9 @@ simulation: setup #+ simulate the replicated core with 100 seeds
 months: build-tests #+ compare packs, commands and the console with the truth of 200 random months
 	PROOFLINE_FULL_TESTS=1 PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months
 
+demo-names: build-e2e #+ type each name of the demo's pages and tables back, and find its call
+	cargo test --workspace --test server -- demo_console::acceptance::
+
 keycloak: build #+ sign in to a shared console through Keycloak
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh keycloak
 	home="$$(PROOFLINE_CACHE=$(CACHE) .ci/keycloak.sh)" && \
@@ -162,14 +165,14 @@ install-test: setup #+ run the `cargo install` command of the manual, then the d
 	.ci/install.sh
 
 frameworks: build-e2e #+ test the Python package, the relay and the import with agents of real frameworks
-	cargo test --workspace --no-fail-fast --test import --test server --test harness -- --include-ignored acceptance::
+	cargo test --workspace --no-fail-fast --test import --test server --test harness -- --include-ignored acceptance:: --skip demo_console::
 	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/ingest/traces/tests/frameworks/environment.sh)" \
 		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
 
 coding-agents: setup build #+ connect the real Claude Code, Codex and Gemini CLI, and drive them with a scripted model; needs root
 	PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug
 
-outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
+outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root and micromamba (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	cargo build $(PROGRAMS) --bin proofline-node-planted
 	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \

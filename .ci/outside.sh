@@ -4,6 +4,7 @@
 #   .ci/outside.sh PROGRAMS SUITE [ARGUMENTS OF PYTEST]
 #
 # PROGRAMS is the directory with the programs. SUITE is a directory in cluster/deploy/ with a requirements.txt.
+# If it has a conda.txt too, micromamba installs those programs.
 set -euo pipefail
 PROOFLINE_PROGRAMS="$(realpath "$1")"
 export PROOFLINE_PROGRAMS PYTHONDONTWRITEBYTECODE=1
@@ -14,6 +15,14 @@ if [ ! -e "$tools/installed" ]; then
   python3 -m venv --clear "$tools"
   "$tools/bin/pip" install --quiet mypy pytest --requirement requirements.txt
   touch "$tools/installed"
+fi
+if [ -e conda.txt ]; then
+  prefix="$(dirname "$tools")/conda-$(sha256sum conda.txt | cut -c1-16)"
+  if [ ! -e "$prefix/installed" ]; then
+    micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge --file conda.txt
+    touch "$prefix/installed"
+  fi
+  export PROOFLINE_TOOLS="$prefix/bin"
 fi
 export PATH="$tools/bin:$PATH"
 mypy --cache-dir "$tools/mypy" --strict --exclude '(^|/)(test_.*|conftest)\.py$' .

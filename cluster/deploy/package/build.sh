@@ -35,13 +35,15 @@ for program in proofline proofline-node proofline-relay proofline-guard prooflin
 done
 "$here/completions.sh" "$root/usr/bin" "$root/usr/share"
 install -D -m 644 -t "$root/usr/lib/systemd/system" "$here"/proofline-{node.service,relay.service,shared-console.service,backup.service,backup.timer}
-install -D -m 644 -t "$root/usr/lib/systemd/user" "$here/proofline-console.service"
+install -D -m 644 -t "$root/usr/lib/systemd/user" "$here"/proofline-{console.service,renew.service,renew.timer}
 desktop-file-install --dir "$root/usr/share/applications" "$here/proofline-console.desktop"
 install -D -m 644 "$sources/client/console/static/icon.svg" "$root/usr/share/icons/hicolor/scalable/apps/proofline.svg"
 install -D -m 644 -t "$root/usr/share/proofline" "$programs/proofline-verify.html" "$sources/cluster/deploy/console.toml"
 install -D -m 644 -t "$root/usr/share/proofline/signing" "$sources"/client/console/signing/*
 install -D -m 644 -t "$root/usr/share/proofline/monitoring" "$sources"/cluster/deploy/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
 install -D -m 644 -t "$root/usr/share/proofline/kubernetes" "$sources"/cluster/deploy/kubernetes/*.yaml
+install -m 755 -t "$root/usr/share/proofline/kubernetes" "$sources/cluster/deploy/kubernetes/pods.sh"
+cp --recursive --dereference --no-preserve=mode "$sources/cluster/deploy/kubernetes/chart" "$root/usr/share/proofline/kubernetes"
 install -D -m 644 -t "$root/usr/share/proofline/proto/proofline/v1" "$sources"/proto/proofline/v1/*.proto
 (cd "$programs" && sha256sum proofline-verify.html) >"$out/proofline-verify.html.sha256"
 # Pages link to each other and to a few other files, so all of them keep their places.

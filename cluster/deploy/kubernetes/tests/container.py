@@ -16,7 +16,20 @@ from volumes import Volume
 from waiting import until
 
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
-IMITATED = {"name", "image", "command", "args", "workingDir", "env", "ports", "volumeMounts", "securityContext", "restartPolicy", *PROBES}
+IMITATED = {
+    "name",
+    "image",
+    "command",
+    "args",
+    "workingDir",
+    "env",
+    "envFrom",
+    "ports",
+    "volumeMounts",
+    "securityContext",
+    "restartPolicy",
+    *PROBES,
+}
 IGNORED = {"resources", "terminationMessagePolicy"}
 
 
@@ -111,6 +124,8 @@ class Container:
 
 def _environment(spec: Object, metadata: Object, objects: Objects) -> dict[str, str]:
     variables: dict[str, str] = {}
+    for source in spec.get("envFrom", []):
+        variables |= objects["Secret", metadata["namespace"], source["secretRef"]["name"]]["data"]
     for variable in spec.get("env", []):
         match variable:
             case {"value": text}:

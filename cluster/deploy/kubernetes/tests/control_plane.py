@@ -1,4 +1,4 @@
-"""The control plane: keeps objects, makes the pods of StatefulSets, and publishes the names of headless Services.
+"""The control plane: keeps objects, makes the pods of StatefulSets and jobs, and publishes the names of headless Services.
 
 It has no thread. It acts whenever a test waits.
 """
@@ -23,13 +23,30 @@ class Cluster:
         self._objects: Objects = {}
         self._deleted_claims: set[Path] = set()
         self.network = Network(directory)
+        # Checks a pod of a namespace before it is made.
+        self.admit: Callable[[str, Object], None] | None = None
         # By "namespace/name".
         self.pods: dict[str, Pod] = {}
 
     def apply(self, given: Object) -> None:
         kind, namespace = given["kind"], given["metadata"].get("namespace", "")
         assert kind == "Namespace" or ("Namespace", "", namespace) in self._objects, f"there is no namespace {namespace!r}"
-        self._objects[kind, namespace, given["metadata"]["name"]] = given
+        name = given["metadata"]["name"]
+        before = self._objects.get((kind, namespace, name))
+        self._objects[kind, namespace, name] = given
+
+        if kind == "Secret" and before != given:
+            self._refresh_secret(namespace, name)
+        if kind == "StatefulSet" and before and before["spec"]["template"] != given["spec"]["template"]:
+            self._roll_out(namespace, given["spec"])
+
+    def select(self, namespace: str, labels: dict[str, str]) -> list[str]:
+        found = (key for key, pod in self.pods.items() if selects(labels, pod.sandbox.metadata["labels"]))
+        return sorted(key for key in found if key.startswith(f"{namespace}/"))
+
+    def start_job(self, namespace: str, name: str, cron_job: str) -> None:
+        spec = self._objects["CronJob", namespace, cron_job]["spec"]["jobTemplate"]["spec"]
+        self.pods[f"{namespace}/{name}"] = Pod(spec["template"]["spec"], "", self._sandbox(namespace, name, spec))
 
     def delete(self, kind: str, namespace: str, name: str) -> None:
         if kind == "Pod":
@@ -77,7 +94,7 @@ class Cluster:
         )
 
     def close(self) -> None:
-        self.network.machine.close()
+        self.network.close()
         for pod in self.pods.values():
             pod.sandbox.namespaces.close()
             for container in pod.containers.values():
@@ -91,6 +108,17 @@ class Cluster:
         for pod in self.pods.values():
             pod.step(self._images, self._objects)
 
+    def _refresh_secret(self, namespace: str, name: str) -> None:
+        for pod in (self.pods[key] for key in self.select(namespace, {})):
+            for spec in (it for it in pod.spec["volumes"] if it.get("secret", {}).get("secretName") == name):
+                volumes.of_pod(spec, self._objects, namespace, pod.sandbox.volumes[spec["name"]].path, pod.sandbox.security.get("fsGroup"))
+
+    def _roll_out(self, namespace: str, spec: Object) -> None:
+        """Replaces all pods at once, where Kubernetes would take one after the other."""
+        if spec.get("updateStrategy", {}).get("type") != "OnDelete":
+            for key in self.select(namespace, spec["selector"]["matchLabels"]):
+                self.pods.pop(key).stop()
+
     def _make_pods(self, namespace: str, name: str, spec: Object) -> None:
         start = spec.get("ordinals", {}).get("start", 0)
         for ordinal in range(start, start + spec["replicas"]):
@@ -100,17 +128,23 @@ class Cluster:
             if spec.get("podManagementPolicy") != "Parallel" and not self.pods[key].is_ready():
                 return
 
-    def _sandbox(self, namespace: str, name: str, of_set: Object) -> Sandbox:
-        template = of_set["template"]
+    def _sandbox(self, namespace: str, name: str, owner: Object) -> Sandbox:
+        template = owner["template"]
+        claims = [it["metadata"]["name"] for it in owner.get("volumeClaimTemplates", [])]
+        specs = template["spec"]["volumes"] + [{"name": it, "persistentVolumeClaim": {"claimName": f"{it}-{name}"}} for it in claims]
+        if self.admit:
+            self.admit(namespace, template["spec"] | {"volumes": specs})
+
         security = template["spec"]["securityContext"]
         namespaces, address = self.network.attach()
         directory, group = self._directory / "pods" / address, security.get("fsGroup")
-        mounted = {
-            it["name"]: volumes.of_pod(it, self._objects, namespace, directory / "volumes" / it["name"], group)
-            for it in template["spec"]["volumes"]
-        }
-        for claim in (it["metadata"]["name"] for it in of_set.get("volumeClaimTemplates", [])):
-            mounted[claim] = volumes.claimed(self.claim(namespace, f"{claim}-{name}"), group)
+        mounted = {}
+        for spec in specs:
+            if claim := spec.get("persistentVolumeClaim"):
+                mounted[spec["name"]] = volumes.claimed(self.claim(namespace, claim["claimName"]), group)
+            else:
+                mounted[spec["name"]] = volumes.of_pod(spec, self._objects, namespace, directory / "volumes" / spec["name"], group)
+
         metadata = template["metadata"] | {"name": name, "namespace": namespace}
         return Sandbox(metadata, security, directory, self.network, namespaces, address, mounted)
 

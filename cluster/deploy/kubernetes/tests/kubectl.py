@@ -1,4 +1,7 @@
-"""A stand-in for `kubectl`, with the commands that the page uses. It asks the tests over the socket in TEST_CLUSTER."""
+"""A stand-in for `kubectl`, with the commands that the pages use. It asks the tests over the socket in TEST_CLUSTER.
+
+With REAL_KUBECTL, that program gets all commands but those about pods, so `exec` and `cp` fail.
+"""
 
 import json
 import os
@@ -38,6 +41,21 @@ def copy(namespace: str, container: str, source: str, target: str) -> None:
 def main(words: list[str]) -> None:
     namespace, words = (words[1], words[2:]) if words[0] == "-n" else ("default", words)
     match words:
+        case ["delete", "pod", *names]:
+            for name in names:
+                ask("delete", "Pod", namespace, name)
+        case ["delete", "pvc", name, "--wait=false"]:
+            ask("delete", "PersistentVolumeClaim", namespace, name)
+        case ["get", "pods", "-l", selector, "--field-selector=status.phase=Pending", "-o", "name"]:
+            for key in ask("pending", namespace, *selector.split("=")):
+                print(f"pod/{key.split('/')[1]}")
+        case ["logs", pod, "-c", container]:
+            print(Path(ask("log", namespace, pod.removeprefix("pod/"), container)).read_text(), end="")
+        case ["create", "job", name, source]:
+            subprocess.run([os.environ["REAL_KUBECTL"], *sys.argv[1:]], check=True)
+            ask("job", namespace, name, source.removeprefix("--from=cronjob/"))
+        case _ if real := os.environ.get("REAL_KUBECTL"):
+            os.execv(real, [real, *sys.argv[1:]])
         case ["apply", *files] if set(files[::2]) == {"-f"}:
             for file in files[1::2]:
                 ask("apply", os.path.abspath(file))
@@ -45,12 +63,8 @@ def main(words: list[str]) -> None:
             create("Secret", namespace, name, source)
         case ["create", "configmap", name, source]:
             create("ConfigMap", namespace, name, source)
-        case ["delete", "pod", name]:
-            ask("delete", "Pod", namespace, name)
         case ["delete", "configmap", name]:
             ask("delete", "ConfigMap", namespace, name)
-        case ["delete", "pvc", name, "--wait=false"]:
-            ask("delete", "PersistentVolumeClaim", namespace, name)
         case ["cp", "-c", container, source, target]:
             copy(namespace, container, source, target)
         case ["exec", "-it", pod, "-c", container, "--", *command]:

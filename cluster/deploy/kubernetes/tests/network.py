@@ -41,12 +41,24 @@ class Network:
             "address add 192.0.2.1/24 dev pods",
             "link set pods up",
         )
+        self._servers: list[subprocess.Popen[bytes]] = []
         self._numbers = itertools.count(2)
         # These go into everybody's /etc.
         self.files = [directory / "hosts", directory / "nsswitch.conf"]
         self._hosts, switch = self.files
         self._hosts.touch()
         switch.write_text("hosts: files\n")
+
+    def serve(self, directory: Path, program: Path, *arguments: str) -> None:
+        """Runs a server on the machine, with its log in the directory."""
+        command = ["nsenter", self.machine.flag("net"), self.machine.flag("pid"), str(program), *arguments]
+        with (directory / f"{program.name}.log").open("w") as log:
+            self._servers.append(subprocess.Popen(command, cwd=directory, env={}, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+
+    def close(self) -> None:
+        self.machine.close()
+        for server in self._servers:
+            server.wait()
 
     def attach(self) -> tuple[Namespaces, str]:
         """Returns a network namespace, and its address, which no pod had before."""

@@ -1,17 +1,29 @@
-"""Reads the commands of docs/operating/run-on-kubernetes.md."""
+"""Reads the commands and values of a page in docs/operating."""
 
 import re
 from pathlib import Path
 
-PAGE = Path(__file__).parents[4] / "docs/operating/run-on-kubernetes.md"
+import yaml
+from manifests import Object
+
+PAGES = Path(__file__).parents[4] / "docs/operating"
 
 # Who types what.
 Block = list[tuple[str, str]]
 
 
-def blocks(heading: str) -> list[Block]:
-    section = PAGE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return [_commands(text) for text in section.split("```\n")[1::2]]
+def blocks(heading: str, page: str = "run-on-kubernetes.md") -> list[Block]:
+    return [_commands(text) for text in _fenced(heading, page, "")]
+
+
+def values(heading: str, page: str) -> Object:
+    [text] = _fenced(heading, page, "yaml")
+    return dict(yaml.safe_load(text))
+
+
+def _fenced(heading: str, page: str, language: str) -> list[str]:
+    section = (PAGES / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return [text for found, text in re.findall(r"```(\w*)\n(.*?)```", section, flags=re.DOTALL) if found == language]
 
 
 def _commands(text: str) -> Block:

@@ -43,6 +43,7 @@ class People:
         self._socket = self._open.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
         self._socket.bind(str(directory / "socket"))
         self._socket.listen()
+        self.variables = {"PATH": f"{directory}:{programs()}:/usr/bin:/bin", "TEST_CLUSTER": self._socket.getsockname()}
 
     def follow(self, block: Block) -> str:
         return "".join(self.run(who, line) for who, line in block)
@@ -59,11 +60,7 @@ class People:
         network, number = self._cluster.network, next(self._numbers)
         names = [shlex.join(["mount", "-n", "--bind", str(file), f"/etc/{file.name}"]) for file in network.files]
         enter = ["nsenter", network.machine.flag("net"), network.machine.flag("pid"), "unshare", "--mount"]
-        variables = {
-            "PATH": f"{self._directory}:{programs()}:/usr/bin:/bin",
-            "HOME": str(self._directory / who),
-            "TEST_CLUSTER": self._socket.getsockname(),
-        }
+        variables = self.variables | {"HOME": str(self._directory / who)}
         keyboard, terminal = os.openpty()
         self._open.callback(os.close, keyboard)
         os.write(keyboard, b"y\n" * 10)
@@ -93,7 +90,7 @@ class People:
         if not select.select([self._socket], [], [], 0)[0]:
             return
         with self._socket.accept()[0] as kubectl:
-            answer = None
+            answer: object = None
             match json.loads(kubectl.recv(1 << 16)):
                 case ["apply", file]:
                     for given in manifests.read(Path(file)):
@@ -102,6 +99,12 @@ class People:
                     self._cluster.apply(given)
                 case ["delete", kind, namespace, name]:
                     self._cluster.delete(kind, namespace, name)
+                case ["job", namespace, name, cron_job]:
+                    self._cluster.start_job(namespace, name, cron_job)
+                case ["pending", namespace, label, value]:
+                    answer = [key for key in self._cluster.select(namespace, {label: value}) if self._cluster.pods[key].is_pending()]
+                case ["log", namespace, pod, name]:
+                    answer = str(self._cluster.pods[f"{namespace}/{pod}"].containers[name].log)
                 case ["inside", namespace, pod, name]:
                     container = self._cluster.pods[f"{namespace}/{pod}"].containers[name]
                     assert container.runs(), f"{name} of {pod} does not run"

@@ -5,7 +5,7 @@ from images import Image
 from manifests import Object, Objects, only
 from probes import Probes
 
-IMITATED = {"initContainers", "containers", "volumes", "securityContext", "terminationGracePeriodSeconds"}
+IMITATED = {"initContainers", "containers", "volumes", "securityContext", "terminationGracePeriodSeconds", "restartPolicy"}
 IGNORED = {"affinity", "topologySpreadConstraints", "automountServiceAccountToken", "enableServiceLinks"}
 
 
@@ -25,7 +25,7 @@ class Pod:
                 self.containers[name] = Container(spec, images[spec["image"].rpartition(":")[0]], self.sandbox, objects)
                 self.probes[name] = Probes(self.containers[name])
             container = self.containers[name]
-            must_complete = spec in first and spec.get("restartPolicy") != "Always"
+            must_complete = spec.get("restartPolicy") != "Always" if spec in first else self.spec.get("restartPolicy") == "Never"
             code = container.process.poll()
             if must_complete and code == 0:
                 continue
@@ -35,9 +35,14 @@ class Pod:
             if must_complete or (spec in first and not self.probes[name].has_started()):
                 return
 
+    def is_pending(self) -> bool:
+        return any(spec["name"] not in self.containers for spec in self.spec["containers"])
+
+    def has_succeeded(self) -> bool:
+        return not self.is_pending() and all(container.process.poll() == 0 for container in self.containers.values())
+
     def is_ready(self) -> bool:
-        has_all = all(spec["name"] in self.containers for spec in self.spec["containers"])
-        return has_all and all(probes.is_ready() for probes in self.probes.values())
+        return not self.is_pending() and all(probes.is_ready() for probes in self.probes.values())
 
     def passes_every_probe(self) -> bool:
         return self.is_ready() and all(all(probes.passing.values()) for probes in self.probes.values())

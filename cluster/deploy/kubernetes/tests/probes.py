@@ -24,7 +24,7 @@ class Probes:
     def step(self) -> None:
         """Makes the probes that are due. Fails where a kubelet would restart the container."""
         for kind, spec in self._specs.items():
-            only(spec, {"httpGet", "exec", "periodSeconds", "timeoutSeconds", "failureThreshold"})
+            only(spec, {"httpGet", "tcpSocket", "exec", "periodSeconds", "timeoutSeconds", "failureThreshold"})
             is_active = not self.has_started() if kind == "startupProbe" else self.has_started()
             if not is_active or time.monotonic() < self._due[kind]:
                 continue
@@ -38,7 +38,15 @@ class Probes:
                 assert kind == "readinessProbe", f"the {kind} of {self._container.spec['name']} failed too often"
 
     def _succeeds(self, spec: Object) -> bool:
-        command = self._container.inside(*spec["exec"]["command"]) if "exec" in spec else self._get(spec["httpGet"])
+        sandbox = self._container.sandbox
+        outside = ["nsenter", sandbox.network.machine.flag("net")]
+        if "exec" in spec:
+            command = self._container.inside(*spec["exec"]["command"])
+        elif "tcpSocket" in spec:
+            command = [*outside, "bash", "-c", f": </dev/tcp/{sandbox.address}/{self._port(spec['tcpSocket'])}"]
+        else:
+            command = outside + self._get(spec["httpGet"])
+
         try:
             done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=spec.get("timeoutSeconds", 1))
         except subprocess.TimeoutExpired:
@@ -46,9 +54,11 @@ class Probes:
         return done.returncode == 0
 
     def _get(self, spec: Object) -> list[str]:
-        only(spec, {"scheme", "port", "path"})
-        sandbox = self._container.sandbox
-        named = {port["name"]: port["containerPort"] for port in self._container.spec.get("ports", [])}
-        port = spec["port"] if isinstance(spec["port"], int) else named[spec["port"]]
-        url = f"{spec.get('scheme', 'HTTP').lower()}://{sandbox.address}:{port}{spec['path']}"
-        return ["nsenter", sandbox.network.machine.flag("net"), "curl", "--disable", "--noproxy", "*", "--insecure", "--fail", url]
+        only(spec, {"scheme", "port", "path", "httpHeaders"})
+        url = f"{spec.get('scheme', 'HTTP').lower()}://{self._container.sandbox.address}:{self._port(spec)}{spec['path']}"
+        headers = [f"-H{header['name']}: {header['value']}" for header in spec.get("httpHeaders", [])]
+        return ["curl", "--disable", "--noproxy", "*", "--insecure", "--fail", *headers, url]
+
+    def _port(self, spec: Object) -> int:
+        named: dict[str, int] = {port["name"]: port["containerPort"] for port in self._container.spec.get("ports", [])}
+        return spec["port"] if isinstance(spec["port"], int) else named[spec["port"]]

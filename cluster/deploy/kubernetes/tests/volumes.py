@@ -2,6 +2,7 @@
 
 import os
 import stat
+import uuid
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,8 +23,9 @@ def claimed(path: Path, group: int | None) -> Volume:
 
 
 def of_pod(spec: Object, objects: Objects, namespace: str, path: Path, group: int | None) -> Volume:
+    """Returns a volume that lasts as long as its pod. Another call replaces its files at once."""
     only(spec, {"name", "emptyDir", "configMap", "secret"})
-    path.mkdir(parents=True)
+    path.mkdir(parents=True, exist_ok=True)
     if "emptyDir" in spec:
         path.chmod(0o777)
         return _shared_with(group, Volume(path, is_read_only=False))
@@ -31,12 +33,16 @@ def of_pod(spec: Object, objects: Objects, namespace: str, path: Path, group: in
     only(source, {"name", "secretName", "optional", "defaultMode"})
     key = ("ConfigMap", namespace, source["name"]) if "configMap" in spec else ("Secret", namespace, source["secretName"])
     files = {} if source.get("optional") and key not in objects else objects[key]["data"]
-    (path / "..version").mkdir()
-    (path / "..data").symlink_to("..version")
+
+    version = path / f"..{uuid.uuid4()}"
+    version.mkdir()
     for name, text in files.items():
-        (path / name).symlink_to(f"..data/{name}")
-        (path / name).write_text(text)
-        (path / name).chmod(source.get("defaultMode", 0o644))
+        (version / name).write_bytes(os.fsencode(text))
+        (version / name).chmod(source.get("defaultMode", 0o644))
+        if not (path / name).is_symlink():
+            (path / name).symlink_to(f"..data/{name}")
+    (path / "..next").symlink_to(version.name)
+    (path / "..next").replace(path / "..data")
     return _shared_with(group, Volume(path, is_read_only=True))
 
 

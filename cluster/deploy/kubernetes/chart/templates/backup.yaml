@@ -1,0 +1,87 @@
+{{- if .Values.backup.enabled }}
+{{- $values := .Values.backup }}
+{{- $component := dict "root" . "role" "backup" "name" (print .Release.Name "-backup") "values" $values }}
+{{- if and $values.payloadsAddress (not $values.payloadKeysClaim) }}
+{{- fail "backup.payloadsAddress needs backup.payloadKeysClaim" }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "proofline.metadata" $component | nindent 2 }}
+data:
+  {{- include "proofline.files" $component | nindent 2 }}
+---
+# For its profile and certificate, and the newest checkpoint that it has verified.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  {{- include "proofline.metadata" $component | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  {{- include "proofline.claim" $component | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "proofline.metadata" $component | nindent 2 }}
+spec:
+  schedule: {{ quote $values.schedule }}
+  concurrencyPolicy: Forbid
+  suspend: {{ .Values.restore }}
+  jobTemplate:
+    spec:
+      backoffLimit: 4
+      # The pod of a finished job keeps its claim from being deleted.
+      ttlSecondsAfterFinished: 86400
+      template:
+        metadata:
+          labels:
+            {{- include "proofline.labels" $component | nindent 12 }}
+        spec:
+          {{- include "proofline.pod" $component | nindent 10 }}
+          restartPolicy: Never
+          {{- with $values.serviceAccount }}
+          serviceAccountName: {{ quote . }}
+          {{- end }}
+          initContainers:
+            - name: join
+              {{- include "proofline.join" $component | nindent 14 }}
+              args: [person, --tenant, "*"]
+          containers:
+            - name: backup
+              {{- include "proofline.container" $component | nindent 14 }}
+              # The concurrency policy does not cover a job that a person has started.
+              command: [flock, lock, proofline, cluster, backup]
+              args:
+                - {{ required "set backup.address, or backup.enabled=false" $values.address | quote }}
+                - --profile=/var/lib/proofline/backup/profile.toml
+                - --purpose=scheduled
+                - --reread={{ int64 $values.rereadMiB }}
+                {{- if $values.payloadKeysClaim }}
+                - --payloads
+                - --keys=/var/lib/proofline-payloads/keys
+                {{- end }}
+                {{- with $values.payloadsAddress }}
+                - {{ print "--payloads-to=" . | quote }}
+                {{- end }}
+              env:
+                {{- include "proofline.env" $component | nindent 16 }}
+              {{- with $values.secret }}
+              envFrom:
+                - secretRef: { name: {{ quote . }} }
+              {{- end }}
+              volumeMounts:
+                {{- include "proofline.mounts" $component | nindent 16 }}
+                {{- if $values.payloadKeysClaim }}
+                - { name: payload-keys, mountPath: /var/lib/proofline-payloads }
+                {{- end }}
+          volumes:
+            {{- include "proofline.volumes" $component | nindent 12 }}
+            - name: data
+              persistentVolumeClaim: { claimName: {{ $component.name }} }
+            {{- with $values.payloadKeysClaim }}
+            - name: payload-keys
+              persistentVolumeClaim: { claimName: {{ quote . }} }
+            {{- end }}
+{{- end }}
