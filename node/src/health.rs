@@ -33,6 +33,7 @@ pub(crate) const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProblemKind {
     ClockSkew,
+    CertificateInvalid,
     NotAMember,
     NoLeader,
     NoQuorum,
@@ -50,8 +51,9 @@ pub(crate) enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::ClockSkew,
+        Self::CertificateInvalid,
         Self::NotAMember,
         Self::NoLeader,
         Self::NoQuorum,
@@ -76,6 +78,7 @@ impl ProblemKind {
         use HealthEffect::{Degraded, NotReady, Warning};
         match self {
             Self::ClockSkew => ("clock_skew", NotReady),
+            Self::CertificateInvalid => ("certificate_invalid", NotReady),
             Self::NotAMember => ("not_a_member", NotReady),
             Self::NoLeader => ("no_leader", NotReady),
             Self::NoQuorum => ("no_quorum", NotReady),
@@ -104,6 +107,8 @@ pub(crate) struct Vitals {
     /// A majority has lately confirmed the leader to this node.
     pub(crate) is_leader_confirmed: bool,
     pub(crate) clock: ClockVerdict,
+    /// Which of its own certificates a new connection would refuse for its dates.
+    pub(crate) invalid_certificate: Option<String>,
     pub(crate) disk: DiskState,
     /// Raft entries that the cluster had applied [`APPLY_TIMEOUT`] ago, and this node has not.
     pub(crate) overdue_entries: u64,
@@ -151,7 +156,17 @@ pub(crate) fn failure_tolerance(
     cosigners: &BTreeSet<u64>,
 ) -> u32 {
     let responding = || nodes.iter().filter(|node| node.error.is_empty());
-    let responding_voters = || responding().filter(|node| voters.contains(&node.node_id));
+    // Nobody can call a node whose certificate has expired, and that says nothing about the caller.
+    let has_certificates = |node: &&NodeStatus| {
+        node.problems
+            .iter()
+            .all(|problem| problem.kind != ProblemKind::CertificateInvalid.name())
+    };
+    let responding_voters = || {
+        responding()
+            .filter(has_certificates)
+            .filter(|node| voters.contains(&node.node_id))
+    };
     let can_call = |caller: &NodeStatus, callee: &NodeStatus| {
         caller
             .unreached
@@ -191,6 +206,9 @@ fn describe(kind: ProblemKind, vitals: &Vitals) -> Option<String> {
             vitals.clock == ClockVerdict::Disagrees,
             "this node's clock differs from the other voters'",
         ),
+        ProblemKind::CertificateInvalid => vitals.invalid_certificate.as_ref().map(|problem| {
+            format!("{problem}, so new connections fail: see docs/operating/rotate-keys.md")
+        }),
         ProblemKind::NotAMember => when(
             vitals.is_removed,
             "this node is not a member of the cluster: stop it if it was removed",
@@ -295,6 +313,7 @@ mod tests {
             leadership: Leadership::Other(2),
             is_leader_confirmed: true,
             clock: ClockVerdict::Agrees,
+            invalid_certificate: None,
             disk: DiskState::Syncing(Duration::from_secs(1)),
             overdue_entries: 0,
             cosign_obstacle: None,

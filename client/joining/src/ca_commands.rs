@@ -1,17 +1,20 @@
 //! The commands of the certificate authority, for `proofline ca`. Renewals reuse the holders'
 //! existing keys.
 
+mod renewal;
+
 use std::{
     fmt,
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use proofline_client::{Client, IfExists, write_file};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use self::renewal::Renewal;
 use crate::{IssuanceRecord, JoinRequest, RootStore, new_passphrase, parse_host, passphrase};
 
 const DAY_S: i64 = 86_400;
@@ -56,7 +59,7 @@ pub enum CaCommand {
         roots: PathBuf,
     },
     /// Renew the certificates that expire soon; their holders fetch the new ones from the cluster.
-    /// Needs a profile whose certificate has the role operator
+    /// Fails if it cannot renew a node. Needs a profile whose certificate has the role operator
     #[command(after_help = "Examples:\n  \
                       proofline ca renew\n  \
                       proofline ca renew --out renewed\n  \
@@ -206,8 +209,8 @@ impl fmt::Display for CaStep {
 }
 
 impl CaCommand {
-    /// Runs the command, and passes each completed step to `report`. Only a renewal calls
-    /// `connect`.
+    /// Runs the command, and passes each completed step to `report`. A renewal calls `connect`,
+    /// and so does signing for a node while a recovery is pending.
     ///
     /// # Errors
     /// The root keys or a request cannot be read, a file cannot be written, or a node did not get
@@ -242,9 +245,16 @@ impl CaCommand {
                 days,
                 roots,
             } => {
-                let store = open(&roots)?;
-                for path in requests {
-                    let mut request = JoinRequest::read(&path)?;
+                let mut store = open(&roots)?;
+                let read = requests
+                    .iter()
+                    .map(|path| JoinRequest::read(path))
+                    .collect::<Result<Vec<_>>>()?;
+                if read.iter().any(|request| request.keys.peer.is_some()) {
+                    store.follow_recoveries(connect).await?;
+                }
+
+                for (path, mut request) in requests.into_iter().zip(read) {
                     store
                         .sign(&mut request, days)
                         .with_context(|| path.display().to_string())?;
@@ -267,22 +277,13 @@ impl CaCommand {
                 days,
                 roots,
             } => {
-                let client = connect()?;
-                let store = open(&roots)?;
-
-                for (node, host) in aliases {
-                    let renewal = store.add_alias(&node, &host, days)?;
-                    report(CaStep::Renewed {
-                        spiffe_id: renewal.spiffe_id,
-                    });
-                }
-                for renewal in store.renew(ending_within, days)? {
-                    report(CaStep::Renewed {
-                        spiffe_id: renewal.spiffe_id,
-                    });
-                }
-
-                distribute(&client, &store, out.as_deref(), report).await?;
+                let renewal = Renewal {
+                    ending_within,
+                    days,
+                    aliases,
+                    out,
+                };
+                renewal.run(&connect()?, open(&roots)?, &mut report).await?;
             }
             Self::Remove { name, roots } => {
                 let record = open(&roots)?
@@ -296,11 +297,23 @@ impl CaCommand {
                 days,
                 roots,
             } => new_peer_root(&survivor, &out, days, &roots, report)?,
-            Self::List { roots } => open(&roots)?
-                .issued()?
-                .into_iter()
-                .map(describe)
-                .for_each(report),
+            Self::List { roots } => {
+                let store = open(&roots)?;
+                store
+                    .issued()?
+                    .into_iter()
+                    .map(describe)
+                    .for_each(&mut report);
+
+                for recovery in store.pending()? {
+                    let instruction = format!(
+                        "if the recovery in {} has begun, `proofline ca renew` adds its \
+                         certificates to this list",
+                        recovery.directory().display()
+                    );
+                    report(CaStep::Next { instruction });
+                }
+            }
         }
         Ok(())
     }
@@ -331,79 +344,6 @@ fn describe(issue: IssuanceRecord) -> CaStep {
     }
 }
 
-/// Passes on all renewed certificates, earlier ones too: a node may have been unreachable then.
-async fn distribute(
-    client: &Client,
-    store: &RootStore,
-    out: Option<&Path>,
-    mut report: impl FnMut(CaStep),
-) -> Result<()> {
-    let renewed = store.renewed()?;
-
-    // The caller's own certificate may be among them, and it is installed before any node is
-    // called.
-    for (_, pem) in &renewed {
-        if client.install_certificate(pem.as_bytes())? {
-            report(CaStep::Installed);
-        }
-    }
-
-    if let Some(out) = out {
-        std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
-        for (at, (name, pem)) in renewed.iter().enumerate() {
-            // A person and a collector may have the same name.
-            let earlier = renewed
-                .iter()
-                .take(at)
-                .filter(|(other, _)| other == name)
-                .count();
-            let path = out.join(if earlier == 0 {
-                name.clone()
-            } else {
-                format!("{name}.{}", earlier + 1)
-            });
-            write_file(&path, pem.as_bytes(), IfExists::Replaced)
-                .with_context(|| path.display().to_string())?;
-            report(CaStep::Written {
-                file: path.display().to_string(),
-            });
-        }
-    }
-
-    client.learn_members().await;
-    let certificates = renewed
-        .into_iter()
-        .map(|(_, pem)| pem.into_bytes())
-        .collect();
-    let mut missed = 0;
-    for node in client.publish_certificates(certificates).await {
-        missed += usize::from(node.fault.is_some());
-        report(match node.fault {
-            Some(fault) => CaStep::NotPublished {
-                endpoint: node.endpoint,
-                error: fault.to_string(),
-            },
-            None => CaStep::Published {
-                endpoint: node.endpoint,
-                stored: node.taken.to_string(),
-            },
-        });
-    }
-
-    if out.is_some() {
-        let instruction = "copy each file over the one of the same name on its holder's machine; \
-                           nothing needs a restart"
-            .to_owned();
-        report(CaStep::Next { instruction });
-    }
-    ensure!(
-        missed == 0 || out.is_some(),
-        "{missed} nodes did not get the certificates: repeat the command when they run. If their \
-         certificates have expired, run `proofline ca renew --out renewed`, and copy the files"
-    );
-    Ok(())
-}
-
 fn new_peer_root(
     survivor: &str,
     out: &Path,
@@ -411,13 +351,10 @@ fn new_peer_root(
     roots: &Path,
     mut report: impl FnMut(CaStep),
 ) -> Result<()> {
-    let mut typed = None;
-    let mut store = RootStore::open(roots, || {
-        Ok(typed.insert(passphrase("the roots")?).to_string())
-    })?;
+    let mut store = open(roots)?;
 
     std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
-    let made = store.replace_peer_root(survivor, days, typed.as_deref().map(String::as_str))?;
+    let made = store.replace_peer_root(survivor, days)?;
     for (name, pem) in [
         ("peers-root.pem".to_owned(), made.peers_root),
         (format!("{survivor}.peer-tls.pem"), made.peer),

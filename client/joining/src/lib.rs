@@ -7,6 +7,7 @@
 
 mod authority;
 mod ca_commands;
+mod external_tls;
 mod fingerprint;
 mod passphrase;
 mod request;
@@ -15,6 +16,7 @@ mod root_store;
 
 pub use authority::{Authority, CertificateUsage, IssuedCertificate, Validity, write_private};
 pub use ca_commands::{CaCommand, CaStep};
+pub use external_tls::{ExternalTls, TlsDirectory};
 pub use fingerprint::Fingerprint;
 pub use passphrase::{new_passphrase, passphrase, read_key};
 pub use request::{

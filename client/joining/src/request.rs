@@ -10,7 +10,7 @@ use rcgen::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::fingerprint::Fingerprint;
+use crate::{external_tls::ExternalTls, fingerprint::Fingerprint};
 
 const SCHEMA: &str = "proofline.request/v1";
 /// Far more than the certificates and signed commands need.
@@ -90,10 +90,28 @@ pub enum RequestedIdentity {
     },
 }
 
+impl RequestedIdentity {
+    /// Returns the names and addresses at which it serves.
+    #[must_use]
+    pub fn hosts(&self) -> Vec<String> {
+        match self {
+            Self::Node { host, aliases, .. } => [std::slice::from_ref(host), aliases].concat(),
+            Self::Person { serves_at, .. } => serves_at.iter().cloned().collect(),
+            Self::Collector { .. } => Vec::new(),
+        }
+    }
+
+    /// Returns whether it has a signing key.
+    #[must_use]
+    pub fn signs(&self) -> bool {
+        !matches!(self, Self::Person { signs, .. } if signs.is_empty())
+    }
+}
+
 /// The public keys in a join request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicKeys {
-    /// PKCS#10 request for a certificate under the client root.
+    /// PKCS#10 request for a certificate under the client root; empty with another authority.
     pub client: String,
     /// PKCS#10 request for a certificate under the peer root: nodes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -123,6 +141,33 @@ pub struct Certificates {
     /// The peers' root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers_root: Option<String>,
+    /// Set if another authority issues them. The certificates and roots above are then empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalTls>,
+}
+
+impl Certificates {
+    /// Refers to the certificates that another authority issues for `spiffe_id`.
+    ///
+    /// # Errors
+    /// When that is not a SPIFFE id with a path.
+    pub fn external(spiffe_id: String, files: ExternalTls) -> Result<Self> {
+        let (domain, _) = spiffe_id
+            .strip_prefix("spiffe://")
+            .and_then(|rest| rest.split_once('/'))
+            .filter(|(domain, path)| is_trust_domain(domain) && !path.is_empty())
+            .with_context(|| format!("{spiffe_id:?} is not of the form spiffe://DOMAIN/PATH"))?;
+
+        Ok(Self {
+            domain: domain.to_owned(),
+            spiffe_id,
+            client: String::new(),
+            peer: None,
+            clients_root: String::new(),
+            peers_root: None,
+            external: Some(files),
+        })
+    }
 }
 
 /// A join request, with the certificates and commands added to it so far.
@@ -187,6 +232,18 @@ impl JoinRequest {
     /// When a key file cannot be written, or exists. Only a person's keys are used again, to
     /// request more.
     pub fn new(wants: RequestedIdentity, files: &KeyFiles<'_>) -> Result<Self> {
+        Self::with_certificates(wants, files, None)
+    }
+
+    /// Like [`Self::new`], but generates no TLS keys if another authority's certificates are given.
+    ///
+    /// # Errors
+    /// Those of [`Self::new`], and when a node's certificate names another node.
+    pub fn with_certificates(
+        wants: RequestedIdentity,
+        files: &KeyFiles<'_>,
+        certificates: Option<Certificates>,
+    ) -> Result<Self> {
         let name = files.name;
         let is_name = !name.is_empty()
             && name.len() <= NAME_BYTES_MAX
@@ -201,7 +258,17 @@ impl JoinRequest {
 
         let is_node = matches!(wants, RequestedIdentity::Node { .. });
         let is_person = matches!(wants, RequestedIdentity::Person { .. });
-        let signs = !matches!(&wants, RequestedIdentity::Person { signs, .. } if signs.is_empty());
+        if is_node
+            && let Some(Certificates {
+                domain, spiffe_id, ..
+            }) = &certificates
+        {
+            let expected = format!("spiffe://{domain}/node/{name}");
+            ensure!(
+                *spiffe_id == expected,
+                "the peer certificate names {spiffe_id}, and this node needs {expected}"
+            );
+        }
 
         let tls = |path: &Path| -> Result<String> {
             let key = if is_person && path.exists() {
@@ -228,10 +295,20 @@ impl JoinRequest {
             Ok(hex::encode(key.verifying_key().as_bytes()))
         };
 
+        let needs_tls = certificates.is_none();
         let keys = PublicKeys {
-            client: tls(&files.tls())?,
-            peer: is_node.then(|| tls(&files.peer_tls())).transpose()?,
-            signing: signs.then(|| signing(&files.signing())).transpose()?,
+            client: if needs_tls {
+                tls(&files.tls())?
+            } else {
+                String::new()
+            },
+            peer: (needs_tls && is_node)
+                .then(|| tls(&files.peer_tls()))
+                .transpose()?,
+            signing: wants
+                .signs()
+                .then(|| signing(&files.signing()))
+                .transpose()?,
             log: is_node.then(|| signing(&files.log())).transpose()?,
         };
         Ok(Self {
@@ -239,7 +316,7 @@ impl JoinRequest {
             name: name.to_owned(),
             wants,
             keys,
-            certificates: None,
+            certificates,
             commands: Vec::new(),
         })
     }
@@ -303,15 +380,32 @@ impl JoinRequest {
     /// Returns the request without the certificates and commands added later.
     pub(crate) fn original(&self) -> Self {
         Self {
-            certificates: None,
+            certificates: self.external().cloned(),
             commands: Vec::new(),
             ..self.clone()
         }
     }
 
+    /// Returns its certificates if they are another authority's, and so a part of what it asks.
+    pub(crate) fn external(&self) -> Option<&Certificates> {
+        self.certificates
+            .as_ref()
+            .filter(|certificates| certificates.external.is_some())
+    }
+
     /// Describes the request in one line.
     #[must_use]
     pub fn summary(&self) -> String {
+        let identity = self.describe_identity();
+        match self.external() {
+            Some(Certificates { spiffe_id, .. }) => {
+                format!("{identity}, as {spiffe_id} of another CA")
+            }
+            None => identity,
+        }
+    }
+
+    fn describe_identity(&self) -> String {
         match &self.wants {
             RequestedIdentity::Person {
                 roles,
@@ -384,6 +478,13 @@ impl JoinRequest {
             }
         }
     }
+}
+
+pub(crate) fn is_trust_domain(text: &str) -> bool {
+    !text.is_empty()
+        && text.bytes().all(|byte| {
+            byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte)
+        })
 }
 
 fn shown(tenant: &str) -> String {

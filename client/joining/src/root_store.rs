@@ -4,6 +4,8 @@
 //! Invariant: the roots sign only keys that a request proves possession of, and the peer root signs
 //! only for nodes.
 
+mod recovery;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -13,10 +15,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{IfExists, lock_key, unlock_key, write_file, write_pem};
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
+use zeroize::Zeroizing;
 
 use crate::{
     authority::{Authority, CertificateUsage, Validity},
-    request::{Certificates, JoinRequest, RequestedIdentity},
+    request::{Certificates, JoinRequest, RequestedIdentity, is_trust_domain},
 };
 
 const DOMAIN: &str = "domain";
@@ -39,6 +42,12 @@ pub struct IssuanceRecord {
     request: JoinRequest,
 }
 
+impl IssuanceRecord {
+    pub(crate) fn is_node(&self) -> bool {
+        matches!(self.request.wants, RequestedIdentity::Node { .. })
+    }
+}
+
 /// Certificates that were renewed for the same keys.
 #[derive(Clone, Debug)]
 pub struct CertificateRenewal {
@@ -54,6 +63,8 @@ pub struct RootStore {
     domain: String,
     clients: Authority,
     peers: Authority,
+    /// It also encrypts the root of a recovery.
+    passphrase: Option<Zeroizing<String>>,
 }
 
 impl RootStore {
@@ -62,12 +73,8 @@ impl RootStore {
     /// # Errors
     /// When the directory already has roots, or cannot be written.
     pub fn create(directory: &Path, domain: &str, passphrase: Option<&str>) -> Result<Self> {
-        let is_domain = !domain.is_empty()
-            && domain.bytes().all(|byte| {
-                byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte)
-            });
         ensure!(
-            is_domain,
+            is_trust_domain(domain),
             "{domain:?} is not a trust domain: use lower case letters, digits, dots, - and _, \
              such as ledger.example"
         );
@@ -82,26 +89,15 @@ impl RootStore {
 
         let clients = Authority::new(&format!("{domain} clients"))?;
         let peers = Authority::new(&format!("{domain} peers"))?;
-        for (root, name) in [(&clients, CLIENTS), (&peers, PEERS)] {
-            write_file(
-                &directory.join(format!("{name}.pem")),
-                root.pem().as_bytes(),
-                IfExists::Kept,
-            )?;
-            let key = passphrase
-                .map(|passphrase| lock_key(root.key_pem(), passphrase))
-                .transpose()?;
-            write_pem(
-                &directory.join(format!("{name}.key.pem")),
-                key.as_deref().map_or(root.key_pem(), |key| key),
-            )?;
-        }
+        write_root(&clients, directory, CLIENTS, passphrase)?;
+        write_root(&peers, directory, PEERS, passphrase)?;
 
         // This file is written last, because `open` takes it as the sign that the store exists.
         write_file(&directory.join(DOMAIN), domain.as_bytes(), IfExists::Kept)?;
         Ok(Self {
             directory: directory.to_owned(),
             domain: domain.to_owned(),
+            passphrase: passphrase.map(|text| Zeroizing::new(text.to_owned())),
             clients,
             peers,
         })
@@ -111,32 +107,23 @@ impl RootStore {
     ///
     /// # Errors
     /// When the roots are missing, or the passphrase is wrong.
-    pub fn open(directory: &Path, mut passphrase: impl FnMut() -> Result<String>) -> Result<Self> {
-        let read = |name: &str| {
-            fs::read_to_string(directory.join(name))
-                .with_context(|| format!("{} has no {name}", directory.display()))
-        };
-        let domain = read(DOMAIN).context("`proofline ca init` makes the root keys")?;
+    pub fn open(directory: &Path, passphrase: impl FnOnce() -> Result<String>) -> Result<Self> {
+        let domain = read(directory, DOMAIN).context("`proofline ca init` makes the root keys")?;
 
         // Both keys have the same passphrase, so it is asked for only once.
-        let mut known = None;
-        let mut root = |name: &str| -> Result<Authority> {
-            let mut key = read(&format!("{name}.key.pem"))?;
-            if proofline_client::is_locked(&key) {
-                let passphrase = match &known {
-                    Some(known) => known,
-                    None => known.insert(passphrase()?),
-                };
-                key = unlock_key(&key, passphrase)?.to_string();
-            }
-            Authority::from_pem(read(&format!("{name}.pem"))?, key)
+        let is_locked = |name| {
+            read(directory, &format!("{name}.key.pem")).map(|key| proofline_client::is_locked(&key))
         };
-        let clients = root(CLIENTS)?;
-        let peers = root(PEERS)?;
+        let passphrase = (is_locked(CLIENTS)? || is_locked(PEERS)?)
+            .then(passphrase)
+            .transpose()?;
+        let clients = read_root(directory, CLIENTS, passphrase.as_deref())?;
+        let peers = read_root(directory, PEERS, passphrase.as_deref())?;
 
         Ok(Self {
             directory: directory.to_owned(),
             domain: domain.trim().to_owned(),
+            passphrase: passphrase.map(Zeroizing::new),
             clients,
             peers,
         })
@@ -157,7 +144,33 @@ impl RootStore {
     /// # Errors
     /// Those of [`Self::sign`].
     pub fn sign_unrecorded(&self, request: &mut JoinRequest, days: u32) -> Result<()> {
+        ensure!(
+            request.external().is_none(),
+            "{} has certificates of another CA: a registrar admits it as it is",
+            request.name
+        );
         self.check_name(request)?;
+        request.certificates = Some(self.certify(request, days)?);
+        Ok(())
+    }
+
+    /// Like [`Self::sign_unrecorded`], for a holder who keeps the name but has lost its TLS key.
+    ///
+    /// # Errors
+    /// When the holder is a node, or was removed.
+    pub fn rekey_unrecorded(&self, request: &mut JoinRequest, days: u32) -> Result<()> {
+        ensure!(
+            !matches!(request.wants, RequestedIdentity::Node { .. }),
+            "a node keeps its keys for life: replace {} by a node with another name",
+            request.name
+        );
+        ensure!(
+            !self
+                .record_of(request)?
+                .is_some_and(|record| record.removed),
+            "{} was removed, so it gets no new key",
+            self.spiffe_id(request)
+        );
         request.certificates = Some(self.certify(request, days)?);
         Ok(())
     }
@@ -168,20 +181,14 @@ impl RootStore {
     /// # Errors
     /// When it is taken, or the record cannot be read.
     pub fn check_name(&self, request: &JoinRequest) -> Result<()> {
-        let known = self.issue_file(request);
-        if known
-            .try_exists()
-            .with_context(|| known.display().to_string())?
-        {
-            let bytes = fs::read(&known).with_context(|| known.display().to_string())?;
-            let issue: IssuanceRecord =
-                serde_json::from_slice(&bytes).with_context(|| known.display().to_string())?;
+        if let Some(issue) = self.record_of(request)? {
             let is_free = issue.removed
                 && issue.not_after_unix_s < OffsetDateTime::now_utc().unix_timestamp();
             ensure!(
                 is_free || issue.request.tls_keys()? == request.tls_keys()?,
                 "{} has certificates for other keys: request another name. This one is free once \
-                 it is removed, and they have expired",
+                 it is removed, and they have expired. If its holder lost the keys, give --rekey \
+                 to `proofline access admit`",
                 issue.spiffe_id
             );
         }
@@ -213,10 +220,7 @@ impl RootStore {
             removed: true,
             ..issue
         };
-        let renewed = self.issue_file(&issue.request).with_extension("pem");
-        if renewed.try_exists()? {
-            fs::remove_file(&renewed).with_context(|| renewed.display().to_string())?;
-        }
+        self.forget_renewal(&issue.request)?;
         self.write_record(&issue).map(|()| Some(issue))
     }
 
@@ -235,18 +239,11 @@ impl RootStore {
     fn certify(&self, request: &JoinRequest, days: u32) -> Result<Certificates> {
         let spiffe_id = self.spiffe_id(request);
         let validity = Validity::days(days);
-        let (hosts, uses) = match &request.wants {
-            RequestedIdentity::Node { host, aliases, .. } => (
-                [std::slice::from_ref(host), aliases].concat(),
-                CertificateUsage::Both,
-            ),
-            RequestedIdentity::Person {
-                serves_at: Some(host),
-                ..
-            } => (vec![host.clone()], CertificateUsage::Both),
-            RequestedIdentity::Person { .. } | RequestedIdentity::Collector { .. } => {
-                (Vec::new(), CertificateUsage::Client)
-            }
+        let hosts = request.wants.hosts();
+        let uses = if hosts.is_empty() {
+            CertificateUsage::Client
+        } else {
+            CertificateUsage::Both
         };
 
         let peer = match (&request.wants, &request.keys.peer) {
@@ -272,7 +269,28 @@ impl RootStore {
             peers_root: peer.as_ref().map(|_| self.peers.pem().to_owned()),
             peer,
             spiffe_id,
+            external: None,
         })
+    }
+
+    fn record_of(&self, request: &JoinRequest) -> Result<Option<IssuanceRecord>> {
+        let path = self.issue_file(request);
+        let shown = || path.display().to_string();
+        if !path.try_exists().with_context(shown)? {
+            return Ok(None);
+        }
+        serde_json::from_slice(&fs::read(&path).with_context(shown)?)
+            .map(Some)
+            .with_context(shown)
+    }
+
+    /// Deletes a holder's renewed certificates, so that they are no longer passed on.
+    fn forget_renewal(&self, request: &JoinRequest) -> Result<()> {
+        let renewed = self.issue_file(request).with_extension("pem");
+        if renewed.try_exists()? {
+            fs::remove_file(&renewed).with_context(|| renewed.display().to_string())?;
+        }
+        Ok(())
     }
 
     fn issue_file(&self, request: &JoinRequest) -> PathBuf {
@@ -297,6 +315,9 @@ impl RootStore {
             removed: false,
             request: request.original(),
         };
+
+        // An earlier renewal may be for a lost key.
+        self.forget_renewal(request)?;
         self.write_record(&issue)
     }
 
@@ -386,80 +407,6 @@ impl RootStore {
         })
     }
 
-    /// Replaces the peer root after the loss of a majority, and returns the certificates of the
-    /// surviving node. The old root and the records of all other nodes move to a folder `former-*`,
-    /// so that a renewal cannot readmit a lost machine.
-    ///
-    /// # Errors
-    /// When no node of that name has a certificate, or a file cannot be written.
-    pub fn replace_peer_root(
-        &mut self,
-        survivor: &str,
-        days: u32,
-        passphrase: Option<&str>,
-    ) -> Result<Certificates> {
-        let nodes: Vec<_> = self
-            .issued()?
-            .into_iter()
-            .filter(|issue| matches!(issue.request.wants, RequestedIdentity::Node { .. }))
-            .collect();
-        let names = || {
-            nodes
-                .iter()
-                .map(|node| node.name.as_str())
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
-        let kept = nodes.iter().find(|node| node.name == survivor);
-        let kept = kept.with_context(|| {
-            format!(
-                "these roots signed for no node {survivor:?}, only for: {}",
-                names()
-            )
-        })?;
-
-        let former = (1..u32::MAX)
-            .map(|number| self.directory.join(format!("former-{number}")))
-            .find(|path| !path.exists());
-        let former = former.context("too many former roots")?;
-        fs::create_dir(&former).with_context(|| former.display().to_string())?;
-
-        // The survivor keeps its record, but not its renewed certificates, which the old root
-        // signed.
-        let records = nodes
-            .iter()
-            .filter(|node| node.name != survivor)
-            .map(|node| self.issue_file(&node.request));
-        let renewed = nodes
-            .iter()
-            .map(|node| self.issue_file(&node.request).with_extension("pem"));
-        for path in records.chain(renewed).filter(|path| path.exists()) {
-            fs::rename(&path, former.join(path.file_name().unwrap_or_default()))
-                .with_context(|| path.display().to_string())?;
-        }
-
-        self.peers = Authority::new(&format!("{} peers", self.domain))?;
-        let locked = passphrase
-            .map(|passphrase| lock_key(self.peers.key_pem(), passphrase))
-            .transpose()?;
-        let key = locked.as_deref().map_or(self.peers.key_pem(), |key| key);
-        for (name, pem) in [
-            (format!("{PEERS}.key.pem"), key),
-            (format!("{PEERS}.pem"), self.peers.pem()),
-        ] {
-            // The old file is copied and then replaced by a rename, so the path is never missing or
-            // half written.
-            let path = self.directory.join(&name);
-            let fresh = former.join("fresh");
-            fs::copy(&path, former.join(&name)).with_context(|| path.display().to_string())?;
-            write_pem(&fresh, pem)?;
-            fs::rename(&fresh, &path).with_context(|| path.display().to_string())?;
-        }
-
-        // Not recorded: the node keeps its client certificate, so its renewal date does not change.
-        self.certify(&kept.request, days)
-    }
-
     /// Returns the newest renewed certificates, each with the name of the file in which its holder
     /// keeps it.
     ///
@@ -484,6 +431,40 @@ impl RootStore {
     }
 }
 
+fn read(directory: &Path, name: &str) -> Result<String> {
+    fs::read_to_string(directory.join(name))
+        .with_context(|| format!("{} has no {name}", directory.display()))
+}
+
+fn read_root(directory: &Path, name: &str, passphrase: Option<&str>) -> Result<Authority> {
+    let mut key = read(directory, &format!("{name}.key.pem"))?;
+    if proofline_client::is_locked(&key) {
+        let passphrase = passphrase
+            .with_context(|| format!("only the root in {} is encrypted", directory.display()))?;
+        key = unlock_key(&key, passphrase)?.to_string();
+    }
+    Authority::from_pem(read(directory, &format!("{name}.pem"))?, key)
+}
+
+fn write_root(
+    root: &Authority,
+    directory: &Path,
+    name: &str,
+    passphrase: Option<&str>,
+) -> Result<()> {
+    write_file(
+        &directory.join(format!("{name}.pem")),
+        root.pem().as_bytes(),
+        IfExists::Kept,
+    )?;
+
+    let locked = passphrase
+        .map(|passphrase| lock_key(root.key_pem(), passphrase))
+        .transpose()?;
+    let key = locked.as_deref().map_or(root.key_pem(), |key| key);
+    Ok(write_pem(&directory.join(format!("{name}.key.pem")), key)?)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -500,60 +481,6 @@ mod tests {
             relay: false,
         };
         JoinRequest::new(wants, &KeyFiles { directory, name }).unwrap()
-    }
-
-    #[test]
-    fn new_peer_root_renews_only_the_survivor() {
-        let root = tempfile::tempdir().unwrap();
-        let roots = root.path().join("roots");
-        let mut keeper = RootStore::create(&roots, "ledger.example", None).unwrap();
-        for name in ["node-1", "node-2"] {
-            let wants = RequestedIdentity::Node {
-                aliases: Vec::new(),
-                host: "localhost".to_owned(),
-                peer_port: 1,
-                client_port: 2,
-                tiles_listen: "127.0.0.1:3".to_owned(),
-            };
-            let directory = tempfile::tempdir().unwrap();
-            keeper
-                .sign(
-                    &mut JoinRequest::new(
-                        wants,
-                        &KeyFiles {
-                            directory: directory.path(),
-                            name,
-                        },
-                    )
-                    .unwrap(),
-                    90,
-                )
-                .unwrap();
-        }
-        keeper.renew(91, 90).unwrap();
-        let old = keeper.peers.pem().to_owned();
-        assert_error(
-            keeper.replace_peer_root("node-3", 90, None),
-            "signed for no node",
-        );
-        let new = keeper
-            .replace_peer_root("node-1", 90, Some("correct horse"))
-            .unwrap()
-            .peers_root
-            .unwrap();
-        assert_error(
-            RootStore::open(&roots, || bail!("no passphrase")),
-            "no passphrase",
-        );
-        let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
-        assert!(new != old && keeper.peers.pem() == new && keeper.renewed().unwrap().is_empty());
-        let renewed: Vec<_> = keeper
-            .renew(91, 90)
-            .unwrap()
-            .into_iter()
-            .map(|it| it.spiffe_id)
-            .collect();
-        assert_eq!(renewed, ["spiffe://ledger.example/node/node-1"]);
     }
 
     #[test]
@@ -620,6 +547,11 @@ mod tests {
         assert_error(
             keeper.sign(&mut request(third.path(), "gateway"), 90),
             "for other keys",
+        );
+        let fourth = tempfile::tempdir().unwrap();
+        assert_error(
+            keeper.rekey_unrecorded(&mut request(fourth.path(), "gateway"), 90),
+            "was removed",
         );
     }
 }

@@ -23,7 +23,7 @@ changed="$(inside dpkg --verify proofline | sed -E '\#^missing +/usr/share/(doc|
 inside proofline --version
 buildah "${store[@]}" run --volume "$here/first-run.sh:/first-run.sh:ro" "$container" -- /first-run.sh
 inside ls /usr/share/proofline/signing/{index.html,main.js,config.json}
-inside ls /usr/lib/systemd/user/proofline-console.service /usr/share/applications/proofline-console.desktop
+inside ls /usr/lib/systemd/user/proofline-{console.service,renew.timer} /usr/share/applications/proofline-console.desktop
 [ "$(inside sh -c 'cd /usr/share/proofline && sha256sum proofline-verify.html')" = "$(cat "$1/proofline-verify.html.sha256")" ]
 inside id proofline-relay
 inside proofline-relay --version

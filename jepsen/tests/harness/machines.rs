@@ -143,6 +143,10 @@ impl Machines {
         self.places.insert(new.to_owned(), self.places[old]);
     }
 
+    pub(crate) fn host(&self, who: &str) -> String {
+        Port(self.places[who]).address().to_string()
+    }
+
     pub(crate) fn inside<T: Send>(&self, who: &str, work: impl FnOnce() -> T + Send) -> T {
         self.net.namespaces[self.places[who]].inside(work).unwrap()
     }
@@ -159,6 +163,7 @@ impl Machines {
         // There is no user at the terminal: flags answer its prompts.
         let prompts = ["access admit", "command sign", "logs sign", "logs confirm"];
         let answers = match typed {
+            _ if typed.contains("access join answer nodes/") => " --yes".to_owned(),
             _ if typed.contains("access join answer") => {
                 format!(" --fingerprint {}", self.told[who])
             }
@@ -185,10 +190,9 @@ impl Machines {
             command
                 .env("PROOFLINE_DIR", self.keys(who))
                 .env("PROOFLINE_CONFIG", self.keys(who).join("node.toml"));
-            command.env("PROOFLINE_NODE", who).env(
-                "PROOFLINE_HOST",
-                Port(self.places[who]).address().to_string(),
-            );
+            command
+                .env("PROOFLINE_NODE", who)
+                .env("PROOFLINE_HOST", self.host(who));
         }
         let log = File::create(self.file(log)).unwrap();
         command
@@ -308,7 +312,8 @@ impl Machines {
         fs::write(self.file("event.json"), event).unwrap();
         let page = |heading| section("set-up-a-cluster", heading, &[]);
         let commands = [
-            page("A new ledger on empty machines"),
+            page("Make the keys on the nodes"),
+            page("Check the signers"),
             page("A collector, and its first event"),
         ]
         .concat();
@@ -353,6 +358,9 @@ impl Machines {
             new.to_owned(),
             heard(self.log(second)).unwrap_or_else(|| panic!("{}", self.log(second))),
         );
+
+        // The lost node leaves before the new one starts.
+        self.status_with("0 of 2 nodes");
         self.type_all(&commands[3..]);
         self.finish(second);
         let status = self.status_with("1 of 3 nodes");

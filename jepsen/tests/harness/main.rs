@@ -15,6 +15,7 @@ mod machines;
 mod network;
 mod planted;
 mod smoke;
+mod whole_cluster;
 mod years;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -399,7 +399,7 @@ fn all_disks_are_lost(years: &mut Years) {
     years.write();
     let commands = years.follow(
         "back-up",
-        "Restore",
+        "Restore on the node",
         &[("node-4", "node-9"), ("bob", "erin")],
     );
     assert!(commands + years.follow("end-a-log", "Confirm the recovery", &[("bob", "erin")]) <= 10);

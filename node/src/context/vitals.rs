@@ -20,10 +20,9 @@ use crate::{
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Every start and every election has these for a moment, and Raft's own lines say more.
-const UNLOGGED: [ProblemKind; 4] = [
+const UNLOGGED: [ProblemKind; 3] = [
     ProblemKind::ClockSkew,
     ProblemKind::NoLeader,
-    ProblemKind::NoQuorum,
     ProblemKind::NoGenesis,
 ];
 
@@ -116,6 +115,7 @@ impl NodeContext {
             leadership,
             is_leader_confirmed: self.is_leader_confirmed(),
             clock,
+            invalid_certificate: self.certificates.invalid(),
             disk: self.disk.state(),
             overdue_entries: earlier(APPLY_TIMEOUT)
                 .map_or(0, |sample| sample.cluster_applied.saturating_sub(applied)),

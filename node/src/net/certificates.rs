@@ -150,6 +150,19 @@ impl Certificates {
         self.0.ending.load().to_vec()
     }
 
+    /// Describes an own certificate that is outside its period of validity.
+    pub(crate) fn invalid(&self) -> Option<String> {
+        let own = self.0.own.as_ref()?;
+        [("peer_tls", &own.peers), ("client_tls", &own.clients)]
+            .into_iter()
+            .find_map(|(name, credentials)| {
+                Some(format!(
+                    "this node's {name} certificate {}",
+                    credentials.validity_problem()?
+                ))
+            })
+    }
+
     /// Returns the seconds until each of the node's own certificates expires.
     pub(crate) fn own_expiry(&self) -> Vec<(&'static str, i64)> {
         let now = now_s().cast_signed();

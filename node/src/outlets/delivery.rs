@@ -102,6 +102,7 @@ impl OutletDispatcher {
                 // and this future is dropped.
                 Err(
                     SubmissionError::NotLeader
+                    | SubmissionError::NoQuorum
                     | SubmissionError::ClockNotTrusted
                     | SubmissionError::FateUnknown,
                 ) => tokio::time::sleep(RETRY_DELAY).await,

@@ -46,6 +46,12 @@ pub enum SubmissionError {
     /// This node is not the leader; nothing was appended here.
     #[error("this node is not the leader")]
     NotLeader,
+    /// This node leads, but a majority has been silent for too long; nothing was appended.
+    #[error(
+        "this node is the leader, but no majority answers it: nothing was appended. The other \
+         nodes are down, cut off or overloaded"
+    )]
+    NoQuorum,
     /// This node would have to timestamp the submission, and its clock is not trusted; nothing was
     /// appended.
     #[error(

@@ -6,6 +6,7 @@
 //! an operator reads: so every node logs it.
 
 mod divergence;
+mod new_connections;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +21,7 @@ use proofline_proto::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use self::divergence::DivergenceDetector;
+use self::{divergence::DivergenceDetector, new_connections::ConnectionProbes};
 use crate::{
     raft::{
         peer_client::Peers,
@@ -40,7 +41,7 @@ pub struct ProbeRound {
     pub(crate) begun: ClockInstant,
     /// The responses, by node.
     pub(crate) responses: Arc<BTreeMap<u64, ProbeResponse>>,
-    /// Members that failed two probes in a row, and why.
+    /// Members that failed two probes in a row or take no new connection, and why.
     pub(crate) unreached: Arc<Vec<Unreached>>,
     /// Members whose state differs from this node's.
     pub(crate) diverged: Arc<Vec<Divergence>>,
@@ -78,6 +79,7 @@ pub async fn probe_peers(
     let mut ticks = tokio::time::interval(PERIOD);
     let mut failed_before = BTreeSet::new();
     let mut problem_log = PeerProblemLog::default();
+    let mut connections = ConnectionProbes::default();
     let mut detector = DivergenceDetector::default();
 
     loop {
@@ -119,6 +121,7 @@ pub async fn probe_peers(
                 node_id: *node,
                 reason: reason.clone(),
             })
+            .chain(connections.poll(&peers, |node| responses.contains_key(&node)))
             .collect();
         problem_log.log_unreachable(peers.node_id(), &responses, &unreached);
         problem_log.log_outdated(&responses, progress.borrow().apply_version);

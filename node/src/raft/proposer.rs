@@ -42,13 +42,10 @@ impl ProposalGates {
             (Leadership::Here, ClockVerdict::Disagrees | ClockVerdict::Unknown) => {
                 Some(SubmissionError::ClockNotTrusted)
             }
-            (
-                Leadership::NoLeader
-                | Leadership::Other(_)
-                | Leadership::Elected
-                | Leadership::NoQuorum,
-                _,
-            ) => Some(SubmissionError::NotLeader),
+            (Leadership::NoQuorum, _) => Some(SubmissionError::NoQuorum),
+            (Leadership::NoLeader | Leadership::Other(_) | Leadership::Elected, _) => {
+                Some(SubmissionError::NotLeader)
+            }
         }
     }
 }

@@ -44,7 +44,8 @@ pub(super) fn next_step(order: &CommandFile, file: &Path) -> String {
         .to_string_lossy();
     if order.is_signed_by_enough() {
         format!(
-            "take {plan} to the node that made it\n\
+            "take {plan} to the node that made it. If `access admit --nodes` made it, put it back, \
+             and run `proofline access join answer DIRECTORY --start` on each node instead\n\
              next: proofline-node recover begin --plan {} --start\n",
             quote(&plan)
         )

@@ -10,7 +10,7 @@ use proofline_client::{
 use crate::{
     config::{Config, ContentLevel, TenantConfig, redactor},
     delivery::registration::expiry_warning,
-    identity::registry::CallerRegistry,
+    identity::{listener::ListenerCertificate, registry::CallerRegistry},
     policy::tool_maps::local_warnings,
     storage::directory::tenant_path,
 };
@@ -63,6 +63,8 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
         }
     }
 
+    notes.extend(listener_note(config)?);
+
     let faults = CallerRegistry::new(config).faults();
     notes.extend(faults.iter().map(|fault| format!("warning: {fault}.")));
 
@@ -80,6 +82,21 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
     }
 
     Ok(notes)
+}
+
+/// An expired certificate is an error: no caller could reach the relay.
+fn listener_note(config: &Config) -> Result<Option<String>> {
+    let warning = match ListenerCertificate::open(&config.listen) {
+        Ok(None) => None,
+        Ok(Some(certificate)) => match certificate.problem() {
+            Some(problem) => bail!(problem),
+            None => certificate.warning(),
+        },
+        Err(error) => Some(format!(
+            "the listener's certificate was not checked: {error}"
+        )),
+    };
+    Ok(warning.map(|warning| format!("warning: {warning}.")))
 }
 
 /// An expired certificate is an error: the relay could not reach the ledger.

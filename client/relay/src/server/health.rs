@@ -9,8 +9,8 @@ use axum::{
 use serde::Serialize;
 
 use crate::{
-    delivery::progress::DeliveryCounters, ingress::Relay, protocol::response::response,
-    storage::fault::FaultCause, tenant::Tenant,
+    delivery::progress::DeliveryCounters, identity::listener::ListenerCertificate, ingress::Relay,
+    protocol::response::response, storage::fault::FaultCause, tenant::Tenant,
 };
 
 #[derive(Serialize)]
@@ -76,6 +76,17 @@ impl Relay {
             warnings(tenant).map(|warning| format!("tenant {}: {warning}", tenant.id()))
         });
 
+        // No tenant's callers can connect.
+        let listener = self.certificate.as_ref();
+        let invalid_certificate = listener.and_then(ListenerCertificate::problem);
+        let listener_problems = invalid_certificate.iter().flat_map(|message| {
+            tenants().map(move |tenant| TenantProblem {
+                tenant: tenant.id(),
+                cause: "certificate_invalid",
+                message,
+            })
+        });
+
         let health = HealthReport {
             ledger: match (unreachable_s, is_refusing) {
                 (Some(_), _) => "away",
@@ -105,15 +116,17 @@ impl Relay {
                     cause: fault.cause.name(),
                     message: &fault.message,
                 })
+                .chain(listener_problems)
                 .collect(),
             warnings: tenant_warnings
                 .chain(self.configuration_warnings())
+                .chain(listener.and_then(ListenerCertificate::warning))
                 .collect(),
         };
 
         // Faults on the ledger's side leave the relay healthy: events wait on its disk.
         let takes_events = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
-        let status = if takes_events {
+        let status = if takes_events && invalid_certificate.is_none() {
             StatusCode::OK
         } else {
             StatusCode::SERVICE_UNAVAILABLE
@@ -155,6 +168,7 @@ fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
         keys,
         tenant.registration.certificate_warning(),
         tenant.issuer.keyring.warning(),
+        tenant.policy.maps.ignored_warning(),
     ]
     .into_iter()
     .flatten()

@@ -6,9 +6,9 @@ use std::{fs, path::Path, process::Output, time::Instant};
 use proofline_cluster::{
     Plan, Tls,
     authority::{Authority, Validity},
-    spiffe,
+    http, spiffe,
 };
-use proofline_kit::{POLL_INTERVAL, TIMEOUT, World, prelude::*, program};
+use proofline_kit::{POLL_INTERVAL, TIMEOUT, World, eventually, prelude::*, program};
 
 const NODES: usize = 3;
 
@@ -249,4 +249,31 @@ async fn combined_certificate_file_keeps_its_key() {
         assert_eq!((told.taken, &told.fault), (1, &None), "{told:?}");
     }
     assert_eq!(fs::read_to_string(&file).unwrap(), together);
+}
+
+#[tokio::test]
+async fn node_with_expired_certificate_is_no_spare() {
+    let world = World::start(NODES as u64, Tls::Mutual).await;
+    let tolerance = async || world.status(0).await.failure_tolerance;
+
+    // The two certificates of the second node.
+    for (file, root, identity) in &certificates(world.plan())[2..4] {
+        eventually("a node may fail", async || tolerance().await == 1).await;
+        let valid = fs::read(file).unwrap();
+        let key = fs::read_to_string(file.with_extension("key.pem")).unwrap();
+        let expired = root.reissue(&key, &spiffe(identity), Validity::expired());
+        fs::write(file, expired.unwrap().certificate).unwrap();
+
+        eventually("the node reports its certificate", async || {
+            let problems = &world.status(0).await.nodes[1].problems;
+            problems.iter().any(|it| it.kind == "certificate_invalid")
+        })
+        .await;
+        assert_eq!(tolerance().await, 0);
+        if file.ends_with("node-2-peer.pem") {
+            let ready = http::get(world.plan(), world.node(1), "/readyz").await;
+            assert_eq!(ready.unwrap().status, 503);
+        }
+        fs::write(file, valid).unwrap();
+    }
 }

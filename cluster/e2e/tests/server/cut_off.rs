@@ -86,6 +86,16 @@ async fn leader_and_follower_of_five_serve_only_the_past() {
         world.text(&["--node", &address, "log", "show", "0"]);
     }
 
+    let silent = "this node is the leader, but no majority answers it";
+    let mut control = world.control(leader, "admin");
+    let removal = v1::ChangeMembershipRequest {
+        remove: vec![9],
+        ..Default::default()
+    };
+    let refusal = control.change_membership(removal).await.unwrap_err();
+    assert!(refusal.message().contains(silent), "{refusal}");
+    world.logged(leader, silent).await;
+
     world.cluster.start((leader + 2) % 5).unwrap();
     for node in minority {
         wait_until_current(&world, node).await;

@@ -129,7 +129,9 @@ fn outcome(answer: Result<Applied, SubmissionError>) -> Outcome {
     };
     let done = |answer| Outcome::Ok { answer };
     match answer {
-        Err(SubmissionError::NotLeader) => failed(Reason::NoLeader.as_str(), false),
+        Err(SubmissionError::NotLeader | SubmissionError::NoQuorum) => {
+            failed(Reason::NoLeader.as_str(), false)
+        }
         Err(SubmissionError::ClockNotTrusted) => failed(Reason::ClockNotTrusted.as_str(), false),
         Err(SubmissionError::ShuttingDown) => failed(Reason::ShuttingDown.as_str(), false),
         Err(SubmissionError::FateUnknown) => unknown(Reason::FateUnknown.as_str()),

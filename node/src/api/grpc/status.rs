@@ -221,7 +221,7 @@ impl From<AdmissionError> for Status {
 impl From<SubmissionError> for Status {
     fn from(why: SubmissionError) -> Self {
         match why {
-            SubmissionError::NotLeader => no_leader(&why.to_string()),
+            SubmissionError::NotLeader | SubmissionError::NoQuorum => no_leader(&why.to_string()),
             SubmissionError::ClockNotTrusted => {
                 StatusBuilder::new(Code::Unavailable, Reason::ClockNotTrusted)
                     .retry(Duration::from_secs(1))

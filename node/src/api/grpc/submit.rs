@@ -143,9 +143,13 @@ impl NodeContext {
             .map(|found| found.map(|current| *current));
 
         let Ok(Ok(current)) = waited else {
+            let is_leader = *self.leadership.borrow() == Leadership::NoQuorum;
             // A skewed clock keeps this node from campaigning, and is what the operator has to fix.
             return Err(match self.clock.borrow().now() {
                 ClockVerdict::Disagrees => SubmissionError::ClockNotTrusted.into(),
+                ClockVerdict::Agrees | ClockVerdict::Unknown if is_leader => {
+                    SubmissionError::NoQuorum.into()
+                }
                 ClockVerdict::Agrees | ClockVerdict::Unknown => {
                     no_leader("this node knows no leader: nothing was appended")
                 }

@@ -1,4 +1,5 @@
 use std::{
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -13,6 +14,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
+use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
 use super::{SpiffeError, SpiffeId, verifier::NodeVerifier};
 use crate::time::TlsClock;
@@ -88,6 +90,8 @@ pub struct Credentials {
 #[derive(Debug)]
 struct LoadedCredentials {
     chain: Vec<CertificateDer<'static>>,
+    /// The seconds in which each certificate of the chain is valid; `None` if it is unreadable.
+    validity: Vec<Option<RangeInclusive<i64>>>,
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
     server: Arc<ServerConfig>,
@@ -134,6 +138,26 @@ impl Credentials {
     /// Returns the own certificate and its intermediates, as the next connection shows them.
     pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
         self.current().chain.clone()
+    }
+
+    /// Says what is wrong with the dates of the own chain. Cheap while nothing is.
+    pub(crate) fn validity_problem(&self) -> Option<&'static str> {
+        let loaded = self.current();
+        let now = TlsClock::now().as_secs().cast_signed();
+        let (leaf, intermediates) = loaded.validity.split_first()?;
+        match leaf {
+            None => return Some("has no readable dates"),
+            Some(period) if now > *period.end() => return Some("has expired"),
+            Some(period) if now < *period.start() => return Some("is not valid yet"),
+            Some(_) => (),
+        }
+
+        // A chain may carry an old intermediate that no path needs.
+        let are_valid = intermediates
+            .iter()
+            .all(|period| period.as_ref().is_some_and(|period| period.contains(&now)));
+        (!are_valid && self.check(&loaded.chain, CertificateUsage::Server).is_err())
+            .then_some("has an intermediate that is not valid now")
     }
 
     /// Checks that a chain leads to the roots, is currently valid, and is allowed for this usage.
@@ -254,6 +278,7 @@ impl LoadedCredentials {
         let named = server(named, &[ALPN])?;
         let anybody = server(anybody, &[ALPN, b"http/1.1"])?;
         Ok(Self {
+            validity: chain.iter().map(validity).collect(),
             chain,
             key,
             roots,
@@ -278,6 +303,12 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         path: path.to_owned(),
         source,
     })
+}
+
+fn validity(certificate: &CertificateDer<'_>) -> Option<RangeInclusive<i64>> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let period = parsed.validity();
+    Some(period.not_before.timestamp()..=period.not_after.timestamp())
 }
 
 fn roots(path: &Path) -> Result<RootCertStore, CredentialsError> {

@@ -5,16 +5,20 @@ mod certifier;
 mod commands;
 mod new_log;
 mod new_node;
+mod node_list;
+mod own_profile;
 mod preflight;
 mod recovery;
 mod restore;
+mod whole_cluster;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use proofline_joining::{
-    Fingerprint, JoinRequest, JoinResponse, Member, NodePlacement, RequestedIdentity,
+    Fingerprint, JoinRequest, JoinResponse, Member, NodePlacement, RequestedIdentity, RootStore,
+    passphrase,
 };
 use proofline_proto::v1;
 use proofline_views::{
@@ -35,17 +39,30 @@ Shows each request, and asks you to confirm. Then it signs: certificates with th
 registrar, from the profile or --signer. If a registration takes two registrars, send the request file on: the second one runs the same \
 command. Once everything is signed, the command writes the answer next to the request. Tell its fingerprint by phone or in person.
 
+With --nodes it also makes the keys of all nodes of a new or restored cluster, and writes a directory for each. The file has one table \
+for each node:
+
+  [[node]]
+  name = \"node-1\"
+  host = \"node-1.example\"
+
 Examples:
+  proofline access admit *.request --nodes nodes.toml --roots ./roots --new-log ledger.example/agents
+  proofline access admit --nodes nodes.toml --roots ./roots --restores backup --policy ledger.policy --signer alice=alice.signing-key.pem
   proofline access admit gateway.request ann.request --roots ./roots
   proofline access admit node-4.request --roots ./roots --in-place-of 3
   proofline access admit *.request --roots ./roots --new-log ledger.example/agents
   proofline access admit *.request --roots ./roots --recovers plan";
 
 #[derive(Debug, Args)]
-#[command(after_help = ADMIT_HELP)]
+#[command(
+    after_help = ADMIT_HELP,
+    group(ArgGroup::new("begins").args(["new_log", "restores"])),
+    group(ArgGroup::new("orders").args(["nodes", "recovers"]))
+)]
 pub(crate) struct AdmitArguments {
     /// Request files
-    #[arg(required_unless_present = "recovers", value_name = "REQUEST")]
+    #[arg(required_unless_present = "orders", value_name = "REQUEST")]
     pub(crate) requests: Vec<PathBuf>,
     /// Directory of the root keys; without it, their keeper must first run `proofline ca sign`
     #[arg(long, env = "PROOFLINE_ROOTS", value_name = "DIR")]
@@ -56,8 +73,7 @@ pub(crate) struct AdmitArguments {
     /// Registrar and key file, repeatable [default: the profile's]
     #[arg(long = "signer", value_name = "OPERATOR=KEYFILE", value_parser = signer)]
     pub(crate) signers: Vec<SignerFile>,
-    /// Lost node that the new one replaces: it is retired, and removed once the new one has caught
-    /// up
+    /// Lost node that the new one replaces: it is retired and removed before the new one is added
     #[arg(long, value_name = "NODE_ID")]
     pub(crate) in_place_of: Option<u64>,
     /// Id of the new node [default: the next unused one]
@@ -66,16 +82,59 @@ pub(crate) struct AdmitArguments {
     /// Found a new log with this name, these nodes and these people
     #[arg(long, value_name = "ORIGIN", conflicts_with = "in_place_of")]
     pub(crate) new_log: Option<String>,
-    /// All nodes are lost: admit one new node that will restore this backup; needs no cluster
+    /// All nodes are lost: restore this backup for --nodes, or admit one new node that will restore
+    /// it; needs no cluster
     #[arg(long, value_name = "BACKUP", conflicts_with_all = ["in_place_of", "new_log"])]
     pub(crate) restores: Option<PathBuf>,
-    /// A majority is lost: add the new nodes to this plan of `proofline-node recover plan`, replace
-    /// the root for calls between nodes, and sign the order; needs no cluster
+    /// A majority is lost: add the new nodes to this plan of `proofline-node recover plan`, make a
+    /// new root for calls between nodes, and sign the order; needs no cluster
     #[arg(long, value_name = "PLAN", requires = "roots", conflicts_with_all = ["in_place_of", "node_id", "new_log", "restores"])]
     pub(crate) recovers: Option<PathBuf>,
     /// Admit without a confirmation
     #[arg(long)]
     pub(crate) yes: bool,
+    /// The requesters have lost their TLS keys, and keep their names and roles: make sure who they
+    /// are
+    #[arg(long, requires = "roots", conflicts_with_all = ["begins", "orders"])]
+    rekey: bool,
+    /// File that lists all nodes, for --new-log or --restores. With --new-log, it also creates the
+    /// root keys if --roots does not exist
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "begins",
+        conflicts_with = "node_id"
+    )]
+    nodes: Option<PathBuf>,
+    /// New directory for the directories of --nodes
+    #[arg(long, value_name = "DIR", default_value = "nodes", requires = "nodes")]
+    out: PathBuf,
+    /// In a recovery: write a new profile for the first --signer, with this trust policy of the
+    /// lost ledger
+    #[arg(long, value_name = "FILE", requires_all = ["orders", "signers"], conflicts_with = "new_log")]
+    policy: Option<PathBuf>,
+    /// For that profile: use a certificate of your own CA, as `proofline access join --tls` does
+    #[arg(long, value_name = "DIR", requires = "policy")]
+    tls: Option<PathBuf>,
+    /// Directory of your own profile, if this command writes it [default: ~/.config/proofline]
+    #[arg(long, value_name = "DIR", env = "PROOFLINE_DIR")]
+    dir: Option<PathBuf>,
+    #[command(flatten)]
+    replay: restore::ReplayArguments,
+}
+
+impl AdmitArguments {
+    fn own_directory(&self) -> PathBuf {
+        self.dir.clone().unwrap_or_else(crate::identity::directory)
+    }
+
+    fn open_roots(&self) -> Result<RootStore> {
+        let roots = self
+            .roots
+            .as_ref()
+            .context("give the directory of the root keys as --roots")?;
+        RootStore::open(roots, || Ok(passphrase("the roots")?.to_string()))
+    }
 }
 
 /// A request and the file that it came in.
@@ -131,21 +190,35 @@ pub(super) async fn run(
     if let Some(plan) = &arguments.recovers {
         return recovery::admit(plan, &arguments, connect);
     }
+    if let Some((nodes, backup)) = arguments.nodes.as_ref().zip(arguments.restores.as_ref()) {
+        return whole_cluster::restore(nodes, backup, &arguments, connect);
+    }
 
     let mut files = arguments
         .requests
         .iter()
         .map(|path| RequestFile::read(path))
         .collect::<Result<Vec<_>>>()?;
+    if let Some((nodes, origin)) = arguments.nodes.as_ref().zip(arguments.new_log.as_ref()) {
+        return whole_cluster::found(nodes, origin, files, &arguments);
+    }
     ensure_no_name_twice(&files)?;
     confirm_requests(&files, "Admit all of them?", arguments.yes)?;
 
-    let certifier = Certifier::sign(&mut files, &arguments)?;
+    let mut roots = Certifier::roots_for(&files, &arguments)?;
+    let has_ledger = arguments.new_log.is_none() && arguments.restores.is_none();
+    if has_ledger && let Some(roots) = &mut roots {
+        roots
+            .follow_recoveries(|| Ok(connect()?.client.clone()))
+            .await?;
+    }
+
+    let certifier = Certifier::sign(roots, &mut files, &arguments)?;
     let outcomes = match (&arguments.new_log, &arguments.restores) {
         (Some(origin), _) => write_answers(&files, &new_log::found(&files, origin)?, &certifier)?,
         (None, Some(backup)) => write_answers(
             &files,
-            &[restore::admit(&files, backup, arguments.node_id)?],
+            &[restore::LostLedger::read(backup)?.admit(&files, arguments.node_id)?],
             &certifier,
         )?,
         (None, None) => commands::admit(&mut files, &certifier, &arguments, &connect()?).await?,

@@ -1,7 +1,8 @@
 //! `proofline access join`: creates the keys and the request, and installs the answer.
 
 pub(crate) mod arguments;
-mod node;
+pub(super) mod node;
+pub(super) mod node_directory;
 
 use std::{
     fs,
@@ -12,14 +13,17 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
 use proofline_client::IfExists;
 use proofline_joining::{
-    Fingerprint, JoinRequest, JoinResponse, KeyFiles, RequestedIdentity, Role, write_private,
+    Certificates, ExternalTls, Fingerprint, JoinRequest, JoinResponse, KeyFiles, RequestedIdentity,
+    Role, TlsDirectory, write_private,
 };
 use proofline_proto::{shell::quote, text_file::read_text};
+use proofline_verifier::escape;
 use proofline_views::report::admin::{JoinReport, JoinRequestReport};
 
 use self::{
     arguments::{JoinCommand, JoinPaths},
-    node::NodeStep,
+    node::{NodeStep, TlsConfig},
+    node_directory::NodeDirectory,
 };
 use crate::{
     arguments::VantageName,
@@ -31,6 +35,13 @@ use crate::{
 /// The node's state directory in the packages.
 const NODE: &str = "/var/lib/proofline";
 const EVERY_TENANT: &str = "*";
+
+/// How the user vouches for an answer.
+enum Confirmation {
+    Fingerprint(Fingerprint),
+    Prompt,
+    Given,
+}
 
 pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
     match command {
@@ -59,7 +70,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 subject,
                 serves_at: None,
             };
-            create_request(&name, wants, place, &identity::directory())
+            create_request(&name, wants, place, None)
         }
         JoinCommand::Collector {
             name,
@@ -76,7 +87,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 agents,
                 relay,
             };
-            create_request(&name, wants, place, &identity::directory())
+            create_request(&name, wants, place, None)
         }
         JoinCommand::Console {
             name,
@@ -90,7 +101,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 subject: String::new(),
                 serves_at: None,
             };
-            create_request(&name, wants, place, &identity::directory())
+            create_request(&name, wants, place, None)
         }
         JoinCommand::Node {
             name,
@@ -99,8 +110,14 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
             peer_port,
             client_port,
             tiles_listen,
+            peer_tls,
             place,
         } => {
+            ensure!(
+                place.tls.is_some() == peer_tls.is_some(),
+                "a node needs --peer-tls beside --tls"
+            );
+
             let hostname = || {
                 fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
             };
@@ -114,7 +131,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 client_port,
                 tiles_listen,
             };
-            create_request(&name, wants, place, Path::new(NODE))
+            create_request(&name, wants, place, peer_tls.as_deref())
         }
         JoinCommand::LogServer { name, host, place } => {
             let wants = RequestedIdentity::Person {
@@ -124,7 +141,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 subject: String::new(),
                 serves_at: Some(host),
             };
-            create_request(&name, wants, place, &identity::directory())
+            create_request(&name, wants, place, None)
         }
         JoinCommand::Answer {
             file,
@@ -132,13 +149,19 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
             dir,
             no_init,
             start,
+            yes,
         } => {
             let step = match (no_init, start) {
                 (true, _) => NodeStep::WriteFiles,
                 (false, false) => NodeStep::Initialise,
                 (false, true) => NodeStep::Start,
             };
-            install_answer(file, fingerprint, dir, step)
+            let confirmation = match (fingerprint, yes) {
+                (Some(expected), _) => Confirmation::Fingerprint(expected),
+                (None, true) => Confirmation::Given,
+                (None, false) => Confirmation::Prompt,
+            };
+            install_answer(file, confirmation, dir, step)
         }
     }
 }
@@ -155,14 +178,19 @@ fn create_request(
     name: &str,
     wants: RequestedIdentity,
     paths: JoinPaths,
-    default_directory: &Path,
+    peer_tls: Option<&Path>,
 ) -> Result<CommandOutput> {
+    let certificates = paths
+        .tls
+        .map(|tls| external_certificates(&wants, &tls, peer_tls))
+        .transpose()?;
+
     let option = paths
         .dir
         .as_ref()
         .map(|given| format!(" --dir {}", quote(&given.to_string_lossy())))
         .unwrap_or_default();
-    let directory = paths.dir.unwrap_or_else(|| default_directory.to_owned());
+    let directory = paths.dir.unwrap_or_else(|| default_directory(&wants));
     fs::create_dir_all(&directory)
         .with_context(|| format!("{}: name another directory with --dir", directory.display()))?;
 
@@ -177,14 +205,14 @@ fn create_request(
     // A person who asks for more replaces the earlier request, which has the same keys.
     let is_own = matches!(wants, RequestedIdentity::Person { .. })
         && JoinRequest::read(&out).is_ok_and(|earlier| earlier.name == name);
-    let asks_again = is_own && keys.tls().exists();
+    let asks_again = is_own && (certificates.is_some() || keys.tls().exists());
     ensure!(
         asks_again || !out.exists(),
         "{} exists already",
         out.display()
     );
 
-    let request = JoinRequest::new(wants, &keys)?;
+    let request = JoinRequest::with_certificates(wants, &keys, certificates)?;
     let if_exists = if asks_again {
         IfExists::Replaced
     } else {
@@ -215,14 +243,44 @@ fn create_request(
 
 /// Returns the directory of the keys that an answer is for.
 fn keys_of(answer: &JoinResponse, directory: Option<&PathBuf>) -> PathBuf {
-    let default_directory = || {
-        if answer.place.is_some() {
-            PathBuf::from(NODE)
-        } else {
+    directory
+        .cloned()
+        .unwrap_or_else(|| default_directory(&answer.wants))
+}
+
+fn default_directory(wants: &RequestedIdentity) -> PathBuf {
+    match wants {
+        RequestedIdentity::Node { .. } => PathBuf::from(NODE),
+        RequestedIdentity::Person { .. } | RequestedIdentity::Collector { .. } => {
             identity::directory()
         }
+    }
+}
+
+/// Returns a key file that the requester of an answer has.
+pub(super) fn own_key(answer: &JoinResponse, directory: &Path) -> PathBuf {
+    let keys = KeyFiles {
+        directory,
+        name: &answer.name,
     };
-    directory.cloned().unwrap_or_else(default_directory)
+    match &answer.certificates.external {
+        None => keys.tls(),
+        Some(_) if answer.wants.signs() => keys.signing(),
+        Some(external) => external.client.key(),
+    }
+}
+
+/// Checks the certificates that another CA keeps on this machine.
+pub(super) fn external_certificates(
+    wants: &RequestedIdentity,
+    tls: &Path,
+    peer_tls: Option<&Path>,
+) -> Result<Certificates> {
+    let files = ExternalTls {
+        client: TlsDirectory::new(tls)?,
+        peer: peer_tls.map(TlsDirectory::new).transpose()?,
+    };
+    Certificates::external(files.verify(&wants.hosts())?, files)
 }
 
 /// Finds the answer in the working directory that matches local keys: a registrar also has other
@@ -235,14 +293,8 @@ fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
     let is_own = |path: &PathBuf| {
         path.extension()
             .is_some_and(|extension| extension == "answer")
-            && JoinResponse::read(path).is_ok_and(|(answer, _)| {
-                KeyFiles {
-                    directory: &keys_of(&answer, directory),
-                    name: &answer.name,
-                }
-                .tls()
-                .exists()
-            })
+            && JoinResponse::read(path)
+                .is_ok_and(|(answer, _)| own_key(&answer, &keys_of(&answer, directory)).exists())
     };
 
     let own_answers: Vec<_> = files.into_iter().filter(is_own).collect();
@@ -261,12 +313,17 @@ fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
 
 fn install_answer(
     file: Option<PathBuf>,
-    expected: Option<Fingerprint>,
+    confirmation: Confirmation,
     directory: Option<PathBuf>,
     step: NodeStep,
 ) -> Result<CommandOutput> {
     let file = file.map_or_else(|| own_answer(directory.as_ref()), Ok)?;
-    let (answer, found) = JoinResponse::read(&file)?;
+    let carried = file
+        .is_dir()
+        .then(|| NodeDirectory::open(&file))
+        .transpose()?;
+    let (answer, found) =
+        JoinResponse::read(carried.as_ref().map_or(&file, |carried| &carried.answer))?;
     let is_node = answer.place.is_some();
     ensure!(
         is_node || step != NodeStep::Start,
@@ -278,22 +335,49 @@ fn install_answer(
         directory: &directory,
         name: &answer.name,
     };
+    let key = own_key(&answer, &directory);
     ensure!(
-        keys.tls().exists(),
+        carried.is_some() || key.exists(),
         "{} does not exist: give the directory of the request's keys with --dir",
-        keys.tls().display()
+        key.display()
     );
 
+    if let Some(external) = &answer.certificates.external {
+        let named = external.verify(&answer.wants.hosts())?;
+        let admitted = &answer.certificates.spiffe_id;
+        ensure!(
+            named == *admitted,
+            "the certificate names {named}, but {admitted} was admitted"
+        );
+    }
+    if let Some(carried) = &carried {
+        ensure!(is_node, "this answer is not for a node: give its file");
+        carried.check(&directory)?;
+        errln!("warning: {}", node_directory::WARNING);
+    }
+
     // An attacker who can replace the trust policy can forge the log.
-    match expected {
-        Some(expected) => {
+    match confirmation {
+        Confirmation::Given => (),
+        Confirmation::Fingerprint(expected) => {
             ensure!(
                 expected == found,
                 "do not use this answer: its fingerprint is {found}, so the registrar did not \
                  write it"
             )
         }
-        None => {
+        // A directory has private keys, so it came over a trusted channel.
+        Confirmation::Prompt if carried.is_some() => {
+            let question = format!(
+                "Is this the first start of {}, on any machine?",
+                escape(&answer.name)
+            );
+            ensure!(
+                confirm(&question, "give --yes if this node has never run")?,
+                "nothing was written"
+            );
+        }
+        Confirmation::Prompt => {
             errln!(
                 "{}",
                 facts([
@@ -311,14 +395,22 @@ fn install_answer(
         }
     }
 
+    if let Some(carried) = carried {
+        carried.move_to(&directory)?;
+    }
     if is_node {
         node::take(&answer, &keys, step)
     } else {
-        write_profile(&answer, &keys)
+        write_profile(&answer, &keys, None)
     }
 }
 
-fn write_profile(answer: &JoinResponse, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
+/// Writes the profile. `operator` names a signing key that is not among `keys`.
+pub(super) fn write_profile(
+    answer: &JoinResponse,
+    keys: &KeyFiles<'_>,
+    operator: Option<NamedKey>,
+) -> Result<CommandOutput> {
     let path = keys.directory.join(identity::PROFILE);
     if path.try_exists()? {
         let text = read_text(&path).with_context(|| path.display().to_string())?;
@@ -336,10 +428,20 @@ fn write_profile(answer: &JoinResponse, keys: &KeyFiles<'_>) -> Result<CommandOu
     let file = |name: &str| keys.directory.join(name);
     let certificate = format!("{}.tls.pem", answer.name);
     write_private(&file("ledger.policy"), &answer.policy)?;
-    write_private(&file("clients-root.pem"), &answer.certificates.clients_root)?;
-    write_private(&file(&certificate), &answer.certificates.client)?;
 
     let name = |path: PathBuf| path.file_name().map(PathBuf::from).unwrap_or_default();
+    let tls = if let Some(external) = &answer.certificates.external {
+        TlsConfig::from(&external.client)
+    } else {
+        write_private(&file("clients-root.pem"), &answer.certificates.clients_root)?;
+        write_private(&file(&certificate), &answer.certificates.client)?;
+        TlsConfig {
+            certificate,
+            key: name(keys.tls()).display().to_string(),
+            roots: "clients-root.pem".to_owned(),
+        }
+    };
+
     let named = |tenant: Option<&String>, vantage: Option<&String>| NamedKey {
         id: answer.name.clone(),
         key: name(keys.signing()),
@@ -357,22 +459,17 @@ fn write_profile(answer: &JoinResponse, keys: &KeyFiles<'_>) -> Result<CommandOu
             collector: None,
             operator: Some(named(None, None)),
         },
-        _ => ProfileIdentity::default(),
+        _ => ProfileIdentity {
+            collector: None,
+            operator,
+        },
     };
 
     let mut profile = toml::Table::new();
     profile.insert("origin".to_owned(), answer.origin.clone().into());
     profile.insert("endpoints".to_owned(), answer.endpoints.clone().into());
     profile.insert("policy".to_owned(), "ledger.policy".into());
-    let tls = [
-        ("roots", "clients-root.pem".to_owned()),
-        ("certificate", certificate),
-        ("key", name(keys.tls()).display().to_string()),
-    ];
-    profile.insert(
-        "tls".to_owned(),
-        toml::Table::from_iter(tls.map(|(key, value)| (key.to_owned(), value.into()))).into(),
-    );
+    profile.insert("tls".to_owned(), toml::Value::try_from(tls)?);
     profile.extend(toml::Table::try_from(&own_identity)?);
     write_private(&path, toml::to_string(&profile)?)?;
 

@@ -1,6 +1,6 @@
 //! The relay's TLS listener follows its certificate files.
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::Duration};
 
 use proofline_cluster::RelaySettings;
 use proofline_kit::{Kit, Relay, expect, prelude::*, told};
@@ -8,7 +8,7 @@ use proofline_kit::{Kit, Relay, expect, prelude::*, told};
 const CURL_UNTRUSTED: i32 = 60;
 
 #[test]
-fn renewed_certificate_is_served_once_its_key_is_there() {
+fn listener_follows_its_certificate_from_renewal_to_expiry() {
     let kit = Kit::start();
     for (name, days) in [("old", 2), ("new", 90)] {
         let line = format!(
@@ -37,11 +37,12 @@ fn renewed_certificate_is_served_once_its_key_is_there() {
     let relay = Relay::start(planned);
 
     let token = fs::read_to_string(&relay.token).unwrap();
-    let metrics = |trusted| {
+    let get = |trusted, path: &str| {
         kit.output(
             Command::new("curl")
                 .args([
                     "--silent",
+                    "--include",
                     "--noproxy",
                     "*",
                     "--cacert",
@@ -49,11 +50,11 @@ fn renewed_certificate_is_served_once_its_key_is_there() {
                     "--oauth2-bearer",
                     token.trim(),
                 ])
-                .arg(format!("https://{}/metrics", relay.address)),
+                .arg(format!("https://{}/{path}", relay.address)),
         )
     };
     let days_left = |trusted| {
-        let text = told(&metrics(trusted));
+        let text = told(&get(trusted, "metrics"));
         let series = "proofline_relay_listener_certificate_ends_seconds";
         let line = text
             .lines()
@@ -73,5 +74,16 @@ fn renewed_certificate_is_served_once_its_key_is_there() {
 
     fs::copy(kit.path("new.key"), &key).unwrap();
     assert_eq!(days_left("new.pem"), 90);
-    expect(&metrics("old.pem"), CURL_UNTRUSTED, "");
+    expect(&get("old.pem", "metrics"), CURL_UNTRUSTED, "");
+
+    // Only the relay's clock moves, so curl still connects.
+    assert!(!told(&get("new.pem", "v1/health")).contains("listener's certificate"));
+    for (days, status, text) in [
+        (80, "200 OK", "listener's certificate expires in"),
+        (11, "503 Service", "certificate_invalid"),
+    ] {
+        kit.advance(Duration::from_hours(days * 24));
+        let health = told(&get("new.pem", "v1/health"));
+        assert!(health.contains(status) && health.contains(text), "{health}");
+    }
 }

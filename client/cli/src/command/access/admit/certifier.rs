@@ -1,9 +1,9 @@
 //! Certificates for requests, in two steps: nothing is written before the rest of an admission is
 //! known to work.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use proofline_client::IfExists;
-use proofline_joining::{RootStore, passphrase};
+use proofline_joining::RootStore;
 
 use super::{AdmitArguments, RequestFile};
 
@@ -14,45 +14,50 @@ pub(super) struct Certifier {
 }
 
 impl Certifier {
-    /// Adds the missing certificates, in memory.
-    pub(super) fn sign(files: &mut [RequestFile], arguments: &AdmitArguments) -> Result<Self> {
+    /// Opens the roots, if a request lacks certificates.
+    pub(super) fn roots_for(
+        files: &[RequestFile],
+        arguments: &AdmitArguments,
+    ) -> Result<Option<RootStore>> {
         let Some(first) = files
             .iter()
             .find(|file| file.request.certificates.is_none())
         else {
-            return Ok(Self {
-                signed: None,
-                days: arguments.days,
-            });
+            return Ok(None);
         };
 
-        let roots = arguments.roots.as_ref().with_context(|| {
-            format!(
-                "{} has no certificates yet: give the directory of the root keys as --roots, or \
-                 have their keeper run `proofline ca sign`",
-                first.path.display()
-            )
-        })?;
-        Self::sign_with(
-            RootStore::open(roots, || Ok(passphrase("the roots")?.to_string()))?,
-            files,
-            arguments.days,
-        )
+        ensure!(
+            arguments.roots.is_some(),
+            "{} has no certificates yet: give the directory of the root keys as --roots, or have \
+             their keeper run `proofline ca sign`",
+            first.request.name
+        );
+        arguments.open_roots().map(Some)
     }
 
-    pub(super) fn sign_with(
-        roots: RootStore,
+    /// Adds the missing certificates, in memory.
+    pub(super) fn sign(
+        roots: Option<RootStore>,
         files: &mut [RequestFile],
-        days: u32,
+        arguments: &AdmitArguments,
     ) -> Result<Self> {
+        let days = arguments.days;
+        let Some(roots) = roots else {
+            return Ok(Self { signed: None, days });
+        };
+        let sign = if arguments.rekey {
+            RootStore::rekey_unrecorded
+        } else {
+            RootStore::sign_unrecorded
+        };
+
         let mut positions = Vec::new();
         for (position, file) in files
             .iter_mut()
             .enumerate()
             .filter(|(_, file)| file.request.certificates.is_none())
         {
-            roots
-                .sign_unrecorded(&mut file.request, days)
+            sign(&roots, &mut file.request, days)
                 .with_context(|| file.path.display().to_string())?;
             positions.push(position);
         }
@@ -61,6 +66,10 @@ impl Certifier {
             signed: Some((roots, positions)),
             days,
         })
+    }
+
+    pub(super) fn roots(&self) -> Option<&RootStore> {
+        self.signed.as_ref().map(|(roots, _)| roots)
     }
 
     /// Records the new certificates with the roots, and in the request files.

@@ -54,6 +54,10 @@ pub(super) async fn admit(
     let mut commands = Vec::new();
     for file in files.iter() {
         let mut actions = actions(file, replacement.as_ref());
+        if arguments.rekey {
+            // The requester may be the only other registrar, and cannot connect yet.
+            actions.retain(|action| !registry.has_operator(action));
+        }
         for action in &mut actions {
             if let Action::RegisterCollector(v1::RegisterCollector {
                 no_history: no_history @ true,

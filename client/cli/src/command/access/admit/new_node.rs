@@ -216,7 +216,7 @@ async fn admission_inputs(connection: &Connection) -> Result<v1::GetAdmissionInp
     })
 }
 
-/// Waits until the new node runs, adds it as a member, and removes the lost one.
+/// Removes the lost node, waits until the new one runs, and adds it as a member.
 pub(super) async fn wait(
     new_node: &NewNode,
     answer: &Path,
@@ -240,6 +240,20 @@ pub(super) async fn wait(
     };
     let catch_up_within_s = u32::try_from(CATCH_UP_TIMEOUT.as_secs())?;
 
+    // While the lost node is a voter, the new one would have to check the whole log first.
+    let is_member = |lost: &u64| new_node.nodes.iter().any(|node| node.node_id == *lost);
+    if let Some(lost) = new_node.lost.filter(is_member) {
+        let remove = v1::ChangeMembershipRequest {
+            remove: vec![lost],
+            catch_up_within_s,
+            ..Default::default()
+        };
+        connection
+            .client
+            .change_membership(remove, CATCH_UP_TIMEOUT)
+            .await?;
+    }
+
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the node to start");
     let add = v1::ChangeMembershipRequest {
@@ -257,18 +271,6 @@ pub(super) async fn wait(
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     progress.finish_and_clear();
-
-    if let Some(lost) = new_node.lost {
-        let remove = v1::ChangeMembershipRequest {
-            remove: vec![lost],
-            catch_up_within_s,
-            ..Default::default()
-        };
-        connection
-            .client
-            .change_membership(remove, CATCH_UP_TIMEOUT)
-            .await?;
-    }
 
     connection.client.learn_members().await;
     errln!("clients follow by themselves; witnesses and offline verifiers need a new trust policy");

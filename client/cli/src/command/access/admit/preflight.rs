@@ -36,6 +36,21 @@ impl Registry {
         })
     }
 
+    /// Returns whether an action registers an operator who has that key and those roles already.
+    pub(super) fn has_operator(&self, action: &Action) -> bool {
+        let Action::RegisterOperator(v1::RegisterOperator {
+            operator: Some(new),
+        }) = action
+        else {
+            return false;
+        };
+        self.operators.iter().flatten().any(|known| {
+            known.operator_id == new.operator_id
+                && known.public_key == new.public_key
+                && new.roles.iter().all(|role| known.roles.contains(role))
+        })
+    }
+
     pub(super) fn check_action(&self, action: &Action) -> Result<()> {
         let Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(new),

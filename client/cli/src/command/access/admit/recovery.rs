@@ -3,19 +3,25 @@
 //!
 //! `node/src/cli/recover/new_members.rs` is the other side of the plan's files.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{IfExists, policy_of, write_file};
-use proofline_joining::{JoinResponse, Member, RequestedIdentity, RootStore, passphrase};
+use proofline_client::{IfExists, Signatory, policy_of, write_file};
+use proofline_joining::{Member, RequestedIdentity};
 use proofline_proto::v1::{self, command::Action};
 use proofline_views::{Connection, command_file::CommandFile};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AdmitArguments, Certifier, RequestFile, answer, confirm_requests, ensure_no_name_twice,
+    AdmissionResult, AdmitArguments, Certifier, RequestFile, answer, confirm_requests,
+    ensure_no_name_twice,
     new_log::{members, node_key},
+    own_profile::OwnProfile,
     placement, report, write_answer,
 };
 use crate::{
@@ -32,7 +38,8 @@ struct Addresses {
 }
 
 /// What `recover plan` wrote.
-struct Plan {
+pub(super) struct Plan {
+    directory: PathBuf,
     order: CommandFile,
     survivor: Member,
     genesis: v1::Genesis,
@@ -41,7 +48,7 @@ struct Plan {
 }
 
 impl Plan {
-    fn read(directory: &Path) -> Result<Self> {
+    pub(super) fn read(directory: &Path) -> Result<Self> {
         let unreadable = |name: &str| {
             format!(
                 "{} is not what this release's `recover plan` writes",
@@ -64,6 +71,7 @@ impl Plan {
             },
         ) = own.with_context(|| unreadable("survivor.json"))?;
         Ok(Self {
+            directory: directory.to_owned(),
             order,
             survivor: Member {
                 node_id,
@@ -74,6 +82,109 @@ impl Plan {
             genesis: inputs.genesis.with_context(|| unreadable("nodes.binpb"))?,
             known: [inputs.nodes, inputs.retired].concat(),
         })
+    }
+
+    pub(super) fn successor(&self) -> Result<&str> {
+        Ok(&self
+            .order
+            .end_log()
+            .context("the order does not end a log")?
+            .successor_origin)
+    }
+
+    pub(super) fn confirm(
+        &self,
+        requests: &[RequestFile],
+        arguments: &AdmitArguments,
+    ) -> Result<()> {
+        errln!("{}", recovery_order::in_words(&self.order)?);
+        confirm_requests(
+            requests,
+            "End this log for good, and shut out the lost nodes?",
+            arguments.yes,
+        )
+    }
+
+    /// Returns the endpoints of the survivor and the new nodes.
+    pub(super) fn endpoints(&self, requests: &[RequestFile]) -> Vec<String> {
+        [&self.survivor]
+            .into_iter()
+            .chain(&self.new_members(requests))
+            .map(|member| format!("https://{}", member.client_address))
+            .collect()
+    }
+
+    /// Writes the answers of the new nodes, adds them to the order, and signs that.
+    pub(super) fn add_and_sign(
+        self,
+        requests: &[RequestFile],
+        signatories: &[Signatory],
+    ) -> Result<Vec<AdmissionResult>> {
+        let new = self.new_members(requests);
+        let all = [std::slice::from_ref(&self.survivor), &new].concat();
+        let policy = policy_of(&self.genesis)?.encode();
+        let endpoints = self.endpoints(requests);
+
+        let mut outcomes = Vec::new();
+        let mut addresses = BTreeMap::new();
+        for (file, member) in requests.iter().zip(new.clone()) {
+            let Member {
+                node_id,
+                name,
+                peer_address,
+                client_address,
+            } = member;
+            addresses.insert(
+                node_id,
+                Addresses {
+                    name,
+                    peer_address,
+                    client_address,
+                },
+            );
+
+            let mut answer = answer(file, &self.genesis.origin, &policy, &endpoints)?;
+            answer.place = Some(placement(node_id, &self.genesis, all.clone()));
+            outcomes.push(write_answer(file, &answer)?);
+        }
+        self.write("members.json", &serde_json::to_string_pretty(&addresses)?)?;
+
+        let path = self.directory.join("order");
+        let keys = requests.iter().filter_map(|file| node_key(file, &new));
+        let mut order = self.order_with(keys.collect())?;
+        signatories
+            .iter()
+            .try_for_each(|signatory| order.sign(signatory))?;
+        recovery_order::write(&path, order)?;
+        Ok(outcomes)
+    }
+
+    fn survivor_key(&self) -> Option<&[u8]> {
+        Some(
+            &self
+                .order
+                .end_log()?
+                .loss
+                .as_ref()?
+                .nodes
+                .first()?
+                .public_key,
+        )
+    }
+
+    fn new_members(&self, requests: &[RequestFile]) -> Vec<Member> {
+        let highest = self
+            .known
+            .iter()
+            .map(|node| node.node_id)
+            .fold(self.survivor.node_id, u64::max);
+        members(requests, highest + 1)
+    }
+
+    fn write(&self, name: &str, content: &str) -> Result<()> {
+        let path = self.directory.join(name);
+        write_file(&path, content.as_bytes(), IfExists::Replaced)
+            .with_context(|| path.display().to_string())
     }
 
     /// Returns the order with more nodes, and without signatures.
@@ -121,98 +232,37 @@ pub(super) fn admit(
 
     let mut requests = new_nodes(arguments, &plan.known)?;
     let signatories = signatories_if_any(&arguments.signers, connect)?;
-    let mut root_passphrase = None;
-    let roots = arguments
-        .roots
-        .as_ref()
-        .context("give the directory of the root keys as --roots")?;
-    let mut roots = RootStore::open(roots, || {
-        Ok(root_passphrase.insert(passphrase("the roots")?).to_string())
-    })?;
+    let roots = arguments.open_roots()?;
     for file in &requests {
         roots
-            .sign_unrecorded(&mut file.request.clone(), arguments.days)
+            .check_name(&file.request)
             .with_context(|| file.path.display().to_string())?;
     }
+    let survivor = roots.survivor(&plan.survivor.name, plan.survivor_key())?;
+    let profile = OwnProfile::prepare(arguments, Some(&roots), &plan.genesis)?;
+    let certifier = Certifier::sign(Some(roots.for_recovery()?), &mut requests, arguments)?;
 
-    errln!("{}", recovery_order::in_words(&plan.order)?);
-    confirm_requests(
-        &requests,
-        "End this log for good, and shut out the lost nodes?",
-        arguments.yes,
-    )?;
+    plan.confirm(&requests, arguments)?;
+    let pending = certifier.roots().expect("the certifier was given roots");
+    pending.save_pending(plan.successor()?)?;
 
-    let survivor = roots.replace_peer_root(
-        &plan.survivor.name,
-        arguments.days,
-        root_passphrase.as_deref().map(String::as_str),
-    )?;
-    let certifier = Certifier::sign_with(roots, &mut requests, arguments.days)?;
-
-    let highest = plan
-        .known
-        .iter()
-        .map(|node| node.node_id)
-        .fold(plan.survivor.node_id, u64::max);
-    let new = members(&requests, highest + 1);
-    let outcomes = requests
-        .iter()
-        .zip(&new)
-        .map(|(file, own)| write_answer(file, &placed(file, own, &new, &plan)?));
-    let outcomes = outcomes.collect::<Result<Vec<_>>>()?;
-
-    let by_id = |Member {
-                     node_id,
-                     name,
-                     peer_address,
-                     client_address,
-                 }| {
-        (
-            node_id,
-            Addresses {
-                name,
-                peer_address,
-                client_address,
-            },
-        )
-    };
-    let files = [
-        (
-            "members.json",
-            serde_json::to_string_pretty(
-                &new.iter().cloned().map(by_id).collect::<BTreeMap<_, _>>(),
-            )?,
-        ),
-        (
-            "peer-tls.pem",
-            survivor.peer.context("the survivor is not a node")?,
-        ),
-        (
-            "peers-root.pem",
-            survivor.peers_root.context("the survivor is not a node")?,
-        ),
-    ];
-    for (name, content) in files {
-        let path = directory.join(name);
-        write_file(&path, content.as_bytes(), IfExists::Replaced)
-            .with_context(|| path.display().to_string())?;
+    let survivor = pending.certify_survivor(survivor, arguments.days)?;
+    for (name, pem) in [
+        ("peer-tls.pem", survivor.peer),
+        ("peers-root.pem", survivor.peers_root),
+    ] {
+        plan.write(name, &pem.context("the survivor is not a node")?)?;
     }
 
-    let mut order = plan.order_with(
-        requests
-            .iter()
-            .filter_map(|file| node_key(file, &new))
-            .collect(),
-    )?;
-    signatories
-        .iter()
-        .try_for_each(|signatory| order.sign(signatory))?;
-    let next = recovery_order::next_step(&order, &order_file);
-    recovery_order::write(&order_file, order)?;
+    let endpoints = plan.endpoints(&requests);
+    let outcomes = plan.add_and_sign(&requests, &signatories)?;
     certifier.record(&requests)?;
 
     let mut output = report(&requests, &outcomes);
-    output.text.push_str(&next);
+    if let Some(profile) = profile {
+        output.text += &profile.install(endpoints, Some(pending), arguments)?;
+    }
+    output.text += &recovery_order::next_step(&recovery_order::read(&order_file)?, &order_file);
     Ok(output)
 }
 
@@ -235,33 +285,21 @@ fn new_nodes(arguments: &AdmitArguments, known: &[v1::NodeKey]) -> Result<Vec<Re
             );
             continue;
         }
-        let name = &file.request.name;
-        let is_taken = known.iter().any(|node| {
-            node.name.rsplit('/').next() == Some(name) || node.public_key == file.signing_key
-        });
-        ensure!(
-            !is_taken,
-            "an earlier node had the name or key of {name}: run `proofline access join node NAME` \
-             with a new name"
-        );
+        ensure_unused(&file, known)?;
         asked.push(file);
     }
     ensure_no_name_twice(&asked)?;
     Ok(asked)
 }
 
-fn placed(file: &RequestFile, own: &Member, new: &[Member], plan: &Plan) -> Result<JoinResponse> {
-    let members: Vec<_> = [&plan.survivor].into_iter().chain(new).cloned().collect();
-    let endpoints: Vec<_> = members
-        .iter()
-        .map(|member| format!("https://{}", member.client_address))
-        .collect();
-    let mut answer = answer(
-        file,
-        &plan.genesis.origin,
-        &policy_of(&plan.genesis)?.encode(),
-        &endpoints,
-    )?;
-    answer.place = Some(placement(own.node_id, &plan.genesis, members));
-    Ok(answer)
+pub(super) fn ensure_unused(file: &RequestFile, known: &[v1::NodeKey]) -> Result<()> {
+    let name = &file.request.name;
+    let is_taken = known.iter().any(|node| {
+        node.name.rsplit('/').next() == Some(name) || node.public_key == file.signing_key
+    });
+    ensure!(
+        !is_taken,
+        "an earlier node had the name or key of {name}: give the new node another name"
+    );
+    Ok(())
 }

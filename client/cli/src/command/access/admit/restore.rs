@@ -1,51 +1,170 @@
 //! Admission of the first node after all were lost. The recovery order registers it, so nothing is
 //! signed here.
 
-use std::path::Path;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::Args;
+use proofline_backup::Address;
 use proofline_client::policy_of;
-use proofline_joining::{JoinResponse, Member};
+use proofline_joining::{JoinResponse, KeyFiles, Member};
+use proofline_proto::v1;
 
 use super::{RequestFile, addresses, answer, placement};
-use crate::backup_address;
+use crate::{
+    backup_address,
+    command::access::join::{
+        node,
+        node_directory::{GENESIS, PLAN},
+    },
+};
 
-pub(super) fn admit(
-    asked: &[RequestFile],
-    directory: &Path,
-    node_id: Option<u64>,
-) -> Result<JoinResponse> {
-    let [asked] = asked else {
-        bail!("one node restores a backup: admit the others once it runs")
-    };
-    let (peer_address, client_address) =
-        addresses(&asked.request.wants).context("the request is not from a node")?;
-    let backup = backup_address::open(directory)?;
-    let found = backup
-        .try_genesis()?
-        .zip(backup.try_nodes()?.iter().map(|node| node.node_id).max());
-    let (genesis, last_id) = found.with_context(|| {
-        format!(
-            "{} is not a backup, or `proofline cluster backup` never finished there",
-            directory.display()
-        )
-    })?;
-    let node_id = node_id.unwrap_or(last_id.saturating_add(1));
-    let mut answer = answer(
-        asked,
-        &genesis.origin,
-        &policy_of(&genesis)?.encode(),
-        &[format!("https://{client_address}")],
-    )?;
-    answer.place = Some(placement(
-        node_id,
-        &genesis,
-        vec![Member {
+/// Where the report of `recover plan` turns to the next steps, which are others here.
+const NEXT_STEPS: &str = "The log has not changed.";
+
+/// What a backup says of its ledger without a replay.
+pub(super) struct LostLedger {
+    pub(super) genesis: v1::Genesis,
+    /// Every node that was ever registered.
+    pub(super) nodes: Vec<v1::NodeKey>,
+    last_id: u64,
+}
+
+impl LostLedger {
+    pub(super) fn read(address: &Path) -> Result<Self> {
+        let backup = backup_address::open(address)?;
+        let genesis = backup.try_genesis()?;
+        let nodes = backup.try_nodes()?;
+
+        let found = genesis.zip(nodes.iter().map(|node| node.node_id).max());
+        let Some((genesis, last_id)) = found else {
+            bail!(Address::parse(address)?.not_a_backup());
+        };
+        Ok(Self {
+            genesis,
+            nodes,
+            last_id,
+        })
+    }
+
+    pub(super) fn admit(
+        &self,
+        files: &[RequestFile],
+        node_id: Option<u64>,
+    ) -> Result<JoinResponse> {
+        let [file] = files else {
+            bail!("one node restores a backup: admit the others once it runs")
+        };
+        let (peer_address, client_address) =
+            addresses(&file.request.wants).context("the request is not from a node")?;
+        let node_id = node_id.unwrap_or(self.last_id.saturating_add(1));
+
+        let mut answer = answer(
+            file,
+            &self.genesis.origin,
+            &policy_of(&self.genesis)?.encode(),
+            &[format!("https://{client_address}")],
+        )?;
+        let own = Member {
             node_id,
-            name: asked.request.name.clone(),
+            name: file.request.name.clone(),
             peer_address,
             client_address,
-        }],
-    ));
-    Ok(answer)
+        };
+        answer.place = Some(placement(node_id, &self.genesis, vec![own]));
+        Ok(answer)
+    }
+}
+
+/// The options that are passed on to `proofline-node recover plan`.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "With --nodes and --restores")]
+#[group(requires_all = ["nodes", "restores"], conflicts_with_all = ["new_log", "recovers"])]
+pub(super) struct ReplayArguments {
+    /// Restore the payloads too, with the keys that `proofline cluster backup --keys` wrote
+    #[arg(long, value_name = "DIR")]
+    payload_keys: Option<PathBuf>,
+    /// Where the payloads are, if they were backed up with --payloads-to
+    #[arg(long, value_name = "ADDRESS", requires = "payload_keys")]
+    payloads_from: Option<PathBuf>,
+    /// Replay only the last log: the nodes then lack the ended logs and their payloads
+    #[arg(long)]
+    last_log: bool,
+    /// Checkpoint that may show entries after the backup, repeatable
+    #[arg(long, value_name = "FILE")]
+    checkpoint: Vec<PathBuf>,
+    /// What happened; the new log records it
+    #[arg(long, value_name = "TEXT", default_value = "restored")]
+    reason: String,
+}
+
+impl ReplayArguments {
+    /// Replays a backup into a node's directory, and leaves the plan there. Returns an error to
+    /// report at the end if the plan can be used although something is missing.
+    pub(super) fn run(
+        &self,
+        backup: &Path,
+        answer: &JoinResponse,
+        directory: &Path,
+    ) -> Result<Option<anyhow::Error>> {
+        let place = answer
+            .place
+            .as_ref()
+            .context("the answer is not for a node")?;
+        let config = node::write_files(
+            answer,
+            place,
+            &KeyFiles {
+                directory,
+                name: &answer.name,
+            },
+        )?;
+        let plan = directory.join(PLAN);
+
+        let mut command = node::program();
+        command.args(["recover", "plan", &format!("--reason={}", self.reason)]);
+        command.arg("--config").arg(&config);
+        command.arg("--data-dir").arg(directory.join("data"));
+        command.arg("--backup").arg(backup).arg("--out").arg(&plan);
+        command.args(self.last_log.then_some("--last-log"));
+        for (flag, paths) in [
+            ("--payload-keys", self.payload_keys.as_slice()),
+            ("--payloads-from", self.payloads_from.as_slice()),
+            ("--checkpoint", self.checkpoint.as_slice()),
+        ] {
+            for path in paths {
+                command.arg(flag).arg(path);
+            }
+        }
+
+        let output = command
+            .stderr(Stdio::inherit())
+            .output()
+            .context("cannot run proofline-node, which replays the backup: install it")?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+        err!(
+            "{}",
+            printed
+                .split_once(NEXT_STEPS)
+                .map_or(&*printed, |(report, _)| report)
+        );
+        ensure!(
+            plan.join("order").try_exists()?,
+            "the backup was not restored: proofline-node ended with {}",
+            output.status
+        );
+
+        // Only an installed node has these.
+        fs::remove_file(config)?;
+        fs::remove_file(directory.join(GENESIS))?;
+        Ok((!output.status.success()).then(|| {
+            anyhow!(
+                "the restore is incomplete, as reported above: continue only if you accept that"
+            )
+        }))
+    }
 }

@@ -7,6 +7,10 @@ use proofline_joining::{Fingerprint, Role, SigningRole, parse_host};
 
 use crate::arguments::VantageName;
 
+pub(crate) const PEER_PORT: u16 = 7400;
+pub(crate) const CLIENT_PORT: u16 = 7443;
+pub(crate) const TILES_LISTEN: &str = "127.0.0.1:7480";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum JoinCommand {
     /// Request a certificate, a role and a profile for yourself
@@ -83,14 +87,17 @@ pub(crate) enum JoinCommand {
         #[arg(long = "alias", value_name = "HOST", value_parser = parse_host)]
         aliases: Vec<String>,
         /// Port for the other nodes
-        #[arg(long, default_value_t = 7400)]
+        #[arg(long, default_value_t = PEER_PORT)]
         peer_port: u16,
         /// Port for clients
-        #[arg(long, default_value_t = 7443)]
+        #[arg(long, default_value_t = CLIENT_PORT)]
         client_port: u16,
         /// Address for tiles, metrics and health checks
-        #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7480")]
+        #[arg(long, value_name = "ADDRESS", default_value = TILES_LISTEN)]
         tiles_listen: String,
+        /// With --tls: the directory of the certificate for calls between nodes
+        #[arg(long, value_name = "DIR", requires = "tls")]
+        peer_tls: Option<PathBuf>,
         #[command(flatten)]
         place: JoinPaths,
     },
@@ -111,9 +118,11 @@ pub(crate) enum JoinCommand {
     #[command(after_help = "Examples:\n  \
                       proofline access join answer\n  \
                       proofline access join answer ann.answer\n  \
-                      proofline access join answer --start")]
+                      proofline access join answer --start\n  \
+                      proofline access join answer nodes/node-1 --start")]
     Answer {
-        /// Answer file [default: the one in this directory that is for your keys]
+        /// Answer file, or a node's directory from `proofline access admit --nodes` [default: the
+        /// answer in this directory that is for your keys]
         file: Option<PathBuf>,
         /// Fingerprint that the registrar told you [default: the command asks]
         #[arg(long)]
@@ -128,6 +137,10 @@ pub(crate) enum JoinCommand {
         /// foreground
         #[arg(long, conflicts_with = "no_init")]
         start: bool,
+        /// Install without a confirmation: only if nobody can have replaced the answer on its way,
+        /// and a node has never run
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -141,6 +154,9 @@ pub(crate) struct JoinPaths {
     /// Request file to write [default: NAME.request]
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
+    /// Use a certificate of your own CA, which keeps tls.crt, tls.key and ca.crt in this directory
+    #[arg(long, value_name = "DIR")]
+    pub(crate) tls: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

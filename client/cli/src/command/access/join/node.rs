@@ -7,16 +7,20 @@ use std::{
         fs::{MetadataExt as _, lchown},
         process::CommandExt as _,
     },
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::read_key;
-use proofline_joining::{JoinResponse, KeyFiles, RequestedIdentity, write_private};
+use proofline_joining::{
+    Certificates, ExternalTls, JoinResponse, KeyFiles, NodePlacement, RequestedIdentity,
+    TlsDirectory, write_private,
+};
 use proofline_views::report::admin::JoinReport;
 use serde::Serialize;
 
+use super::node_directory::{GENESIS, PLAN};
 use crate::output::{CommandOutput, facts};
 
 const PROGRAM: &str = "proofline-node";
@@ -43,10 +47,20 @@ struct NodeConfig<'a> {
 }
 
 #[derive(Serialize)]
-struct TlsConfig {
-    certificate: String,
-    key: String,
-    roots: String,
+pub(super) struct TlsConfig {
+    pub(super) certificate: String,
+    pub(super) key: String,
+    pub(super) roots: String,
+}
+
+impl From<&TlsDirectory> for TlsConfig {
+    fn from(files: &TlsDirectory) -> Self {
+        Self {
+            certificate: files.certificate().display().to_string(),
+            key: files.key().display().to_string(),
+            roots: files.roots().display().to_string(),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -71,94 +85,29 @@ pub(super) fn take(
         .place
         .as_ref()
         .context("the answer has no entry for this node")?;
-    let RequestedIdentity::Node {
-        host,
-        peer_port,
-        client_port,
-        tiles_listen,
-        ..
-    } = &answer.wants
-    else {
-        anyhow::bail!("the answer is not for a node");
-    };
-    let peer = answer
-        .certificates
-        .peer
-        .as_ref()
-        .zip(answer.certificates.peers_root.as_ref());
-    let (peer, peers_root) =
-        peer.context("the answer has no certificate for calls between nodes")?;
-
-    let file = |name: &str| keys.directory.join(name);
-    let tls = format!("{}.tls.pem", answer.name);
-    let peer_tls = format!("{}.peer-tls.pem", answer.name);
-    for (name, content) in [
-        (tls.as_str(), &answer.certificates.client),
-        (peer_tls.as_str(), peer),
-        ("clients-root.pem", &answer.certificates.clients_root),
-        ("peers-root.pem", peers_root),
-    ] {
-        write_private(&file(name), content)?;
-    }
-    let genesis = hex::decode(&place.genesis).context("the genesis entry is not hex")?;
-    write_private(&file("genesis.bin"), genesis)?;
-    drop_other_log_key(&keys.log(), &place.log_public_key)?;
-
-    // The configuration is next to the keys, or in the packages' directory.
+    let path = write_files(answer, place, keys)?;
     let is_packaged = keys.directory == Path::new(super::NODE);
-    let placed = |name: &str| {
-        if is_packaged {
-            file(name).display().to_string()
-        } else {
-            name.to_owned()
-        }
-    };
-    let name =
-        |path: std::path::PathBuf| placed(&path.file_name().unwrap_or_default().to_string_lossy());
-
-    let any_address = any_address(host);
-    let configuration = NodeConfig {
-        node_id: place.node_id,
-        data_dir: placed("data"),
-        genesis: placed("genesis.bin"),
-        log_key: name(keys.log()),
-        node_key: name(keys.signing()),
-        peer_listen: SocketAddr::new(any_address, *peer_port).to_string(),
-        client_listen: SocketAddr::new(any_address, *client_port).to_string(),
-        tiles_listen,
-        peer_tls: TlsConfig {
-            certificate: placed(&peer_tls),
-            key: name(keys.peer_tls()),
-            roots: placed("peers-root.pem"),
-        },
-        client_tls: TlsConfig {
-            certificate: placed(&tls),
-            key: name(keys.tls()),
-            roots: placed("clients-root.pem"),
-        },
-        outlets: OutletsConfig {
-            keys: placed("outlets"),
-        },
-        members: &place.members,
-    };
-
-    let config_directory = if is_packaged {
-        Path::new(ETC)
-    } else {
-        keys.directory
-    };
-    let path = config_directory.join("node.toml");
-    fs::create_dir_all(config_directory).with_context(|| path.display().to_string())?;
-    write_private(&path, toml::to_string(&configuration)?)?;
-
-    chown_to_owner_of(keys.directory, &[keys.directory, &path])?;
 
     // A node that neither founds nor joins a cluster restores a backup, which creates its data
-    // directory.
-    let restores = !place.founds && place.members.len() == 1;
+    // directory. `access admit --nodes` has done that already, and left the plan.
+    let is_alone = !place.founds && place.members.len() == 1;
+    let plan = keys.directory.join(PLAN);
+    let is_restored = is_alone && plan.try_exists()?;
+    let restores = is_alone && !is_restored;
+
+    let mut prepare = program();
+    if is_restored {
+        prepare.args(["recover", "begin", "--plan"]).arg(plan);
+    } else {
+        prepare
+            .arg("init")
+            .args(place.founds.then_some("--bootstrap"));
+    }
+    prepare.arg("--config").arg(&path);
+
     if step == NodeStep::Start && !restores {
         // `exec` replaces this process, and returns only if it fails.
-        return Err(init_command(&path, place.founds).arg("--start").exec()).context(NOT_INSTALLED);
+        return Err(prepare.arg("--start").exec()).context(NOT_INSTALLED);
     }
     let notes = if restores {
         "copy the backup to ./backup on this machine, or give its bucket's address instead\n"
@@ -166,7 +115,7 @@ pub(super) fn take(
     } else if step == NodeStep::WriteFiles {
         String::new()
     } else {
-        initialise(&path, place.founds)?
+        initialise(prepare)?
     };
 
     let command = if restores {
@@ -198,6 +147,104 @@ pub(super) fn take(
         configuration: path.display().to_string(),
     };
     Ok(CommandOutput::new(text, report))
+}
+
+/// Writes the certificates, the genesis and the configuration, and returns the path of that.
+pub(crate) fn write_files(
+    answer: &JoinResponse,
+    place: &NodePlacement,
+    keys: &KeyFiles<'_>,
+) -> Result<PathBuf> {
+    let RequestedIdentity::Node {
+        host,
+        peer_port,
+        client_port,
+        tiles_listen,
+        ..
+    } = &answer.wants
+    else {
+        anyhow::bail!("the answer is not for a node");
+    };
+
+    let file = |name: &str| keys.directory.join(name);
+    let genesis = hex::decode(&place.genesis).context("the genesis entry is not hex")?;
+    write_private(&file(GENESIS), genesis)?;
+    drop_other_log_key(&keys.log(), &place.log_public_key)?;
+
+    // The configuration is next to the keys, or in the packages' directory.
+    let is_packaged = keys.directory == Path::new(super::NODE);
+    let placed = |name: &str| {
+        if is_packaged {
+            file(name).display().to_string()
+        } else {
+            name.to_owned()
+        }
+    };
+    let name = |path: &Path| placed(&path.file_name().unwrap_or_default().to_string_lossy());
+
+    let (peer_tls, client_tls) = write_certificates(&answer.certificates, keys, name)?;
+    let any_address = any_address(host);
+    let configuration = NodeConfig {
+        node_id: place.node_id,
+        data_dir: placed("data"),
+        genesis: placed(GENESIS),
+        log_key: name(&keys.log()),
+        node_key: name(&keys.signing()),
+        peer_listen: SocketAddr::new(any_address, *peer_port).to_string(),
+        client_listen: SocketAddr::new(any_address, *client_port).to_string(),
+        tiles_listen,
+        peer_tls,
+        client_tls,
+        outlets: OutletsConfig {
+            keys: placed("outlets"),
+        },
+        members: &place.members,
+    };
+
+    let config_directory = if is_packaged {
+        Path::new(ETC)
+    } else {
+        keys.directory
+    };
+    let path = config_directory.join("node.toml");
+    fs::create_dir_all(config_directory).with_context(|| path.display().to_string())?;
+    write_private(&path, toml::to_string(&configuration)?)?;
+
+    chown_to_owner_of(keys.directory, &[keys.directory, &path])?;
+
+    Ok(path)
+}
+
+/// Returns the settings for peers and for clients. `placed` gives a file's name in the
+/// configuration.
+fn write_certificates(
+    certificates: &Certificates,
+    keys: &KeyFiles<'_>,
+    placed: impl Fn(&Path) -> String,
+) -> Result<(TlsConfig, TlsConfig)> {
+    const NO_PEER: &str = "the answer has no certificate for calls between nodes";
+    if let Some(ExternalTls { client, peer }) = &certificates.external {
+        return Ok((peer.as_ref().context(NO_PEER)?.into(), client.into()));
+    }
+
+    let write = |name: &str, content: &String| {
+        let path = keys.directory.join(name);
+        write_private(&path, content).map(|()| placed(&path))
+    };
+    let peer = certificates.peer.as_ref().context(NO_PEER)?;
+    let peers_root = certificates.peers_root.as_ref().context(NO_PEER)?;
+
+    let peer_tls = TlsConfig {
+        certificate: write(&format!("{}.peer-tls.pem", keys.name), peer)?,
+        key: placed(&keys.peer_tls()),
+        roots: write("peers-root.pem", peers_root)?,
+    };
+    let client_tls = TlsConfig {
+        certificate: write(&format!("{}.tls.pem", keys.name), &certificates.client)?,
+        key: placed(&keys.tls()),
+        roots: write("clients-root.pem", &certificates.clients_root)?,
+    };
+    Ok((peer_tls, client_tls))
 }
 
 /// Returns the address that listens wherever `host` leads. A name may lead to either family, now or
@@ -253,29 +300,17 @@ fn chown_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
 }
 
 /// Uses the `proofline-node` next to this program, or in `PATH`.
-fn init_command(configuration: &Path, founds: bool) -> Command {
+pub(crate) fn program() -> Command {
     let beside = std::env::current_exe()
         .ok()
         .map(|path| path.with_file_name(PROGRAM))
         .filter(|path| path.exists());
-    let mut command = Command::new(beside.unwrap_or_else(|| PROGRAM.into()));
-    command
-        .arg("init")
-        .arg("--config")
-        .arg(configuration)
-        .args(founds.then_some("--bootstrap"));
-    command
+    Command::new(beside.unwrap_or_else(|| PROGRAM.into()))
 }
 
-fn initialise(configuration: &Path, founds: bool) -> Result<String> {
-    let output = init_command(configuration, founds)
-        .output()
-        .context(NOT_INSTALLED)?;
+fn initialise(mut command: Command) -> Result<String> {
+    let output = command.output().context(NOT_INSTALLED)?;
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    ensure!(
-        output.status.success(),
-        "{PROGRAM} init: {}",
-        printed.trim()
-    );
+    ensure!(output.status.success(), "{PROGRAM}: {}", printed.trim());
     Ok(printed)
 }
