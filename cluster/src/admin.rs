@@ -1,19 +1,25 @@
 //! The administrator of a development cluster, who holds every operator's key.
 
 use std::{
+    fs,
     path::Path,
     time::{Duration, SystemTime},
 };
 
 use anyhow::{Result, ensure};
-use proofline_client::{Client, Profile, RetryPolicy, Signatory, read_key, sign_command};
-use proofline_cluster::{Binaries, ORIGIN, Plan, TENANT};
+use proofline_client::{
+    Client, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_key,
+};
+use proofline_cluster::{Binaries, ORIGIN, Plan, TENANT, spiffe};
 use proofline_proto::{
     shell,
     v1::{self, command::Action},
 };
 use proofline_verifier::EntryIndex;
 use serde_json::Value;
+
+/// The collector of the administrator's profile.
+const COLLECTOR: &str = "dev";
 
 pub(crate) struct Admin {
     pub(crate) plan: Plan,
@@ -47,6 +53,46 @@ impl Admin {
         let expires = SystemTime::now() + Duration::from_secs(60);
         let command = sign_command(ORIGIN, action, expires, &signatories)?;
         Ok(self.client.submit(command).await?.index)
+    }
+
+    /// Gives the administrator's profile a collector, and lets it sign with the practice keys.
+    pub(crate) async fn equip(&self) -> Result<()> {
+        let profile = self.plan.profile("admin");
+        let key_file = format!("{COLLECTOR}.signing-key.pem");
+        let key = generate_key()?;
+        write_key(&profile.with_file_name(&key_file), &key)?;
+
+        let registration = v1::RegisterCollector {
+            collector_id: COLLECTOR.to_owned(),
+            public_key: key.verifying_key().to_bytes().to_vec(),
+            spiffe_id: spiffe("admin"),
+            tenant_id: TENANT.to_owned(),
+            agents: vec!["*".to_owned()],
+            vantages: vec![
+                v1::Vantage::SelfReported.into(),
+                v1::Vantage::GatewayObserved.into(),
+            ],
+            ..Default::default()
+        };
+        self.submit(&["alice"], Action::RegisterCollector(registration))
+            .await?;
+
+        let collector = format!(
+            "\n[collector]\nid = \"{COLLECTOR}\"\nkey = \"{key_file}\"\ntenant = \"{TENANT}\"\n\
+             vantage = \"self-reported\"\n"
+        );
+        fs::write(
+            self.plan.profile(COLLECTOR),
+            fs::read_to_string(&profile)? + &collector,
+        )?;
+
+        // The profile itself stays as it is, because people copy it and add their own collector.
+        let marker =
+            "# While this file exists, admin.toml signs with the practice keys in ../keys.\n";
+        Ok(fs::write(
+            profile.with_extension("development"),
+            marker.to_owned() + &collector,
+        )?)
     }
 
     pub(crate) async fn set_retention(&self, days: u32) -> Result<EntryIndex> {

@@ -118,7 +118,15 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
                 lines: &lines,
                 ..Default::default()
             };
-            PlannedRelay::add(&plan, settings).await?
+            let relay = PlannedRelay::add(&plan, settings).await?;
+            let config = fs::read_to_string(&relay.config)?;
+            fs::write(
+                &relay.config,
+                format!("activated_tool_maps = true\n{config}"),
+            )?;
+
+            Admin::of(&plan)?.equip().await?;
+            relay
         }
     };
 
@@ -210,16 +218,8 @@ fn first_event(relay: &PlannedRelay) -> String {
 
 /// Returns a shell command that activates the shipped rules.
 fn activation(plan: &Plan) -> String {
-    let signer = |operator: &str| {
-        format!(
-            "--signer {operator}={}",
-            quoted(&plan.operator_key(operator))
-        )
-    };
-    let signers = [signer("alice"), signer("bob")].join(" ");
     format!(
-        "proofline --profile {} rules activate proofline coding-agents --reason 'first rules' \
-         {signers}",
+        "proofline --profile {} rules activate proofline coding-agents --reason 'first rules'",
         quoted(&plan.profile("admin"))
     )
 }

@@ -33,7 +33,7 @@ pub use literals::ImpossibleLiteral;
 
 use crate::crypto::hash::{Hash, rule_set_digest};
 use crate::limits::APPLY_VERSION;
-use crate::model::act::ACTIONS;
+use crate::model::act::{ACTIONS, Intent};
 
 /// The engine of this apply version: crate and version. Another one may decide differently, and
 /// needs an apply version of its own.
@@ -85,6 +85,8 @@ struct Candidate {
     policies: PolicySet,
     /// The attributes that the policy reads; only these are passed to the engine.
     attributes: Vec<&'static Attribute>,
+    /// See [`Attribute::is_of_person`].
+    tests_person: bool,
 }
 
 /// A rule that matched an event, or failed to evaluate.
@@ -138,7 +140,9 @@ impl RuleSet {
     /// As [`Self::parse`].
     pub fn parse_activated(text: &str) -> Result<Self, Vec<RuleProblem>> {
         let before_bundles = Feature::RuleBundles.version() - 1;
-        Self::parse(text).or_else(|_| Self::parse_under(text, before_bundles))
+        Self::parse(text)
+            .or_else(|_| Self::parse_under(text, Feature::PersonFacts.version() - 1))
+            .or_else(|_| Self::parse_under(text, before_bundles))
     }
 
     /// Returns whether a rule reads an attribute of the context.
@@ -187,6 +191,7 @@ impl RuleSet {
                 guard: it.guard,
                 policies: check::with_permit(it.policy)?,
                 attributes: it.attributes,
+                tests_person: it.tests_person,
             });
             rules.insert(it.rule.id.clone(), it.rule);
         }
@@ -226,6 +231,20 @@ impl RuleSet {
             .iter()
             .zip(statements)
             .map(|(candidate, statement)| (candidate.id.as_str(), statement.start..statement.end))
+    }
+
+    /// Returns a rule in Cedar's JSON, and the actions in its scope with whether each is an intent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn definition(&self, id: &str) -> Option<(serde_json::Value, Vec<(&'static str, bool)>)> {
+        let candidate = self.candidates.iter().find(|it| it.id == id)?;
+        let policy = candidate.policies.policy(&policy_id(id))?;
+
+        let actions = ACTIONS
+            .iter()
+            .filter(|(action, _)| self.rules_of(action).contains(id));
+        let actions = actions.map(|(action, intent)| (*action, *intent == Intent::Yes));
+        Some((on_deep_stack(|| policy.to_json().ok())?, actions.collect()))
     }
 
     /// Returns the digest of engine, schema and text.
@@ -393,10 +412,9 @@ impl RuleSet {
         candidate: &Candidate,
         facts: &v1::Facts,
     ) -> Option<Request> {
-        let present = candidate
-            .attributes
-            .iter()
-            .filter(|attribute| attribute.is_present(facts));
+        let present = candidate.attributes.iter().filter(|attribute| {
+            attribute.is_present(facts) || (attribute.is_of_person() && !candidate.tests_person)
+        });
         let context = Context::from_pairs(
             present.map(|attribute| (attribute.name.to_owned(), attribute.value(facts))),
         )

@@ -235,6 +235,15 @@ impl Audit {
         matches!(self.scope.layout, 1 | 2)
     }
 
+    /// Returns how the layout chooses among the outcomes of a call.
+    fn outcome_rank(&self) -> crate::explanation::OutcomeRank {
+        if self.has_released_layout() {
+            |outcome| u8::from(outcome.status() != v1::OutcomeStatus::Unknown)
+        } else {
+            crate::model::call::outcome_rank
+        }
+    }
+
     /// Returns how the layout counts what an event reports.
     fn quantities(&self) -> fn(&v1::event::Body) -> Quantities {
         if self.has_released_layout() {

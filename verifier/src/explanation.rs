@@ -1,6 +1,8 @@
 //! One action, from the prompt to its outcome: which links of the chain are on record, and which
 //! are absent.
 
+use std::cmp::Reverse;
+
 use proofline_proofs::{EntryIndex, LogEntry};
 use proofline_proto::v1;
 use thiserror::Error;
@@ -94,6 +96,17 @@ pub struct NotAnAction(pub EntryIndex);
 /// # Errors
 /// [`NotAnAction`].
 pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotAnAction> {
+    explain_ranked(entries, at, call::outcome_rank)
+}
+
+/// Ranks the outcomes of a call.
+pub(crate) type OutcomeRank = fn(&v1::ActionOutcome) -> u8;
+
+pub(crate) fn explain_ranked(
+    entries: &[LogEntry],
+    at: EntryIndex,
+    rank: OutcomeRank,
+) -> Result<Explanation, NotAnAction> {
     let events: Vec<EventEntry<'_>> = entries.iter().filter_map(EventEntry::of).collect();
     let selected = events
         .iter()
@@ -102,9 +115,9 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
         .ok_or(NotAnAction(at))?;
 
     let (action, outcome) = match selected.body {
-        Body::ActionIntent(_) => (Some(selected), outcome_of(&events, selected)),
+        Body::ActionIntent(_) => (Some(selected), outcome_of(&events, selected, rank)),
         Body::ActionOutcome(outcome) => (
-            intent_named(&events, &outcome.intent_event_id),
+            intent_ended(&events, selected, &outcome.intent_event_id),
             Some(selected),
         ),
         // An event that only a target or a provider reports is both action and outcome.
@@ -166,29 +179,45 @@ impl<'a> EventEntry<'a> {
     }
 }
 
-fn intent_named<'a>(events: &[EventEntry<'a>], id: &[u8]) -> Option<EventEntry<'a>> {
-    events.iter().copied().find(|candidate| {
-        matches!(candidate.body, Body::ActionIntent(_)) && candidate.event.event_id == id
-    })
+/// Returns the report that an outcome names, unless the ledger found that it ends another call.
+fn intent_ended<'a>(
+    events: &[EventEntry<'a>],
+    outcome: EventEntry<'_>,
+    id: &[u8],
+) -> Option<EventEntry<'a>> {
+    let ended = call::ended_call(outcome.entry);
+    let mut reports = events.iter().copied().filter(|report| {
+        matches!(report.body, Body::ActionIntent(_))
+            && ended.is_none_or(|first| call::first_report(report.entry) == first)
+    });
+
+    let named = reports.clone().find(|report| report.event.event_id == id);
+    named.or_else(|| ended.and(reports.next()))
 }
 
-/// Returns the first outcome that any report of the call has. `unknown` counts only if there is no
-/// other.
-fn outcome_of<'a>(events: &[EventEntry<'a>], intent: EventEntry<'_>) -> Option<EventEntry<'a>> {
-    let first = |report: &EventEntry<'_>| report.entry.same_call_as().unwrap_or(report.entry.index);
+/// Returns the outcome that says most, among those of all reports of the call.
+fn outcome_of<'a>(
+    events: &[EventEntry<'a>],
+    intent: EventEntry<'_>,
+    rank: OutcomeRank,
+) -> Option<EventEntry<'a>> {
+    let first = call::first_report(intent.entry);
     let reports = events.iter().filter(|candidate| {
-        matches!(candidate.body, Body::ActionIntent(_)) && first(candidate) == first(&intent)
+        matches!(candidate.body, Body::ActionIntent(_))
+            && call::first_report(candidate.entry) == first
     });
-
     let ids: Vec<_> = reports.map(|candidate| &candidate.event.event_id).collect();
-    let outcomes = events.iter().filter_map(|candidate| match candidate.body {
-        Body::ActionOutcome(outcome) if ids.contains(&&outcome.intent_event_id) => {
-            Some((outcome.status(), *candidate))
-        }
-        _ => None,
+
+    let outcomes = events.iter().filter_map(|candidate| {
+        let outcome = call::outcome(candidate.entry)?;
+        let is_own = match call::ended_call(candidate.entry) {
+            Some(ended) => ended == first,
+            None => ids.contains(&&outcome.intent_event_id),
+        };
+        is_own.then(|| (rank(outcome), *candidate))
     });
     outcomes
-        .min_by_key(|(status, _)| *status == v1::OutcomeStatus::Unknown)
+        .min_by_key(|(rank, _)| Reverse(*rank))
         .map(|(_, outcome)| outcome)
 }
 

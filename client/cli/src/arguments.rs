@@ -3,6 +3,7 @@
 
 mod call;
 mod collector;
+mod names;
 mod query;
 mod registry;
 mod tool_map;
@@ -13,6 +14,7 @@ use clap::{Args, ValueEnum};
 
 pub(crate) use call::{CallArguments, ClassifiedCall};
 pub(crate) use collector::{CollectorArguments, LaneArguments};
+pub(crate) use names::NameArguments;
 pub(crate) use query::{
     DirectionName, FILTERS, FilterArguments, KeyArguments, ScopeArguments, VerdictName,
     WindowArguments, unix_ns,

@@ -72,7 +72,7 @@ pub(crate) enum Command {
     /// List, show and seal sessions, and count what one reached
     #[command(subcommand)]
     Session(session::SessionCommand),
-    /// Query the log, show one entry, and follow new ones
+    /// List calls, query the log, show one entry, and follow new ones
     #[command(subcommand)]
     Log(log::LogCommand),
     /// Find prompts and tool calls by their content

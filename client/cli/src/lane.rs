@@ -24,7 +24,12 @@ impl CollectorArguments {
 
     /// Returns the collector of the flags, else the profile's.
     pub(crate) fn named(&self, connection: &Connection) -> Result<NamedKey> {
-        let own = ProfileIdentity::of(&connection.profile.path)?.collector;
+        let profile = &connection.profile.path;
+        let mut own = ProfileIdentity::of(profile)?.collector;
+        if own.is_none() && connection.is_development() {
+            own = ProfileIdentity::of(&profile.with_extension("development"))?.collector;
+        }
+
         let id = self
             .collector
             .clone()

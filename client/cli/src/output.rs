@@ -16,7 +16,7 @@ use serde_json::Value;
 
 pub(crate) use self::{
     entry_table::{EntryRow, entry_table},
-    lines::lines,
+    lines::{lines, whole_lines},
     streams::print_text,
     transcript::{Length, content_block, text_block, transcript},
 };

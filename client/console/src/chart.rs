@@ -34,7 +34,7 @@ pub(crate) struct Series {
 }
 
 pub(crate) const ACTIONS: Series = Series {
-    label: "Actions",
+    label: "Calls",
     class: "actions-series",
     count: |counts| counts.actions,
 };
@@ -81,7 +81,7 @@ pub(crate) fn minute(unix_ns: u64) -> String {
     formatted(unix_ns, "%Y-%m-%dT%H:%M")
 }
 
-/// Draws the actions of a period by verdict. Each bar leads to its sessions among those of
+/// Draws the actions of a period by verdict. Each bar leads to its calls among those of
 /// `filter`.
 pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryParams) -> Markup {
     let bars = activity.buckets.len();
@@ -101,12 +101,12 @@ pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryPa
         24 => ("%b %-d", "%b %-d"),
         _ => ("%b %-d, %H:%M", "%b %-d"),
     };
-    let sessions = |from: u64| {
+    let calls = |from: u64| {
         let query = filter
             .clone()
             .and("from", minute(from))
             .and("to", minute(from + bucket_ns));
-        at.address("/sessions", &query)
+        at.address("/calls", &query)
     };
     let used = || {
         activity
@@ -119,7 +119,7 @@ pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryPa
     let rows = html! {
         @for (_, (from, counts)) in used().rev() {
             tr data-key=(from) {
-                td { a href=(sessions(*from)) { (formatted(*from, exact)) } }
+                td { a href=(calls(*from)) { (formatted(*from, exact)) } }
                 @for series in STACKED {
                     td { (number((series.count)(counts))) }
                 }
@@ -170,11 +170,11 @@ pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryPa
                 }
                 @if activity.total.actions == 0 {
                     text.none x="50%" y=(PLOT_HEIGHT / 2 - 14) {
-                        "No actions indexed in this period"
+                        "No calls indexed in this period"
                     }
                 }
                 @for (bar, (from, counts)) in used() {
-                    a href=(sessions(*from)) tabindex="-1" data-key=(from) {
+                    a href=(calls(*from)) tabindex="-1" data-key=(from) {
                         title {
                             (formatted(*from, exact)) " UTC"
                             @for series in STACKED.iter().rev() {
@@ -265,8 +265,8 @@ pub(crate) fn meter(value: u64, denied: u64, top: u64) -> Markup {
 /// Formats a part of the actions, without rounding a few down to none.
 pub(crate) fn share(part: u64, actions: u64) -> String {
     match part * 1_000 / actions.max(1) {
-        0 if part > 0 => "under 0.1% of actions".to_owned(),
-        tenths => format!("{}.{}% of actions", tenths / 10, tenths % 10),
+        0 if part > 0 => "under 0.1% of calls".to_owned(),
+        tenths => format!("{}.{}% of calls", tenths / 10, tenths % 10),
     }
 }
 
@@ -330,7 +330,7 @@ mod tests {
             .map(|(series, y, height)| (series.label, y, height))
             .collect();
         assert_eq!(parts, [("Denied", 208, 2), ("Not blocked", 0, 208)]);
-        assert_eq!(share(1, 1_000_000), "under 0.1% of actions");
+        assert_eq!(share(1, 1_000_000), "under 0.1% of calls");
     }
 
     #[test]

@@ -300,6 +300,6 @@ pub(crate) fn decide(
         .and("incident", incident);
     let address = at.address("/decide", &query);
 
-    let is_grave = matches!(operation, "revoke" | "agent" | "credential");
+    let is_grave = matches!(operation, "revoke" | "agent" | "credential" | "person");
     html! { a.button.grave[is_grave] data-key=(address) href=(address) { (label) } }
 }

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use proofline_views::{lineage::Window, period::Period};
 
 use crate::{
+    call_table,
     context::RequestContext,
     html,
     options::{AuditChoices, ExportStatus},
@@ -29,12 +30,28 @@ pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> M
 }
 
 pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
-    trace::line(at.line("evidence export"), query).option("out", "answer.evidence.zip")
+    trace::walk_line(at.line("evidence export"), query).option("out", "answer.evidence.zip")
+}
+
+/// Says how somebody else checks a download.
+pub(crate) fn how_to_verify(file: &str) -> Markup {
+    html! {
+        p.muted {
+            "To verify the export offline, run "
+            code { "proofline-verify " (file) " --policy ledger.policy" }
+            ", or open both files in proofline-verify.html. "
+            code { "proofline cluster trust-policy --out ledger.policy" } " writes the policy."
+        }
+    }
 }
 
 /// Returns the name and the content of the file.
 pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
     let params = QueryParams::parse(at.query.text("query").as_bytes());
+    if params.get("format") == Some("csv") {
+        return Box::pin(call_table::csv(at, &params)).await;
+    }
+
     let directory = private_directory()?;
     let path = directory.path().join("evidence");
     let operations = &at.console.operations;

@@ -2,17 +2,46 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use maud::{Markup, html};
 use proofline_client::{PseudonymKey, Redactor, Spellings};
 use proofline_index::{IndexError, Name, TenantReader};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::escape;
-use proofline_views::lineage::principal_key;
+use proofline_views::{
+    calls::{CallFilter, CallOutcome},
+    lineage::principal_key,
+    names::{self, Matching, ResolvedName},
+};
 
-use crate::{chart, context::RequestContext, params::QueryParams};
+use crate::{
+    chart,
+    context::RequestContext,
+    html::{self},
+    params::QueryParams,
+};
 
 pub(crate) const CHOICES_MAX: usize = 100;
+
+/// The fields that take a name. They are called like the options of `proofline log calls`.
+pub(crate) const FIELDS: [(&str, Dimension); 5] = [
+    ("person", Dimension::Principal),
+    ("agent", Dimension::Agent),
+    ("tool", Dimension::Tool),
+    ("resource", Dimension::Resource),
+    ("rule", Dimension::Rule),
+];
+
+/// The values and labels of the field `verdict`. Sessions have the first five.
+pub(crate) const VERDICTS: [(&str, &str); 7] = [
+    ("", "Any"),
+    ("deny", "Denied"),
+    ("require-approval", "Approval required"),
+    ("step-up", "Sign-in required"),
+    ("allow", "Allowed"),
+    (CallFilter::HELD, "Held"),
+    ("unasked", "Not asked"),
+];
 
 /// The ids that each field of a filter offers, by the field's name. An id is a subject, and only a
 /// person's has an issuer.
@@ -78,6 +107,116 @@ impl Choices {
 }
 
 impl RequestContext {
+    pub(crate) fn matching(&self) -> Matching {
+        Matching::exact_if(self.query.get("exact").is_some())
+    }
+
+    /// Resolves a name as the command line does. The index also knows people by their display
+    /// names, and by the ids under which they were imported.
+    pub(crate) async fn resolve(&self, kind: Dimension, typed: &str) -> Result<ResolvedName> {
+        let mut people = Vec::new();
+        let mut is_display_name = false;
+        if kind == Dimension::Principal {
+            let person = TypedPerson::new(self, typed, |name, typed| name == typed)?;
+            is_display_name = !person.named.is_empty();
+            let found = self
+                .read_index(move |reader| {
+                    let names = person.find(reader)?.into_iter();
+                    names
+                        .map(|name| reader.principal(&name.value))
+                        .collect::<Result<Vec<_>, _>>()
+                })
+                .await;
+
+            // An index that is behind may lack the exact name, or a second match.
+            if is_display_name || found.coverage().is_some_and(|it| it.is_complete()) {
+                people.extend(found.get().into_iter().flatten().cloned());
+            }
+        }
+
+        if people.is_empty() {
+            // A query would put the display name into the log.
+            ensure!(!is_display_name, "the index has no entry of {typed}");
+            return names::resolve(
+                &self.tenant,
+                kind,
+                typed,
+                self.matching(),
+                self.connection(),
+            )
+            .await;
+        }
+
+        // Under one issuer, several subjects are the pseudonyms and ids of one person.
+        let keys: BTreeSet<_> = people.iter().map(principal_key).collect();
+        let issuers: BTreeSet<_> = people.iter().map(|it| &it.issuer).collect();
+        let matching = if is_display_name {
+            Matching::Completing
+        } else {
+            self.matching()
+        };
+        if keys.len() > 1
+            && issuers.len() == 1
+            && matching == Matching::Completing
+            && !keys.contains(typed)
+        {
+            let values = Vec::from_iter(keys);
+            let note = format!("\"{typed}\" is taken as all of {}", values.join(", "));
+            return Ok(ResolvedName {
+                dimension: kind,
+                values,
+                is_prefix: false,
+                note: Some(note),
+            });
+        }
+        ResolvedName::choose(kind, typed, keys, matching)
+    }
+
+    /// Reads the filter in an address. Also returns what its names were taken as.
+    pub(crate) async fn filter(&self, params: &QueryParams) -> Result<(CallFilter, Vec<String>)> {
+        let verdict = params.choice("verdict", &VERDICTS.map(|(name, _)| (name, name)))?;
+        let mut filter = CallFilter {
+            outline: params.get("outline").map(str::to_owned),
+            verdicts: verdict.map_or_else(Vec::new, CallFilter::verdicts_named),
+            outcome: params.choice("outcome", &CallOutcome::ALL.map(|it| (it.name(), it)))?,
+            from_unix_ns: params.time("from")?,
+            to_unix_ns: params.time("to")?,
+            ..CallFilter::default()
+        };
+
+        let mut notes = Vec::new();
+        for (field, kind) in FIELDS.into_iter().chain([("session", Dimension::Session)]) {
+            if let Some(typed) = params.get(field) {
+                let typed = if kind == Dimension::Principal {
+                    typed.trim()
+                } else {
+                    typed
+                };
+                let name = self.resolve(kind, typed).await?;
+                filter.add(&self.tenant, &name, self.connection()).await?;
+                notes.extend(name.note);
+            }
+        }
+        Ok((filter, notes))
+    }
+
+    /// The filter of calls and of sessions. `own` has the fields that only this page has.
+    pub(crate) fn filter_form(&self, own: Markup) -> Markup {
+        let kept = QueryParams::of("tenant", &self.tenant).and("exact", self.query.text("exact"));
+        html! {
+            form.fields.filter id="filter" action=(self.path) {
+                (html::hidden(&kept))
+                @for (name, _) in FIELDS {
+                    (self.choice_field(html::sentence(name).trim_end_matches('.'), name))
+                }
+                (own)
+                (self.time_field("From (UTC)", "from"))
+                (self.time_field("To (UTC)", "to"))
+                (self.filter_buttons(&QueryParams::default()))
+            }
+        }
+    }
+
     /// A field that takes any id, and offers those of [`Choices`].
     pub(crate) fn choice_field(&self, label: &str, name: &str) -> Markup {
         html! {

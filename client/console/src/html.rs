@@ -9,8 +9,8 @@ use proofline_proto::v1::{self, Dimension, Severity, Verdict};
 use proofline_verifier::{LogEntry, dimension_name, escape};
 use proofline_views::{
     Basis,
-    clock::{SECOND_NS, now_ns},
-    entry::DecodedEntry,
+    clock::{HOUR_NS, SECOND_NS, now_ns},
+    entry::{DecodedEntry, happened},
     lineage::{principal_key, target_key},
 };
 
@@ -107,6 +107,14 @@ pub(crate) fn time(unix_ns: u64) -> Markup {
     html! { time datetime=(format!("{at:.3}")) { (at.strftime("%Y-%m-%d %H:%M:%S").to_string()) } }
 }
 
+/// Says so if an event was reported more than an hour after it happened.
+pub(crate) fn lateness(entry: &LogEntry) -> Markup {
+    let delay = entry.committed_unix_ns - happened(entry);
+    html! {
+        @if delay > HOUR_NS { " " small.muted { "reported " (duration(delay)) " later" } }
+    }
+}
+
 /// A shorter form of a time, which has the whole as its title.
 fn short_time(unix_ns: u64, shown: impl FnOnce(Timestamp) -> String) -> Markup {
     let at = Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default();
@@ -167,6 +175,13 @@ pub(crate) fn badge(tone: Tone, content: impl Render) -> Markup {
 
 pub(crate) fn note(tone: Tone, content: impl Render) -> Markup {
     html! { p class={ "note " (tone) } { (content) } }
+}
+
+/// Remarks on a result, such as what a name was taken as.
+pub(crate) fn notes(messages: &[String]) -> Markup {
+    html! {
+        @for message in messages { (note(Tone::Plain, text(&sentence(message)))) }
+    }
 }
 
 pub(crate) fn empty(message: &str) -> Markup {
@@ -269,6 +284,7 @@ impl RequestContext {
         match dimension {
             Dimension::Session | Dimension::ParentSession => self.link("/session", "id", value),
             Dimension::Agent => self.link("/agent", "id", value),
+            Dimension::Tool => self.link("/calls", "tool", value),
             other => self.address(
                 "/lineage",
                 &QueryParams::of(dimension_name(other), value).and("depth", 1),
@@ -308,12 +324,12 @@ impl RequestContext {
         )
     }
 
-    /// Links to the sessions of a person.
+    /// Links to the calls of a person.
     pub(crate) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
         match principal.filter(|principal| !principal.subject.is_empty()) {
             Some(person) => {
-                let sessions = self.link("/sessions", "person", principal_key(person));
-                html! { a href=(sessions) { (self.person_name(principal)) } }
+                let calls = self.link("/calls", "person", principal_key(person));
+                html! { a href=(calls) { (self.person_name(principal)) } }
             }
             None => self.person_name(None),
         }
@@ -333,15 +349,6 @@ impl RequestContext {
 
     /// The verdict on an event, and the rules that matched.
     pub(crate) fn verdict(&self, entry: &LogEntry) -> Markup {
-        self.verdict_with(entry, |_| true)
-    }
-
-    /// Like [`Self::verdict`], with only some of the findings.
-    pub(crate) fn verdict_with(
-        &self,
-        entry: &LogEntry,
-        is_shown: fn(&&v1::Finding) -> bool,
-    ) -> Markup {
         let Some(decision) = &entry.decision else {
             return html! {};
         };
@@ -354,7 +361,7 @@ impl RequestContext {
                 Verdict::RequireApproval => (badge(Tone::Open, "approval required")),
                 Verdict::StepUp => (badge(Tone::Open, "sign-in required")),
             }
-            @for finding in decision.findings.iter().filter(is_shown) {
+            @for finding in decision.findings.iter().filter(is_notable) {
                 " "
                 small { (self.name(Dimension::Rule, &finding.rule_id)) }
             }
@@ -483,21 +490,22 @@ pub(crate) fn what(entry: &LogEntry) -> Markup {
     text(&description)
 }
 
-/// Says whether a value is verified, or which node reported it.
+/// Says whether a value is verified. The node and the last entry are in its tooltip.
 pub(crate) fn basis(basis: &Basis) -> Markup {
+    let extent = basis.size().map_or_else(String::new, |size| {
+        format!(" through entry {}", size.saturating_sub(1))
+    });
     match basis {
-        Basis::Verified { size } => badge(
-            Tone::Proven,
-            format!("Verified through entry {}", size.saturating_sub(1)),
-        ),
-        Basis::Reported {
-            node: endpoint,
-            size,
-        } => html! {
-            "From " (node(endpoint))
-            @if let Some(size) = size {
-                ", entry " (size.saturating_sub(1))
-            }
+        Basis::Verified { .. } => html! {
+            span title={ "Verified" (extent) } { (badge(Tone::Proven, "Verified")) }
+        },
+        Basis::Reported { node: endpoint, .. } => html! {
+            span title={ "From " (node(endpoint)) (extent) } { "From one node" }
         },
     }
+}
+
+/// Returns whether a finding belongs in a first view. Most built-in ones are remarks.
+pub(crate) fn is_notable(finding: &&v1::Finding) -> bool {
+    finding.kind() != v1::FindingKind::BuiltIn || finding.severity() >= Severity::Medium
 }

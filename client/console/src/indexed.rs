@@ -72,9 +72,8 @@ impl<T> IndexPart<T> {
     pub(crate) fn basis(&self) -> Markup {
         html! {
             @if let Self::Ready(result) = self {
-                span.basis {
-                    "From the index, entry " (result.coverage.size.saturating_sub(1))
-                }
+                @let last = result.coverage.size.saturating_sub(1);
+                span.basis title={ "Through entry " (last) } { "From the index" }
             }
         }
     }

@@ -15,8 +15,9 @@ use crate::{
 };
 
 /// Each entry has its path, its name, its icon, and the paths of the pages that belong to it.
-const MENU: [(&str, &str, Icon, &[&str]); 11] = [
+const MENU: [(&str, &str, Icon, &[&str]); 12] = [
     ("/", "Overview", Icon::Overview, &[]),
+    ("/calls", "Calls", Icon::Call, &["/entry"]),
     ("/approvals", "Approvals", Icon::Approval, &[]),
     (
         "/incidents",
@@ -321,16 +322,12 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
                         .map(|cosigner| cosigner.unix_s.saturating_mul(SECOND_NS))
                         .min();
                     @let title = signed.map(|unix_ns| {
-                        format!("Cosigned at {}", proofline_views::describe::time(unix_ns))
+                        let last = checkpoint.size.0.saturating_sub(1);
+                        let time = proofline_views::describe::time(unix_ns);
+                        format!("Through entry {last}, cosigned at {time}")
                     });
                     span title=[title] {
-                        (badge(
-                            Tone::Proven,
-                            format!(
-                                "Log verified through entry {}",
-                                checkpoint.size.0.saturating_sub(1)
-                            ),
-                        ))
+                        (badge(Tone::Proven, "Log verified"))
                     }
                     @if let Some(signed) = signed {
                         " " (html::ago(signed))
@@ -364,7 +361,7 @@ fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
             p.muted {
                 "Green means that this console verified a proof against its trust policy. What \
                  comes from one node, or from this console's index, has no proof. "
-                "Times are in UTC. Your queries are recorded in the log."
+                "Times say when something happened, in UTC. Your queries are recorded in the log."
             }
         }
     }

@@ -14,6 +14,7 @@
 )]
 
 mod auth;
+mod call_table;
 mod chart;
 mod config;
 mod confirm;

@@ -3,6 +3,7 @@
 mod agent;
 mod approvals;
 mod audit;
+mod calls;
 mod cluster;
 mod decide;
 mod devices;
@@ -25,6 +26,7 @@ pub(crate) fn at(path: &str) -> Option<fn(RequestContext) -> ViewHandle> {
         "/" => ViewHandle::of::<overview::OverviewScreen>,
         "/incident" => ViewHandle::of::<incident::IncidentScreen>,
         "/incidents" => ViewHandle::of::<incidents::IncidentsScreen>,
+        "/calls" => ViewHandle::of::<calls::CallsScreen>,
         "/sessions" => ViewHandle::of::<sessions::SessionsScreen>,
         "/session" => ViewHandle::of::<session::SessionScreen>,
         "/entry" => ViewHandle::of::<entry::EntryScreen>,

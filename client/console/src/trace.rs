@@ -34,7 +34,7 @@ pub(crate) const KEYS: [&str; 10] = [
     "collector",
     "rule",
 ];
-const DIMENSIONS: [Dimension; 10] = [
+pub(crate) const DIMENSIONS: [Dimension; 10] = [
     Dimension::Session,
     Dimension::Agent,
     Dimension::Principal,
@@ -81,9 +81,10 @@ pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::Wal
         "the depth of a query is at most {DEPTH_MAX}"
     );
 
+    // Pages go by when things happened. Nothing is committed earlier, but it may be at any later time.
     let window = Window {
         from: params.time("from")?.map(WindowBound::UnixNs),
-        to: params.time("to")?.map(WindowBound::UnixNs),
+        to: None,
         purpose: params.get("purpose").unwrap_or(PURPOSE).to_owned(),
     };
     let direction = params
@@ -129,11 +130,17 @@ pub(crate) fn time_option(query: &QueryParams, name: &str) -> String {
 
 /// Adds a lineage query's options to a command.
 pub(crate) fn line(command: CommandLine, query: &QueryParams) -> CommandLine {
+    walk_line(command, query)
+        .option("happened-from", time_option(query, "from"))
+        .option("happened-to", time_option(query, "to"))
+}
+
+/// Adds only the options of its walk, which is what an export covers.
+pub(crate) fn walk_line(command: CommandLine, query: &QueryParams) -> CommandLine {
     let line = command
         .options(&KEYS, query)
         .options(&["instance", "direction", "depth", "kind", "data"], query);
     line.option("from", time_option(query, "from"))
-        .option("to", time_option(query, "to"))
 }
 
 /// The result of a page's lineage query.
@@ -158,7 +165,10 @@ impl<S: Screen> View<S> {
         let (mut walk, purpose) = parse_query(&self.tenant, params)?;
         let query =
             views::names::query(walk.question.unwrap_or_default(), self.connection()).await?;
-        self.update(|screen| part(screen).0 = LiveLineage::new(&query));
+        let mut lineage = LiveLineage::new(&query);
+        lineage.period =
+            Some(params.time("from")?.unwrap_or(0)..params.time("to")?.unwrap_or(u64::MAX));
+        self.update(|screen| part(screen).0 = lineage);
 
         walk.question = Some(query);
         let add_page = |page: &views::lineage::ResultPage<'_>| {
@@ -289,7 +299,7 @@ impl LineageTrace {
                     (at.entry(entry.index.0))
                     (unverified(&action.basis))
                 }
-                td { (html::time(happened(entry))) }
+                td { (html::time(happened(entry))) (html::lateness(entry)) }
                 @if names_session {
                     td {
                         @if entry.session.is_some() {
@@ -330,6 +340,12 @@ impl LineageTrace {
             }
         }
     }
+}
+
+/// The table of rows that name their session.
+pub(crate) fn entry_table(none: &str, rows: Markup) -> Markup {
+    let headings = ["Entry", "Time", "Session", "Event", "Verdict", "Outcome"];
+    html::brief_table(&headings, &["Time", "Session"], none, rows)
 }
 
 fn unverified(basis: &Basis) -> Markup {

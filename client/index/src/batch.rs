@@ -9,6 +9,7 @@ use proofline_verifier::{
     model::{ActivityClass, ApprovalAnswer, call},
 };
 use proofline_views::{
+    calls::CallEvent,
     clock::HOUR_NS,
     entry::{command_of, happened, operator_decision},
 };
@@ -38,6 +39,7 @@ pub(crate) struct TenantBatch {
     pub(crate) sessions: BTreeMap<NameSlot, SessionChange>,
     /// By hour since the Unix epoch.
     pub(crate) totals: HashMap<(u64, NameSlot), Counts>,
+    pub(crate) calls: Vec<CallEvent>,
     pub(crate) requests: Vec<Request>,
     pub(crate) answers: Vec<RequestAnswer>,
 }
@@ -160,8 +162,7 @@ impl TenantBatch {
 
     fn add(&mut self, entry: &LogEntry, keys: Vec<(Dimension, String)>, command: Option<&Action>) {
         let index = entry.index.0;
-        // A collector's clock cannot move an event into the future, where no chart would show it.
-        let unix_ns = happened(entry).min(entry.committed_unix_ns);
+        let unix_ns = happened(entry);
 
         let mut carried = Vec::new();
         for (dimension, value) in keys {
@@ -185,6 +186,13 @@ impl TenantBatch {
                 .find(|(dimension, _)| *dimension == wanted)
                 .map(|(_, slot)| *slot)
         };
+
+        let call = CallEvent::of(entry);
+        if let Some(CallEvent::Report(_, Some(row))) = &call {
+            self.named(NameKind::Outline, &row.outline);
+            self.named(NameKind::RuleSet, &row.rule_set);
+        }
+        self.calls.extend(call);
 
         let actor = self.actor(entry);
         let zero = Counts {
@@ -327,12 +335,20 @@ impl TenantBatch {
                 findings: 1,
                 severity: found.severity,
                 last_unix_ns: entry.committed_unix_ns,
-                ..action
+                ..zero
             };
             *self
                 .totals
                 .entry((made.last_unix_ns / HOUR_NS, rule))
                 .or_default() += made;
+
+            // Its call counts when it happened, as everywhere.
+            if action.actions > 0 {
+                *self.totals.entry((hour, rule)).or_default() += Counts {
+                    severity: found.severity,
+                    ..action
+                };
+            }
             counts += found;
         }
 

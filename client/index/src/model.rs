@@ -45,6 +45,9 @@ pub(crate) enum NameKind {
     Issuer,
     Purpose,
     Operator,
+    Outline,
+    /// The digest of a rule set.
+    RuleSet,
 }
 
 impl NameKind {
@@ -55,6 +58,8 @@ impl NameKind {
             Self::Issuer => -2,
             Self::Purpose => -3,
             Self::Operator => -4,
+            Self::Outline => -5,
+            Self::RuleSet => -6,
         }
     }
 }
@@ -76,8 +81,7 @@ impl Scope {
 /// What happened in a period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Calls, accesses, spawns and hand-offs, whatever their verdict. A call that several sources
-    /// report counts once.
+    /// Calls, whatever their verdict. One that several sources report counts once.
     pub actions: u64,
     /// The actions that were denied.
     pub denied: u64,
@@ -116,4 +120,11 @@ pub enum Answer {
     Withdrawn = 3,
     /// By the person that the call is made for.
     Confirmed = 4,
+}
+
+/// Returns the value of an enum that a column has by its number.
+pub(crate) fn numbered<T: Copy>(all: &[T], number: u8) -> rusqlite::Result<T> {
+    all.get(usize::from(number))
+        .copied()
+        .ok_or(rusqlite::Error::IntegralValueOutOfRange(0, number.into()))
 }

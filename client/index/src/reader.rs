@@ -2,6 +2,7 @@
 //! the file.
 
 mod answers;
+mod calls;
 mod names;
 mod sessions;
 mod totals;
@@ -105,13 +106,7 @@ impl TenantReader {
             )?);
         }
 
-        Ok(format!(
-            "({})",
-            ids.iter()
-                .map(u64::to_string)
-                .collect::<Vec<_>>()
-                .join(", ")
-        ))
+        Ok(sql_list(ids))
     }
 
     fn rows<T>(
@@ -155,4 +150,9 @@ fn bound(value: Option<u64>) -> i64 {
 /// The SQL for the value of the name in a column, or the empty text.
 fn value_of(column: &str) -> String {
     format!("coalesce((SELECT value FROM names WHERE id = {column}), '')")
+}
+
+fn sql_list(numbers: impl IntoIterator<Item = u64>) -> String {
+    let numbers: Vec<_> = numbers.into_iter().map(|it| it.to_string()).collect();
+    format!("({})", numbers.join(", "))
 }

@@ -25,6 +25,23 @@ CREATE TABLE session_keys (name INTEGER, session INTEGER, PRIMARY KEY (name, ses
 -- Allowed intents that have no outcome yet.
 CREATE TABLE open_intents (session INTEGER, event_id BLOB, PRIMARY KEY (session, event_id)) WITHOUT ROWID;
 
+-- `resources`, `deciding` and `findings` list names, each after a space. The outcome of the highest `rank` counts.
+CREATE TABLE calls (
+  entry_index INTEGER PRIMARY KEY, tenant INTEGER NOT NULL, ns INTEGER NOT NULL, committed_ns INTEGER NOT NULL, session INTEGER,
+  person INTEGER, issuer INTEGER, agent INTEGER, tool INTEGER, outline INTEGER, rule_set INTEGER, resources TEXT NOT NULL,
+  deciding TEXT NOT NULL, findings TEXT NOT NULL, amount TEXT NOT NULL, verdict INTEGER NOT NULL, outcome INTEGER NOT NULL DEFAULT 0,
+  rank INTEGER NOT NULL DEFAULT 0, outcome_index INTEGER
+);
+CREATE INDEX calls_by_time ON calls (tenant, ns);
+CREATE INDEX stopped_calls ON calls (tenant, ns) WHERE verdict IN (1, 2, 3);
+CREATE INDEX unsuccessful_calls ON calls (tenant, ns) WHERE outcome != 1;
+-- The calls that have a name.
+CREATE TABLE call_keys (name INTEGER, ns INTEGER, entry_index INTEGER, PRIMARY KEY (name, ns, entry_index)) WITHOUT ROWID;
+-- The call of each intent, for outcomes whose entry does not state it. `session` is the tenant if there is none.
+CREATE TABLE call_reports (
+  session INTEGER, event_id BLOB, call INTEGER NOT NULL, is_blocked INTEGER NOT NULL, PRIMARY KEY (session, event_id)
+) WITHOUT ROWID;
+
 -- For the tenant, each agent and each rule. `start` is in hours since the Unix epoch.
 CREATE TABLE totals (
   scope INTEGER, hours INTEGER, start INTEGER, name INTEGER, actions INTEGER NOT NULL, denied INTEGER NOT NULL, held INTEGER NOT NULL,

@@ -1,6 +1,8 @@
 //! Writes the index. A batch and the position of its feed are one transaction, so a crash counts no
 //! entry twice.
 
+mod calls;
+
 use std::{
     collections::{BTreeMap, HashMap},
     io,
@@ -18,7 +20,7 @@ use crate::{
 };
 
 /// A file of another version is rebuilt.
-const SCHEMA_VERSION: u32 = 2;
+const SCHEMA_VERSION: u32 = 3;
 const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA cache_size = -98304;
     PRAGMA wal_autocheckpoint = 16384; PRAGMA journal_size_limit = 134217728; PRAGMA temp_store = MEMORY;";
 
@@ -159,6 +161,7 @@ impl Store {
         for (tenant, changes) in &batch.tenants {
             let writer = TenantWriter::new(&transaction, tenant, changes, &mut searchable)?;
             writer.sessions()?;
+            writer.calls()?;
             writer.totals()?;
             writer.approvals()?;
         }

@@ -62,6 +62,10 @@ pub struct Config {
     pub(crate) path: PathBuf,
     /// Directory for the journals and the open requests.
     pub data_dir: PathBuf,
+    /// Whether every tool map that registrars have activated applies, besides those in a tenant's
+    /// `tools`. Default: false.
+    #[serde(default)]
+    pub activated_tool_maps: bool,
     /// The listeners.
     #[serde(default)]
     pub listen: ListenConfig,
@@ -134,6 +138,9 @@ pub struct TenantConfig {
     /// log replaces the shipped one of its name. Later ones override earlier ones.
     #[serde(default)]
     pub tools: Vec<String>,
+    /// A copy of the relay's setting.
+    #[serde(skip)]
+    pub(crate) activated_tool_maps: bool,
     /// What is stored as erasable payloads. Without it, as with `none`, only the arguments of calls
     /// that need approval are.
     pub content: Option<ContentLevel>,
@@ -418,6 +425,10 @@ impl Config {
         }
         for identity in &mut self.identities {
             resolve_keys(&mut identity.keys, directory);
+        }
+
+        for tenant in &mut self.tenants {
+            tenant.activated_tool_maps = self.activated_tool_maps;
         }
 
         // A tool map may be named instead.

@@ -78,7 +78,9 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
     };
     let ending = CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS);
     let mut warnings = list_problems(&status.nodes, is_warning);
-    warnings.extend(status.redundancy.iter().flat_map(redundancy::warnings));
+    if !connection.is_development() {
+        warnings.extend(status.redundancy.iter().flat_map(redundancy::warnings));
+    }
 
     // The further requests fail when the status is needed most, so they do not end the command.
     let quick = connection.with_short_timeout();

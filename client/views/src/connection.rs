@@ -216,6 +216,13 @@ impl Connection {
         Ok(self.client.of_log(log))
     }
 
+    /// Returns whether the profile is the administrator's of a development cluster. That takes the
+    /// marker which `proofline-cluster` writes, and its origin.
+    pub fn is_development(&self) -> bool {
+        self.profile.origin == "proofline.local/agents"
+            && self.profile.path.with_extension("development").is_file()
+    }
+
     /// Returns a path beside the profile.
     pub fn beside_profile(&self, name: &str) -> PathBuf {
         self.profile

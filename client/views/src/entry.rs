@@ -109,7 +109,8 @@ impl DecodedEntry {
     pub fn happened_unix_ns(&self) -> u64 {
         self.event
             .as_ref()
-            .map_or(self.core.committed_unix_ns, |event| event.observed_unix_ns)
+            .map_or(u64::MAX, |event| event.observed_unix_ns)
+            .min(self.core.committed_unix_ns)
     }
 
     pub fn verdict(&self) -> Option<v1::Verdict> {
@@ -306,11 +307,13 @@ pub fn session_of(entry: &LogEntry) -> &str {
 }
 
 /// Returns when an event happened by its collector's clock, or when any other entry was committed.
+/// No clock can move an event past its commit, where no period would show it.
 pub fn happened(entry: &LogEntry) -> u64 {
     entry
         .event
         .as_ref()
-        .map_or(entry.committed_unix_ns, |event| event.observed_unix_ns)
+        .map_or(u64::MAX, |event| event.observed_unix_ns)
+        .min(entry.committed_unix_ns)
 }
 
 /// The entries of a tenant within one log, unverified, as a node publishes them. Read-audit entries

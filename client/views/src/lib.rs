@@ -22,6 +22,7 @@ pub mod action;
 pub mod agent;
 pub mod approval;
 mod basis;
+pub mod calls;
 pub mod checkpoint;
 pub mod clock;
 pub mod cluster;

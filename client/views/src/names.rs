@@ -6,6 +6,7 @@
 
 mod command;
 mod issuers;
+mod resolve;
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,7 @@ use proofline_proto::v1::{self, Dimension};
 pub use self::{
     command::{operator_subject, passkey_subjects, private_action, targets},
     issuers::{Namesake, other_issuers},
+    resolve::{Matching, ResolvedName, resolve, split_person},
 };
 use crate::connection::Connection;
 

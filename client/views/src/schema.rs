@@ -45,6 +45,7 @@ documents! {
     "proofline.backup/v1" => evidence::BackupResult,
     "proofline.blast-radius/v1" => lineage::BlastRadius,
     "proofline.ca/v1" => admin::CaReport,
+    "proofline.calls/v1" => crate::calls::CallTable,
     "proofline.checkpoint/v1" => checkpoint::NewestCheckpoint,
     "proofline.clock-acceptance/v1" => admin::ClockAcceptance,
     "proofline.collector-completeness/v1" => review::CollectorReport,

@@ -108,8 +108,7 @@ pub async fn list(
     let client = connection.client_for(log).await?;
     let (mut summaries, size) = match filter {
         Some(filter) => {
-            let filter = translate(tenant, filter.clone(), connection).await?;
-            newest(tenant, &filter, limit.saturating_add(1), &client).await?
+            matching(tenant, filter, limit.saturating_add(1), &client, connection).await?
         }
         None => client.sessions(tenant, limit.saturating_add(1)).await?,
     };
@@ -183,6 +182,45 @@ impl SessionDetail {
             content::read_if_possible(&self.log_entries, &prompts, purpose, connection).await?;
         Ok(())
     }
+}
+
+/// Nodes filter by subject alone, so a person with an issuer takes a list of their own.
+async fn matching(
+    tenant: &str,
+    typed: &v1::SessionFilter,
+    limit: usize,
+    client: &proofline_client::Client,
+    connection: &Connection,
+) -> Result<(Vec<v1::SessionSummary>, proofline_verifier::TreeSize)> {
+    let people: Vec<_> = typed
+        .subjects
+        .iter()
+        .map(|it| crate::names::split_person(it))
+        .collect();
+    if people.iter().all(|(issuer, _)| issuer.is_empty()) {
+        let filter = translate(tenant, typed.clone(), connection).await?;
+        return newest(tenant, &filter, limit, client).await;
+    }
+
+    let mut all = Vec::new();
+    let mut size = proofline_verifier::TreeSize(u64::MAX);
+    for (issuer, subject) in people {
+        let filter = v1::SessionFilter {
+            subjects: vec![subject.to_owned()],
+            ..typed.clone()
+        };
+        let filter = translate(tenant, filter, connection).await?;
+        let (found, covered) = newest(tenant, &filter, usize::MAX, client).await?;
+
+        size = size.min(covered);
+        all.extend(found.into_iter().filter(|it| {
+            issuer.is_empty() || it.initiator.as_ref().is_some_and(|by| by.issuer == issuer)
+        }));
+    }
+
+    all.sort_by_key(|it| std::cmp::Reverse(it.first_index));
+    all.dedup_by_key(|it| it.first_index);
+    Ok((all, size))
 }
 
 /// Returns a filter with the names as the log has them.

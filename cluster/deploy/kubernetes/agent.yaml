@@ -7,6 +7,7 @@ metadata:
 data:
   relay.toml: |
     data_dir = "/var/lib/proofline-relay/data"
+    activated_tool_maps = true
 
     [listen]
     http = "127.0.0.1:7460"

@@ -52,7 +52,7 @@ async function walk(parent, kind, screens, on = page) {
         .allInnerTexts()) {
         assert.match(
           heading,
-          /From (127.*|the index), entry \d+|Verified through entry \d+|Verified against|^(Your \w+|Simulation|Open a file|Nodes|Effect|Audit pack|Commands and prompts)$/,
+          /From (one node|the index)|Verified|^(Your \w+|Simulation|Open a file|Nodes|Effect|Audit pack|Commands and prompts)$/,
         );
       }
       assert.match(
@@ -72,11 +72,12 @@ const boxes = (kind) =>
 
 test("an empty ledger", async (parent) => {
   await walk(parent, "empty", [
-    ["overview", "/", /Nothing needs attention/, /Actions\s+0\s/],
+    ["overview", "/", /Nothing needs attention/, /Calls\s+0\s/],
     ["incidents", "/incidents", /No open incidents/],
     ["agents", "/agent", /No agents/],
     ["history", "/approvals?answered=1", /No matching decisions/],
     ["incident", "/incident?session=none", /Not stopped/],
+    ["calls", "/calls", /No matching calls/],
     ["sessions", "/sessions", /No matching sessions/],
     ["session", "/session?id=none", /No entries in this session/],
     ["entry", "/entry?index=0", /genesis/],
@@ -148,7 +149,7 @@ test("a ledger with an incident", async (parent) => {
     [
       "overview",
       "/",
-      /Actions\s+6\s+by 2 agents\s+Denied\s+2\s.*approval\s+1\s+1 pending now\s+Incidents opened\s+1\s/s,
+      /Calls\s+6\s+by 2 agents\s+Denied\s+2\s.*approval\s+1\s+1 pending now\s+Incidents opened\s+1\s/s,
       /Incident: Booking of.*Approval: transfer of airline.*Contained: session booking-905/s,
       /support\s+4\s+1\s+payments\s+2\s+1\s/,
       /refunds high\s+2\s/,
@@ -248,6 +249,78 @@ test("a ledger with an incident", async (parent) => {
   }
 });
 
+test("each everyday task takes at most three clicks from the overview", async () => {
+  const click = async (...links) => {
+    await page.show("/");
+    for (const link of links) {
+      await Promise.all([page.waitForEvent("load"), link.first().click()]);
+      await loaded(page);
+    }
+  };
+  const link = (name) => page.getByRole("link", { name, exact: true });
+  const denied = page.locator(".tile.denied-series");
+  const saved = (name) =>
+    download(page, () => page.getByRole("button", { name }).click());
+
+  await click(denied);
+  await inspect(page, "full-calls");
+  assert.match(
+    await page.locator(".calls").innerText(),
+    /Dana\s+payments\s+refund.*denied\s+built-in\/contained\s+ran despite the block.*denied\s+foreign-read\s+none reported/s,
+  );
+  const command = await page.locator(".command").innerText();
+  assert.equal(
+    readFileSync(await saved("Download CSV"), "utf8"),
+    await world.sh(`${command} --format csv || test $? = 4`),
+  );
+
+  await click(denied, link("read_other_booking"));
+  await shows(page.locator(".deciding"), "foreign-read");
+  await shows(page, "To verify the export offline");
+  await inspect(page, "full-why");
+  await world.sh(
+    `proofline-verify ${await saved("Export proof")} --policy policy.txt`,
+  );
+
+  await click(denied, link("Dana"), link("Verify"));
+  await shows(page, "complete by proof");
+  await shows(page.locator(".count"), "6 calls");
+
+  await click(denied, link("Dana"), link("Contain person"));
+  await shows(page, `every event of person ${ISSUER} Dana`);
+  await shows(page, "Sign and contain");
+});
+
+test("each figure of the overview leads to exactly its calls", async () => {
+  await page.show("/");
+  const figures = await page
+    .locator(".tile[href^='/calls'], .numbers a[href^='/calls']")
+    .evaluateAll((all) =>
+      all.map((it) => [
+        it.getAttribute("href"),
+        Number((it.querySelector("strong") ?? it).textContent),
+      ]),
+    );
+  assert.equal(figures.length, 10);
+
+  for (const [address, count] of figures) {
+    await page.show(address);
+    assert.equal(await page.locator(".calls tbody tr").count(), count, address);
+  }
+});
+
+test("a person's day is the same on every page, and says that it was reported late", async () => {
+  for (const path of ["calls?person", "lineage?depth=0&principal"]) {
+    await page.show(`/${path}=Omar&from=2026-03-02&to=2026-03-03`);
+    assert.match(
+      await page.locator(".calls").innerText(),
+      /2026-03-02 10:00:00\s+reported \d+ days later.*succeeded/s,
+    );
+    await page.show(`/${path}=Omar&from=2026-03-03`);
+    assert.equal(await page.locator(".calls").count(), 0);
+  }
+});
+
 test("a session nests its sub-agents, and its graph tells reached from blocked", async () => {
   await page.show("/session?id=booking-905");
   assert.deepEqual(
@@ -271,11 +344,11 @@ test("a session nests its sub-agents, and its graph tells reached from blocked",
   ]);
 });
 
-test("a bar of the chart leads to its sessions, a filter offers its choices, and the link to a view opens it elsewhere", async () => {
+test("a bar of the chart leads to its calls, a filter offers its choices, and the link to a view opens it elsewhere", async () => {
   await page.show("/?range=90d");
   await page.locator(".chart a").last().click();
   await shows(page, "booking-911");
-  assert.match(page.url(), /\/sessions\?from=.*T00%3A00&to=.*T00%3A00/);
+  assert.match(page.url(), /\/calls\?from=.*T00%3A00&to=.*T00%3A00/);
   await page.show("/sessions");
   const offered = (label) =>
     page
@@ -558,11 +631,15 @@ test("a long answer has pages and a folded graph, and a long list goes on", asyn
     "Data 1,092 more: 1,092 reached",
   );
   await inspect(page, "full-folded");
-  await panel(page, "Entries")
+  await panel(page, "Calls")
     .getByRole("link", { name: "Last" })
     .first()
     .click();
   await shows(page, "Rows 1,001 to 1,100 of 1,100");
+  await page.show("/calls?resource=crm://many/*");
+  await page.getByRole("link", { name: "Older calls" }).click();
+  await shows(page.locator("tbody tr:first-child"), "many-999");
+
   assert.equal((await listed({})).at(-1), "many-1050");
   await page.getByRole("link", { name: "Older sessions" }).click();
   await shows(page.locator("tbody tr:first-child"), "many-1049");
@@ -585,7 +662,7 @@ test("a result stays verified while the log grows and other pages store newer ch
     page.getByRole("button", { name: "Export evidence" }).click(),
   ]).finally(() => (isBusy = false));
   await Promise.all(others);
-  await shows(panel(page, "Entries"), "Verified through");
+  await shows(panel(page, "Calls"), "Verified");
   assert.equal(file.suggestedFilename(), "crawler.evidence.zip");
 });
 

@@ -72,6 +72,16 @@ try {
   );
   for (const [name, address, first] of [
     ["overview", "/", ".tile"],
+    ["calls", "/calls", "td"],
+    [
+      "calls of a person and an agent",
+      "/calls?person=Dana&agent=agent-7",
+      "td",
+    ],
+    ["calls with a rare verdict", "/calls?verdict=deny", "td"],
+    ["calls of a tool without its server", "/calls?tool=get_booking", "td"],
+    ["calls with a common prefix", "/calls?resource=crm://*", "td"],
+    ["calls with a rare prefix", "/calls?resource=crm://pages/0/*", "td"],
     ["sessions", "/sessions", "td"],
     ["sessions of one agent", "/sessions?agent=agent-7", "td"],
     [
@@ -103,6 +113,8 @@ try {
       ".graph a",
     ],
   ]) {
+    if (!name.startsWith(process.env.ONLY ?? "")) continue;
+
     const runs = [];
     for (let run = 0; run < RUNS; run++)
       runs.push(await time(page, address, first));

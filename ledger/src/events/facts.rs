@@ -158,6 +158,11 @@ pub(crate) fn observe<'a, S: Store>(
     event_fields::fill_outcome(&mut facts, event, intent.as_ref(), version);
     facts.observed_gap_s = event.observed_unix_ns.abs_diff(committed.0) / SECOND_NS;
 
+    if Feature::PersonFacts.is_in(version) {
+        let bound = slot.and_then(|slot| ledger.sessions.at(slot)?.initiator());
+        event_fields::fill_person(&mut facts, event, bound);
+    }
+
     // 3. The rows of its session and agent.
     let mut session = SessionState::open(ledger, writes, event, (&tenant, agent), slot, now)?;
     let mut context = SessionContext::bind(ledger, writes, event, &tenant, session.as_mut())?;

@@ -29,6 +29,8 @@ pub(super) enum RequestMatch {
     /// It has no request, or ends an attempt that a later one has replaced.
     Unrelated,
     First,
+    /// It is a new attempt at the call that these intents had asked for in vain.
+    AfterHold(Vec<Vec<u8>>),
     /// It asks again for this running call.
     Repeat(RequestRow),
     Outcome(RequestRow),
@@ -49,7 +51,10 @@ pub(super) fn find<S: Store>(
     if let Some(Body::ActionOutcome(outcome)) = &event.body
         && !is_event
     {
-        let row = row.filter(|row| row.event_ids.contains(&outcome.intent_event_id));
+        let row = row.filter(|row| {
+            row.event_ids.contains(&outcome.intent_event_id)
+                || row.adopts(outcome, event.observed_unix_ns)
+        });
         return Ok(row.map_or(RequestMatch::Unrelated, |row| match_outcome(row, outcome)));
     }
 
@@ -71,10 +76,15 @@ pub(super) fn find<S: Store>(
         RequestKind::ReusableCall => row.state() != CallState::Open,
         _ => row.state() == CallState::Undelivered || row.verdict() == Verdict::StepUp,
     };
+    let is_same = row.fingerprint == fingerprint(event, request);
     if is_free {
-        return Ok(RequestMatch::First);
+        return Ok(if is_same {
+            next_attempt(row)
+        } else {
+            RequestMatch::First
+        });
     }
-    if row.fingerprint != fingerprint(event, request) {
+    if !is_same {
         return Ok(RequestMatch::Rejected(v1::RejectionReason::IdReused.into()));
     }
 
@@ -82,10 +92,23 @@ pub(super) fn find<S: Store>(
         && !approvals::is_pending(log, writes, event, &row.approval_digest)?;
     Ok(match (row.verdict(), row.state()) {
         (Verdict::Allow, CallState::Open) => RequestMatch::Repeat(row),
-        (Verdict::StepUp, _) => RequestMatch::First,
-        _ if is_answered => RequestMatch::First,
+        (Verdict::StepUp, _) => next_attempt(row),
+        _ if is_answered => next_attempt(row),
         _ => RequestMatch::Rejected(EventRejection::duplicate(EntryIndex(row.index))),
     })
+}
+
+fn next_attempt(row: RequestRow) -> RequestMatch {
+    let mut held = match (row.verdict(), row.state()) {
+        (Verdict::RequireApproval | Verdict::StepUp, CallState::Open) => {
+            [row.held_ids, row.event_ids].concat()
+        }
+        (_, CallState::Undelivered) if !row.held_ids.is_empty() => row.held_ids,
+        _ => return RequestMatch::First,
+    };
+
+    held.drain(..held.len().saturating_sub(REPORTS_MAX));
+    RequestMatch::AfterHold(held)
 }
 
 fn match_outcome(row: RequestRow, outcome: &v1::ActionOutcome) -> RequestMatch {
@@ -125,6 +148,11 @@ impl RequestMatch {
         };
         let row = match (self, &event.body) {
             (Self::First, _) => first_row(log.next(), event, request, decision),
+            (Self::AfterHold(held_ids), _) => RequestRow {
+                held_ids,
+                retried_unix_ns: log.now().0,
+                ..first_row(log.next(), event, request, decision)
+            },
             // It claims other arguments or more money, and was judged as a call of its own.
             (Self::Repeat(_), _) if decision.same_call_as == 0 => {
                 first_row(log.next(), event, request, decision)

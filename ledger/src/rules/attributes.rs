@@ -68,6 +68,7 @@ impl Attribute {
     /// Returns what `context has NAME` is for these facts.
     pub(super) fn is_present(&self, facts: &Facts) -> bool {
         match self.read {
+            _ if self.is_of_person() => !facts.person.is_empty(),
             Accessor::Bool(_) | Accessor::Long(_) | Accessor::Text(_) | Accessor::Set(_) => true,
             Accessor::OptionalBool(read) => read(facts).is_some(),
             Accessor::OptionalLong(read) => read(facts).is_some(),
@@ -76,7 +77,13 @@ impl Attribute {
     }
 
     fn is_optional(&self) -> bool {
-        !self.is_present(&Facts::default())
+        !self.is_of_person() && !self.is_present(&Facts::default())
+    }
+
+    /// Rules may read these without a test. Yet `has` is false without a person, as it was for
+    /// the rules of earlier versions.
+    pub(super) fn is_of_person(&self) -> bool {
+        self.name.starts_with("person")
     }
 
     /// Reads the attribute as a value of the rule language.
@@ -121,7 +128,7 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
     Text {
         action tenant agent session vantage tool server status error_type environment credential_kind credential_audience purpose
         session_purpose
-        agent_state child_agent step_up_acr
+        agent_state child_agent step_up_acr person person_issuer
     }
     Set { resources systems tags regions session_tool_names session_tags credential_scopes }
     Bool {
@@ -129,7 +136,7 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
         turn_first_read resource_unread denied_by_other_tool foreign_owner mixed_owner owner_unknown credential_expired human_credential
         credential_replayed standing_credential purpose_declared purpose_expired purpose_changed tool_in_purpose resources_in_purpose
         classification_in_purpose regions_in_purpose owned server_known tool_drift scopes_widened memory_tainted memory_foreign
-        intent_unknown outcome_of_denied
+        intent_unknown outcome_of_denied person_verified
     }
     Long {
         classification risk_tier records bytes_read bytes_out amount tokens hour weekday observed_hour observed_weekday observed_gap_s
@@ -150,24 +157,23 @@ const ADDED_IN_4: [&str; 3] = ["effect", "outline", "scope_covers"];
 /// The schema of the newest apply version, in Cedar's own notation.
 pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));
 
+/// The schema of apply version 4.
+pub(super) static SCHEMA_4: LazyLock<String> = LazyLock::new(|| schema(before_5()));
+
 /// The schema of apply version 3.
-pub(super) static SCHEMA_3: LazyLock<String> = LazyLock::new(|| {
-    schema(
-        ATTRIBUTES
-            .iter()
-            .filter(|attribute| !ADDED_IN_4.contains(&attribute.name)),
-    )
-});
+pub(super) static SCHEMA_3: LazyLock<String> =
+    LazyLock::new(|| schema(before_5().filter(|attribute| !ADDED_IN_4.contains(&attribute.name))));
 
 /// The schema without the optional attributes, as earlier versions have it. It is part of the
 /// digest of every rule set, so a set keeps its digest across an upgrade.
-pub(crate) static BASE_SCHEMA: LazyLock<String> = LazyLock::new(|| {
-    schema(
-        ATTRIBUTES
-            .iter()
-            .filter(|attribute| !attribute.is_optional()),
-    )
-});
+pub(crate) static BASE_SCHEMA: LazyLock<String> =
+    LazyLock::new(|| schema(before_5().filter(|attribute| !attribute.is_optional())));
+
+fn before_5() -> impl Iterator<Item = &'static Attribute> {
+    ATTRIBUTES
+        .iter()
+        .filter(|attribute| !attribute.is_of_person())
+}
 
 fn schema<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> String {
     let sorted: BTreeMap<&str, &Attribute> = attributes

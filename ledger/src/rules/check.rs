@@ -13,7 +13,7 @@ use miette::Diagnostic;
 use proofline_proto::feature::Feature;
 
 use super::annotations::{Rule, annotation};
-use super::attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3};
+use super::attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3, SCHEMA_4};
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::guard::Guard;
 use super::policy_id;
@@ -39,11 +39,13 @@ pub(super) struct CheckedPolicy {
     pub(super) guard: Guard,
     /// The attributes of the context that it reads.
     pub(super) attributes: Vec<&'static Attribute>,
+    pub(super) tests_person: bool,
 }
 
 /// The Cedar objects shared by all rule sets.
 struct CedarEnvironment {
     schema: Schema,
+    schema_4: Schema,
     schema_3: Schema,
     base_schema: Schema,
     groups: Entities,
@@ -60,6 +62,7 @@ static CEDAR: LazyLock<CedarEnvironment> = LazyLock::new(|| {
 impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let (schema, _) = Schema::from_cedarschema_str(&SCHEMA)?;
+        let (schema_4, _) = Schema::from_cedarschema_str(&SCHEMA_4)?;
         let (schema_3, _) = Schema::from_cedarschema_str(&SCHEMA_3)?;
         let (base_schema, _) = Schema::from_cedarschema_str(&BASE_SCHEMA)?;
         let groups = schema.action_entities()?;
@@ -70,6 +73,7 @@ impl CedarEnvironment {
 
         Ok(Self {
             schema,
+            schema_4,
             schema_3,
             base_schema,
             groups,
@@ -93,8 +97,10 @@ fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let cedar = &*CEDAR;
-    let (bytes_max, rules_max, schema) = if Feature::Outlines.is_in(version) {
+    let (bytes_max, rules_max, schema) = if Feature::PersonFacts.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema)
+    } else if Feature::Outlines.is_in(version) {
+        (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema_4)
     } else if Feature::RuleBundles.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema_3)
     } else {
@@ -152,6 +158,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
                         rule,
                         guard: Guard::of(&json),
                         attributes: attributes_read(&json),
+                        tests_person: tests_person(&json),
                     });
                 }
             }
@@ -175,6 +182,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
         problems = against_schema(schema, text, &rules);
     }
     problems.sort_by_key(|problem| (problem.line, problem.column, problem.fault.to_string()));
+    problems.dedup();
     if !problems.is_empty() {
         return Err(problems);
     }
@@ -239,9 +247,46 @@ fn against_schema(schema: &Schema, text: &str, found: &[CheckedPolicy]) -> Vec<R
     let result = Validator::new(schema.clone()).validate(&set, ValidationMode::Strict);
     let errors = result.validation_errors().map(|error| {
         let rule: &str = error.policy_id().as_ref();
-        problem(text, rule, error, RuleFault::Schema)
+        problem(text, rule, error, schema_fault)
     });
     errors.collect()
+}
+
+/// Cedar repeats a fault for each action. Without the action's name, the copies are equal.
+fn schema_fault(message: String) -> RuleFault {
+    let message = match message.split_once(" for Action::\"") {
+        Some((before, rest)) => format!(
+            "{before}{}",
+            rest.split_once('"').map_or(rest, |(_, after)| after)
+        ),
+        None => message,
+    };
+
+    let missing = message
+        .strip_prefix("attribute `")
+        .filter(|rest| rest.contains("in context not found"));
+    RuleFault::Schema(
+        match missing.and_then(|rest| rest.split(['`', '.']).next()) {
+            Some("arguments" | "args" | "input" | "params") => {
+                "rules cannot read a call's arguments. A tool map turns them into facts, such as \
+             `amount`, `resources` and `tags`: activate one with --tools"
+                    .to_owned()
+            }
+            Some(name) if ATTRIBUTES.iter().any(|it| it.name == name) => format!(
+                "{message}: this fact needs a later apply version. Run `proofline cluster upgrade`"
+            ),
+            _ => message,
+        },
+    )
+}
+
+/// Returns whether a policy has a `has` test for a fact of the person.
+fn tests_person(json: &serde_json::Value) -> bool {
+    let tested = json.pointer("/has/attr").and_then(|name| name.as_str());
+    let fields = json.as_object().into_iter().flat_map(|it| it.values());
+    let mut parts = fields.chain(json.as_array().into_iter().flatten());
+
+    tested.is_some_and(|name| name.starts_with("person")) || parts.any(tests_person)
 }
 
 /// Converts a Cedar diagnostic into a problem with its location.

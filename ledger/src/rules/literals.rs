@@ -109,6 +109,20 @@ fn hint(fact: &str, literal: &str) -> Option<String> {
         "environment" => names::<v1::Environment>(act::environment_name),
         "status" => names::<v1::OutcomeStatus>(act::status_name),
         "vantage" => names::<v1::Vantage>(act::vantage_name),
+        "agent" | "person" | "server" | "session" | "tool" if literal.contains('*') => {
+            return Some(format!(
+                "`*` is a wildcard only after `like`: write context.{fact} like {literal:?}"
+            ));
+        }
+        "resources" if literal.ends_with("/*") => {
+            return Some("`*` is no wildcard here: let a tool map tag these resources, and test `context.tags`".to_owned());
+        }
+        "person" if literal.contains("://") && literal.contains(' ') => {
+            return Some(
+                "it has only the subject: compare the issuer with `context.person_issuer`"
+                    .to_owned(),
+            );
+        }
         "server" | "session_tool_names" | "tool" => {
             let name = literal.strip_prefix("mcp__")?;
             let (server, tool) = name.split_once("__").unwrap_or((name, "NAME"));

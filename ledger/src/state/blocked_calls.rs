@@ -1,4 +1,4 @@
-//! The calls that were not allowed at their first report, which may run all the same, and the
+//! The calls that were not allowed at their first report, which may run anyway, and the
 //! other reports that a late outcome may name.
 //!
 //! A row keeps its entry from being swept after a log's end. Rows expire by age alone, so no

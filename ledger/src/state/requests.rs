@@ -44,6 +44,12 @@ pub(crate) struct RequestRow {
     /// The first report of the call, which may be another reporter's.
     #[prost(uint64, tag = "11")]
     pub(crate) call_index: u64,
+    /// The intents of the held attempts before this one. A relay in an outage knows only those.
+    #[prost(bytes = "vec", repeated, tag = "12")]
+    pub(crate) held_ids: Vec<Vec<u8>>,
+    /// When this attempt was committed, if it has `held_ids`.
+    #[prost(fixed64, tag = "13")]
+    pub(crate) retried_unix_ns: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -71,6 +77,14 @@ pub(crate) fn row_key(tenant: &str, vantage: v1::Vantage, request_key: &[u8]) ->
 }
 
 impl RequestRow {
+    /// Returns whether an outcome names a held attempt, but was observed after this one was allowed.
+    pub(crate) fn adopts(&self, outcome: &v1::ActionOutcome, observed_unix_ns: u64) -> bool {
+        self.verdict() == v1::Verdict::Allow
+            && self.state() != v1::CallState::Undelivered
+            && self.held_ids.contains(&outcome.intent_event_id)
+            && observed_unix_ns >= self.retried_unix_ns
+    }
+
     /// Returns a row, unless it has expired.
     pub(crate) fn find<S: Store>(
         writes: &WriteSet<'_, S>,

@@ -189,3 +189,34 @@ fn every_fact_is_a_typed_attribute() {
         .count();
     assert_eq!(attributes, facts.fields().count());
 }
+
+#[test]
+fn mistake_is_reported_once_with_its_remedy() {
+    for (condition, version, remedy) in [
+        ("context.arguments.amount > 1", 5, "tool map"),
+        ("context.ammount > 1", 5, "`amount`"),
+        ("context.person_verified", 4, "cluster upgrade"),
+    ] {
+        let found = RuleSet::parse_under(&alert("mine", condition), version).unwrap_err();
+        assert!(
+            found.len() == 1 && found[0].to_string().contains(remedy),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn rule_of_an_older_log_still_finds_no_person() {
+    let set =
+        RuleSet::parse_activated(&alert("mine", "if context has person then true else false"))
+            .unwrap();
+    let facts = |person: &str| proofline_proto::v1::Facts {
+        action: "tool_call".to_owned(),
+        person: person.to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(
+        ["", "00u1"].map(|person| set.evaluate(&facts(person)).len()),
+        [0, 1]
+    );
+}

@@ -80,7 +80,7 @@ impl<'a> AuditBuilder<'a> {
             } else {
                 Gaps::default()
             },
-            sessions: Sessions::new(audit.quantities()),
+            sessions: Sessions::new(audit.quantities(), audit.outcome_rank()),
             lists,
             next_index: 0,
             audit,

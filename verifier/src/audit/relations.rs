@@ -258,8 +258,18 @@ impl Audit {
             && self.missing_for_judgements(&lists).is_empty();
 
         let walked = self.subject_groups().into_iter().filter_map(|group| {
-            let walk = self.walk_from(&group, &lists)?;
-            Some((subject_set(group), self.tally(&walk, &lists)))
+            walk_of_subjects(group.iter().copied())?;
+
+            // A walk that failed is incomplete.
+            let walk = self.walk_from(&group, &lists);
+            let reach = walk.map_or(
+                WalkedReach {
+                    reach: Reach::default(),
+                    is_complete: false,
+                },
+                |walk| self.tally(&walk, &lists),
+            );
+            Some((subject_set(group), reach))
         });
         self.relations.reaches = walked.collect();
         self.relations.lists = lists;

@@ -11,7 +11,7 @@ use prost::bytes::Bytes;
 
 use super::tables::{CallCells, Table, amount, optional, time, words};
 use crate::describe::{self, ContentText};
-use crate::explanation::{LinkName, explain};
+use crate::explanation::{LinkName, OutcomeRank, explain_ranked};
 use crate::model::{Approvals, Quantities, call};
 
 /// Ancestors that are searched for the prompt of a sub-agent.
@@ -59,13 +59,15 @@ pub(super) struct Excerpt {
 #[derive(Debug)]
 pub(super) struct Sessions {
     quantities: fn(&Body) -> Quantities,
+    outcome_rank: OutcomeRank,
     events: BTreeMap<String, Vec<Bytes>>,
     of_action: BTreeMap<EntryIndex, String>,
 }
 
 impl Sessions {
-    pub(super) fn new(quantities: fn(&Body) -> Quantities) -> Self {
+    pub(super) fn new(quantities: fn(&Body) -> Quantities, outcome_rank: OutcomeRank) -> Self {
         Self {
+            outcome_rank,
             quantities,
             events: BTreeMap::new(),
             of_action: BTreeMap::new(),
@@ -126,7 +128,9 @@ impl Sessions {
         let entry_at = |index| entries.iter().find(|entry| entry.index == index);
         let action = entry_at(index)?;
 
-        let links = explain(&entries, index).ok()?.links;
+        let links = explain_ranked(&entries, index, self.outcome_rank)
+            .ok()?
+            .links;
         let link = |wanted| {
             let (_, found) = links.iter().find(|(name, _)| *name == wanted)?;
             let entry = entry_at(found.as_ref()?.index)?;

@@ -130,6 +130,20 @@ pub fn has_run(outcome: &v1::ActionOutcome) -> bool {
     )
 }
 
+/// Ranks the outcomes of a call. The first one of the highest rank says how the call ended.
+#[doc(hidden)]
+#[must_use]
+pub fn outcome_rank(outcome: &v1::ActionOutcome) -> u8 {
+    let state = proofline_proto::relayed::state_after(outcome);
+    match state {
+        v1::CallState::Succeeded => 5,
+        _ if has_run(outcome) => 4,
+        v1::CallState::Ended => 3,
+        v1::CallState::Undelivered => 2,
+        _ => 1,
+    }
+}
+
 fn shows_run(outcome: &v1::ActionOutcome, amount_minor: u64) -> bool {
     let has_effects = outcome.records > 0
         || amount_minor > 0

@@ -1,5 +1,7 @@
 //! Arguments that queries share: start keys, scope, window and filters.
 
+use super::names::NameArguments;
+
 use clap::{Args, ValueEnum};
 use proofline_proto::v1::{Dimension, LineageDirection, Verdict};
 use proofline_views::{
@@ -20,14 +22,19 @@ pub(crate) struct KeyArguments {
     /// Start from an agent
     #[arg(long, value_name = "ID")]
     pub(crate) agent: Vec<String>,
-    /// Start from a person or another principal: issuer, a space, subject
-    #[arg(long, value_name = "\"ISSUER SUBJECT\"")]
+    /// Start from a person or another principal: SUBJECT, or "ISSUER SUBJECT"
+    #[arg(
+        long = "person",
+        visible_alias = "principal",
+        alias = "subject",
+        value_name = "PERSON"
+    )]
     pub(crate) principal: Vec<String>,
     /// Start from a resource
     #[arg(long, value_name = "URI")]
     pub(crate) resource: Vec<String>,
-    /// Start from a tool
-    #[arg(long, value_name = "SERVER/NAME")]
+    /// Start from a tool: NAME, or SERVER/NAME
+    #[arg(long, value_name = "TOOL")]
     pub(crate) tool: Vec<String>,
     /// Start from an MCP server
     #[arg(long, value_name = "ID")]
@@ -44,6 +51,8 @@ pub(crate) struct KeyArguments {
     /// Start from the findings of a rule
     #[arg(long, value_name = "ID")]
     pub(crate) rule: Vec<String>,
+    #[command(flatten)]
+    pub(crate) names: NameArguments,
     /// Tenant of the keys
     #[arg(long, env = "PROOFLINE_TENANT", value_name = "TENANT")]
     pub(crate) tenant: Option<String>,

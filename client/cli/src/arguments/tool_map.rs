@@ -7,7 +7,9 @@ use clap::Args;
 use proofline_client::Client;
 use proofline_proto::v1;
 use proofline_tools::{LOG_PREFIX, MapChoice, MapSelection, ToolMap};
-use proofline_views::Connection;
+use proofline_views::{Connection, error::could_not_check};
+
+use crate::exit::UsageError;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct ToolMapArguments {
@@ -48,6 +50,17 @@ impl ToolMapArguments {
         client: &Client,
         collector_id: &str,
     ) -> Result<LoadedMaps> {
+        self.load_choosing(connection, client, collector_id, |given, _| given.to_vec())
+            .await
+    }
+
+    async fn load_choosing(
+        &self,
+        connection: &Connection,
+        client: &Client,
+        collector_id: &str,
+        choose: fn(&[MapChoice], Option<&v1::RuleBundle>) -> Vec<MapChoice>,
+    ) -> Result<LoadedMaps> {
         let choices = self.choices()?;
         let Some(rules) = client.active_rules(collector_id, 0).await? else {
             return self.load();
@@ -55,6 +68,7 @@ impl ToolMapArguments {
 
         let apply_version = rules.apply_version;
         let index = rules.rule_set.as_ref().map_or(0, |set| set.activated_index);
+        let choices = choose(&choices, rules.bundle.as_ref());
         let is_needed = rules.bundle.is_some() && !choices.is_empty();
         let bundle = if is_needed {
             client.proven_bundle(&connection.policy()?, rules).await?
@@ -66,6 +80,41 @@ impl ToolMapArguments {
             selection: select(&choices, bundle.as_ref(), index)?,
             apply_version,
         })
+    }
+
+    /// Reads these maps and all that are activated, as a relay with `activated_tool_maps` does.
+    pub(crate) async fn load_with_activated(&self, connection: &Connection) -> Result<LoadedMaps> {
+        self.load_choosing(
+            connection,
+            &connection.client,
+            "",
+            MapChoice::with_activated,
+        )
+        .await
+    }
+
+    /// Like [`Self::load_with_activated`], for a command that also works without a ledger.
+    pub(crate) async fn load_if_connected(
+        &self,
+        connection: Result<Connection>,
+    ) -> Result<LoadedMaps> {
+        let loaded = async {
+            self.load_with_activated(&connection?.with_short_timeout())
+                .await
+        };
+        match loaded.await {
+            Err(error) if !self.needs_log() => {
+                let local = self.load()?;
+                if !error.is::<UsageError>() {
+                    errln!(
+                        "note: {}",
+                        could_not_check("which tool maps are activated", &error)
+                    );
+                }
+                Ok(local)
+            }
+            loaded => loaded,
+        }
     }
 
     pub(crate) fn needs_log(&self) -> bool {

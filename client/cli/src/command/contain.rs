@@ -20,9 +20,10 @@ use proofline_views::{
     report::admin::{CommandResult, NewContainment},
 };
 
+use self::warnings::TargetNote;
 use super::signing::{cover_older_spellings, sign_and_submit};
 use crate::{
-    arguments::{OutputFormat, SigningArguments},
+    arguments::{NameArguments, OutputFormat, SigningArguments},
     exit::Exit,
     output::{CommandOutput, print_json, print_text, table},
 };
@@ -63,9 +64,8 @@ pub(crate) enum StopCommand {
                       proofline contain person 00u1 --issuer https://idp.acme.example --tenant acme \
                       --reason 'laptop stolen' --signer rita=rita.key.pem")]
     Person {
-        /// Identity provider that the subject belongs to
-        #[arg(long, default_value = "")]
-        issuer: String,
+        #[command(flatten)]
+        names: NameArguments,
         #[command(flatten)]
         target: TargetArguments,
     },
@@ -200,14 +200,7 @@ impl StopCommand {
                 target.id,
                 target.why,
             ),
-            Self::Person { issuer, target } => {
-                let person = v1::Principal {
-                    issuer,
-                    subject: target.id,
-                    ..Default::default()
-                };
-                (Kind::Person, Do::SuspendPerson, person.key(), target.why)
-            }
+            Self::Person { target, .. } => (Kind::Person, Do::SuspendPerson, target.id, target.why),
             Self::Server(target) => (Kind::Server, Do::BlockServer, target.id, target.why),
             Self::Halt { why } => (Kind::Tenant, Do::HaltAgents, String::new(), why),
         };
@@ -228,7 +221,17 @@ impl StopCommand {
     }
 }
 
-async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOutput> {
+async fn stop(mut command: StopCommand, connection: &Connection) -> Result<CommandOutput> {
+    if let StopCommand::Person { names, target } = &mut command {
+        let name = names.resolve(
+            &target.why.tenant,
+            v1::Dimension::Principal,
+            &target.id,
+            connection,
+        );
+        target.id = name.await?.into_key()?;
+    }
+
     let (mut contain, signing) = command.into_parts();
     if let Some(typed) = contain.target.take() {
         let action = |target| {
@@ -313,6 +316,7 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
         text.push_str(&target_line(target));
     }
 
+    let mut doubt = "";
     if let Some(first) = began.subject() {
         if first.kind() == v1::TargetKind::Session {
             text.push_str("and every session below it\n");
@@ -332,7 +336,12 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
         let unchecked =
             |question, error| Some(format!("warning: {}\n", could_not_check(question, &error)));
         text.extend(match target {
-            Ok(warning) => warning.map(str::to_owned),
+            Ok(Some(TargetNote::Coverage(line))) => Some(line.to_owned()),
+            Ok(Some(TargetNote::Doubt(line))) => {
+                doubt = line;
+                None
+            }
+            Ok(None) => None,
             Err(error) => unchecked("whether this id stops what you mean", error),
         });
         text.extend(
@@ -349,7 +358,10 @@ async fn stop(command: StopCommand, connection: &Connection) -> Result<CommandOu
         proven,
         checkpoint_size,
     };
-    Ok(CommandOutput::new(text + &continuing + &open, report))
+    Ok(CommandOutput::new(
+        format!("{doubt}{text}{continuing}{open}"),
+        report,
+    ))
 }
 
 pub(super) async fn run(

@@ -15,7 +15,7 @@ use proofline_views::{
 use super::{findings::FindingCounts, query, query_result, suggestion};
 use crate::{
     arguments::{FilterArguments, KeyArguments, OutputFormat, ScopeArguments},
-    output::{CommandOutput, EntryRow, entry_table, line_width, print_json, print_text},
+    output::{CommandOutput, EntryRow, entry_table, print_json, print_text},
 };
 
 #[derive(Debug, Args)]
@@ -68,7 +68,13 @@ pub(super) async fn run(
         filter,
         format: lines,
     } = arguments;
-    let walk = query::of_keys(&keys, &reach, proofline_proto::v1::DataLinks::Memory)?;
+    let walk = query::of_keys(
+        &keys,
+        &reach,
+        proofline_proto::v1::DataLinks::Memory,
+        connection,
+    )
+    .await?;
 
     let shown = match (lines, format) {
         (Some(LineFormat::Ocsf), _) => EntryFormat::Ocsf,
@@ -108,7 +114,7 @@ pub(super) async fn run(
 
     rows.sort_by_key(|row| row.index);
     if shown == EntryFormat::Text {
-        print_text(&entry_table(rows, line_width()))?;
+        print_text(&entry_table(rows))?;
         print_text(&findings.in_words(connection).await)?;
     }
 

@@ -1,5 +1,6 @@
 //! `proofline log`: reads the entries of the log.
 
+mod calls;
 mod query;
 pub(super) mod show;
 pub(super) mod tail;
@@ -13,6 +14,8 @@ use crate::{arguments::OutputFormat, output::CommandOutput};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
+    /// List calls with their person, verdict, deciding rule and outcome
+    Calls(Box<calls::CallsArguments>),
     /// List the entries of an agent, a resource, a person or another key, with proof that none is
     /// missing
     Query(Box<query::QueryArguments>),
@@ -28,7 +31,11 @@ pub(super) async fn run(
     format: OutputFormat,
 ) -> Result<CommandOutput> {
     match command {
-        LogCommand::Query(arguments) => lineage::run((*arguments).into(), connection, format).await,
+        LogCommand::Calls(arguments) => calls::run(*arguments, connection).await,
+        LogCommand::Query(arguments) => match arguments.as_calls() {
+            Some(arguments) => calls::run(arguments, connection).await,
+            None => lineage::run((*arguments).into(), connection, format).await,
+        },
         LogCommand::Show(arguments) => show::run(&arguments, connection).await,
         LogCommand::Tail(arguments) => tail::run(arguments, connection, format).await,
     }

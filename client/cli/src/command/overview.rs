@@ -7,8 +7,8 @@ use super::Command;
 /// Everyday questions, and the command for each.
 const QUESTIONS: [(&str, &str); 6] = [
     (
-        "For whom did this agent act?",
-        "proofline log query --agent ID",
+        "What was done for a person?",
+        "proofline log calls --person SUBJECT",
     ),
     (
         "What touched this record?",
@@ -16,7 +16,7 @@ const QUESTIONS: [(&str, &str); 6] = [
     ),
     (
         "What was denied, and why?",
-        "proofline log query --agent ID --verdict deny",
+        "proofline log calls --verdict deny",
     ),
     ("What did this session do?", "proofline session show ID"),
     ("Who ran this command?", "proofline search TEXT"),
@@ -150,7 +150,7 @@ mod tests {
             help.find(text)
                 .unwrap_or_else(|| panic!("{text} is not in\n{help}"))
         };
-        assert!(place("For whom did this agent act?") < place("Commands to look things up:"));
+        assert!(place("What was done for a person?") < place("Commands to look things up:"));
         assert!(place("Commands to administer:") < place("--profile <FILE>"));
         assert!(place("--profile <FILE>") < place("Exit codes:"));
         let lists = &help[..place("Options:")];

@@ -83,7 +83,7 @@ pub(crate) struct CommitArguments {
     #[arg(long, value_name = "TYPE", default_value = "application/octet-stream")]
     media_type: String,
     /// Person whose data it is: issuer, a space, subject [default: the initiator of the event]
-    #[arg(long, value_name = "\"ISSUER SUBJECT\"")]
+    #[arg(long, visible_alias = "person", value_name = "\"ISSUER SUBJECT\"")]
     subject: Option<String>,
     /// File to which content and salt are appended, as a JSON line
     #[arg(long, value_name = "FILE")]

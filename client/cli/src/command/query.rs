@@ -3,7 +3,7 @@
 use anyhow::Result;
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{Control, EntryKey};
-use proofline_views::lineage::Window;
+use proofline_views::{Connection, lineage::Window};
 
 use crate::{
     arguments::{DirectionName, KeyArguments, ScopeArguments},
@@ -11,10 +11,11 @@ use crate::{
 };
 
 /// Returns the walk that starts from the given keys. `data` is the default of `--data`.
-pub(super) fn of_keys(
+pub(super) async fn of_keys(
     keys: &KeyArguments,
     reach: &ScopeArguments,
     data: v1::DataLinks,
+    connection: &Connection,
 ) -> Result<v1::WalkQuery> {
     if reach
         .instance
@@ -29,10 +30,17 @@ pub(super) fn of_keys(
         ..KeyArguments::default()
     })?;
 
-    let starts = starts(keys)?;
+    let mut starts = starts(keys)?;
+    for key in &mut starts {
+        let name = keys
+            .names
+            .resolve(&key.tenant_id, key.dimension(), &key.value, connection);
+        key.value = name.await?.into_key()?;
+    }
     if starts.is_empty() && instances.is_empty() {
         return Err(UsageError(
-            "nothing to start from: give --session, --agent, --resource or another key",
+            "nothing to start from: give --session, --agent, --resource or another key. `proofline log \
+             calls` needs none",
         )
         .into());
     }

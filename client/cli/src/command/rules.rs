@@ -2,6 +2,7 @@
 
 mod activate;
 mod bundle;
+mod dead_rules;
 mod explain;
 mod observed;
 pub(super) mod pack;
@@ -17,6 +18,7 @@ use std::{
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use proofline_ledger::{ImpossibleLiteral, RuleSet};
+use proofline_tools::ToolMap;
 use proofline_verifier::escape;
 use proofline_views::{
     self as views, Connection,
@@ -25,7 +27,7 @@ use proofline_views::{
 };
 
 use crate::{
-    arguments::WindowArguments,
+    arguments::{ToolMapArguments, WindowArguments},
     exit::Exit,
     output::{CommandOutput, table},
 };
@@ -49,7 +51,7 @@ Example:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RulesCommand {
-    /// Check a rule set: syntax, schema, annotations and limits
+    /// Check a rule set: syntax, schema, limits, and whether each rule can match
     #[command(after_help = "Example:\n  proofline rules check rules.cedar")]
     Check {
         /// Cedar file, or a shipped pack: proofline, coding-agents, airline
@@ -57,6 +59,8 @@ pub(crate) enum RulesCommand {
         /// Accept a set that denies every event
         #[arg(long)]
         denies_everything: bool,
+        #[command(flatten)]
+        maps: ToolMapArguments,
     },
     /// Run scenarios against a rule set offline, and compare findings and verdicts
     #[command(after_help = TEST_HELP)]
@@ -153,7 +157,11 @@ pub(super) async fn run(
         RulesCommand::Check {
             file,
             denies_everything,
-        } => check(&file, denies_everything),
+            maps,
+        } => {
+            let maps = maps.load_if_connected(connect()).await?;
+            check(&file, denies_everything, &maps.selection.tools)
+        }
         RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
         RulesCommand::Explain(arguments) => explain::run(&arguments, connect).await,
         RulesCommand::Schema => Ok(CommandOutput::new(
@@ -175,7 +183,7 @@ pub(super) async fn run(
     }
 }
 
-fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
+fn check(file: &Path, denies_everything: bool, maps: &ToolMap) -> Result<CommandOutput> {
     let set = match RuleSet::parse(&pack::read(file)?) {
         Ok(set) => set,
         Err(problems) => {
@@ -189,6 +197,7 @@ fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     let headings = ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"];
     let mut text = table(headings, set.rules().map(|rule| row(&rule.into())));
     let _ = writeln!(text, "{} rules, digest {digest}", set.rules().count());
+    err!("{}", dead_rules::warnings(&set, maps));
     let output = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
     if set.denies_everything() && !denies_everything {
         return Ok(output.with_error(anyhow::anyhow!(

@@ -21,7 +21,7 @@ use proofline_views::{
 use super::{approval::READ_MAX, findings::FindingCounts, signing::submit, suggestion};
 use crate::{
     arguments::SigningArguments,
-    output::{CommandOutput, EntryRow, entry_table, facts, line_width, lines, transcript},
+    output::{CommandOutput, EntryRow, entry_table, facts, transcript, whole_lines},
 };
 
 const HEADINGS: [&str; 8] = [
@@ -34,9 +34,6 @@ const HEADINGS: [&str; 8] = [
     "LAST",
     "STATE",
 ];
-/// Column shares. Other commands take the session id, so it is truncated last. `session show` has
-/// the parent and the initiator in full.
-const SHARES: [usize; 8] = [16, 2, 1, 1, 16, 16, 16, 8];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SessionCommand {
@@ -107,7 +104,10 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
             limit,
             log,
             selection,
-        } => list(&tenant, selection.filter().as_ref(), log, limit, connection).await,
+        } => {
+            let filter = selection.filter(&tenant, connection).await?;
+            list(&tenant, filter.as_ref(), log, limit, connection).await
+        }
         SessionCommand::Show {
             session,
             no_content,
@@ -173,12 +173,7 @@ async fn list(
     }
 
     Ok(CommandOutput::new(
-        lines(
-            HEADINGS,
-            SHARES,
-            list.sessions.iter().map(row),
-            line_width(),
-        ),
+        whole_lines(HEADINGS, list.sessions.iter().map(row)),
         list.value,
     )
     .with_note(notes.join("\n")))
@@ -288,10 +283,7 @@ async fn show(
         findings.add(entry.findings());
     }
 
-    let entries = entry_table(
-        detail.entries.iter().map(EntryRow::from).collect(),
-        line_width(),
-    );
+    let entries = entry_table(detail.entries.iter().map(EntryRow::from).collect());
     let transcript = transcript(&detail.log_entries, &detail.content);
     Ok(CommandOutput::new(
         format!(

@@ -18,7 +18,7 @@ use proofline_verifier::{command_authority, escape, escape_json};
 use proofline_views::{
     Connection,
     command_file::{COMMAND_LIFETIME, CommandFile},
-    describe::cosigners,
+    describe::{self, cosigners},
     error::in_one_line,
     names,
     report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
@@ -102,8 +102,16 @@ pub(super) async fn sign_and_submit(
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<Submission> {
-    let signatories = signatories(&signing.signers, connection)?;
     let action = names::private_action(action, connection).await?;
+    if let Some(target) = target_of(&action) {
+        errln!("target: {}", escape(&target));
+    }
+
+    let signatories = if signing.signers.is_empty() && connection.is_development() {
+        practice_signatories(&action, signing, connection)?
+    } else {
+        signatories(&signing.signers, connection)?
+    };
     if signing.sign_to.is_some() {
         // Signing also works offline, for the newest log that the profile knows.
         drop(connection.with_short_timeout().client.learn_logs().await);
@@ -132,6 +140,42 @@ pub(super) async fn sign_and_submit(
             return result;
         }
     }
+}
+
+/// Names what a command acts on, as it is signed.
+fn target_of(action: &Action) -> Option<String> {
+    match action {
+        Action::Contain(v1::Contain { target, .. })
+        | Action::PlaceHold(v1::PlaceHold { target, .. }) => target.as_ref().map(describe::target),
+        Action::EraseSubject(_) | Action::ErasePayloads(_) | Action::SealSession(_) => {
+            Some(describe::action_detail(action))
+        }
+        _ => None,
+    }
+}
+
+/// Returns as many operators of a development cluster as a command needs. A file gets only one.
+fn practice_signatories(
+    action: &Action,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<Vec<Signatory>> {
+    let (role, needed) = command_authority(action);
+    let operators = if role == v1::OperatorRole::Responder {
+        ["rita", "sam"]
+    } else {
+        ["alice", "bob"]
+    };
+    let count = if signing.sign_to.is_some() { 1 } else { needed };
+
+    let load = |id: &str| {
+        SignerFile {
+            operator_id: id.to_owned(),
+            file: connection.beside_profile(&format!("../keys/{id}.key.pem")),
+        }
+        .load()
+    };
+    operators.into_iter().take(count).map(load).collect()
 }
 
 /// Returns the target as new events name it. If older entries spell it differently, this first

@@ -4,12 +4,10 @@ use jiff::Timestamp;
 use proofline_proto::units::HOUR_NS;
 use proofline_views::{describe, entry::DecodedEntry};
 
-use super::lines;
+use super::whole_lines;
 
 const COLUMNS: usize = 6;
 const HEADINGS: [&str; COLUMNS] = ["ENTRY", "HAPPENED", "AGENT", "FOR", "ACTION", "VERDICT"];
-/// Column shares of a narrow line. Indexes and times are short, and useless when truncated.
-const SHARES: [usize; COLUMNS] = [4, 4, 1, 1, 2, 1];
 
 /// What the table shows of one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,15 +63,14 @@ fn verdict_cell(entry: &DecodedEntry) -> String {
     }
 }
 
-/// Lays entries out under their headings, in lines of at most `width` characters; nothing without
-/// entries.
-pub(crate) fn entry_table(rows: Vec<EntryRow>, width: usize) -> String {
+/// Lays entries out under their headings; nothing without entries.
+pub(crate) fn entry_table(rows: Vec<EntryRow>) -> String {
     let happened = || rows.iter().map(|row| row.happened_unix_ns);
     let span = happened().max().unwrap_or_default() - happened().min().unwrap_or_default();
     let form = if span < HOUR_NS {
-        "%d %b %H:%M:%S"
+        "%Y-%m-%d %H:%M:%S"
     } else {
-        "%d %b %H:%M"
+        "%Y-%m-%d %H:%M"
     };
     let cells = rows.into_iter().map(|row| {
         let time = Timestamp::from_nanosecond(i128::from(row.happened_unix_ns));
@@ -90,7 +87,7 @@ pub(crate) fn entry_table(rows: Vec<EntryRow>, width: usize) -> String {
             row.verdict,
         ]
     });
-    lines(HEADINGS, SHARES, cells, width)
+    whole_lines(HEADINGS, cells)
 }
 
 #[cfg(test)]
@@ -145,6 +142,7 @@ mod tests {
             ..Default::default()
         };
         let core = v1::EntryCore {
+            committed_unix_ns: u64::MAX,
             index,
             decision: Some(v1::Decision {
                 verdict: v1::Verdict::Deny.into(),
@@ -175,13 +173,10 @@ mod tests {
             ("no-refunds", v1::Severity::Critical),
             ("z-late", v1::Severity::Critical),
         ];
-        let table = entry_table(
-            vec![
-                refund(7, AFTERNOON, &rules),
-                refund(8, AFTERNOON + NS_PER_MINUTE, &[]),
-            ],
-            200,
-        );
+        let table = entry_table(vec![
+            refund(7, AFTERNOON, &rules),
+            refund(8, AFTERNOON + NS_PER_MINUTE, &[]),
+        ]);
         let lines: Vec<_> = table
             .lines()
             .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
@@ -190,9 +185,9 @@ mod tests {
             lines,
             [
                 "ENTRY HAPPENED AGENT FOR ACTION VERDICT",
-                "7 21 Dec 15:35:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \
+                "7 2026-12-21 15:35:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \
                  units DENY no-refunds +2",
-                "8 21 Dec 15:36:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \
+                "8 2026-12-21 15:36:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \
                  units DENY",
             ]
         );
@@ -201,26 +196,17 @@ mod tests {
     #[test]
     fn seconds_are_shown_within_one_hour() {
         let rows = |apart: u64| vec![refund(7, AFTERNOON, &[]), refund(8, AFTERNOON + apart, &[])];
-        assert!(entry_table(rows(59 * NS_PER_MINUTE), 100).contains("15:35:26  "));
-        assert!(entry_table(rows(60 * NS_PER_MINUTE), 100).contains("21 Dec 15:35  "));
+        assert!(entry_table(rows(59 * NS_PER_MINUTE)).contains("15:35:26  "));
+        assert!(entry_table(rows(60 * NS_PER_MINUTE)).contains("2026-12-21 15:35  "));
     }
 
     #[test]
-    fn rows_fit_without_cutting_index_or_time() {
+    fn long_rule_is_not_cut() {
         let long = "a-rule-with-a-name-that-is-longer-than-any-terminal-is-wide-and-then-some-more-behind-it-all";
         let rows = vec![refund(123_456, AFTERNOON, &[(long, v1::Severity::High)])];
-        for width in [80, 100, 140] {
-            let table = entry_table(rows.clone(), width);
-            assert_eq!(table.lines().count(), 2, "{table}");
-            assert!(
-                table.lines().all(|line| line.chars().count() <= width),
-                "{table}"
-            );
-            assert!(
-                table.contains("123456  21 Dec 15:35:26  ") && table.contains('…'),
-                "{table}"
-            );
-        }
-        assert_eq!(entry_table(Vec::new(), 100), "");
+        let table = entry_table(rows);
+        assert_eq!(table.lines().count(), 2, "{table}");
+        assert!(table.contains(long) && !table.contains('…'), "{table}");
+        assert_eq!(entry_table(Vec::new()), "");
     }
 }

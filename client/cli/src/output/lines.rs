@@ -1,10 +1,26 @@
-//! Tables of one line a row, whatever the width: what does not fit is cut.
+//! Tables of one line a row, whatever the width.
 
 use std::iter;
 
 use proofline_verifier::escape;
 
 const GAP: &str = "  ";
+
+/// A longer cell moves the rest of its own line, and widens no column.
+const PADDED_MAX: usize = 48;
+
+/// Lays rows out under their headings, and cuts nothing, so that every name can be typed back.
+pub(crate) fn whole_lines<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    lay_out(
+        headings,
+        rows,
+        |widest| widest.map(|width| width.min(PADDED_MAX)),
+        |cell, _| cell.to_owned(),
+    )
+}
 
 /// Lays rows out under their headings, in lines of at most `width` characters; nothing without
 /// rows. Every cell is escaped.
@@ -16,6 +32,21 @@ pub(crate) fn lines<const N: usize>(
     shares: [usize; N],
     rows: impl IntoIterator<Item = [String; N]>,
     width: usize,
+) -> String {
+    let available = width.saturating_sub(GAP.len() * N.saturating_sub(1));
+    lay_out(
+        headings,
+        rows,
+        |widest| fitted(widest, shares, available),
+        cut,
+    )
+}
+
+fn lay_out<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+    fit: impl FnOnce([usize; N]) -> [usize; N],
+    cut: fn(&str, usize) -> String,
 ) -> String {
     let cells = rows.into_iter().map(|row| row.map(|cell| escape(&cell)));
     let lines: Vec<[String; N]> = iter::once(headings.map(str::to_owned))
@@ -30,11 +61,8 @@ pub(crate) fn lines<const N: usize>(
             *widest = cell.chars().count().max(*widest);
         }
     }
-    let widths = fitted(
-        widest,
-        shares,
-        width.saturating_sub(GAP.len() * N.saturating_sub(1)),
-    );
+    let widths = fit(widest);
+
     let laid_out = lines.iter().map(|line| {
         let cells: Vec<_> = line
             .iter()

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::event::Body;
+use proofline_verifier::model::call;
 use proofline_verifier::{
     LogEntry,
     describe::{self as words, ContentText},
@@ -58,7 +59,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
                 first_ids.insert(&own.event_id, &first.event_id);
             }
             (Some(Body::ActionOutcome(outcome)), _) => {
-                let named = outcome.intent_event_id.as_slice();
+                let named = intent_of(entry, outcome, entries);
                 outcomes
                     .entry(first_ids.get(named).copied().unwrap_or(named))
                     .or_default()
@@ -142,7 +143,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
             }
             // An outcome whose intent is not in this session.
             Some(Body::ActionOutcome(reported))
-                if outcomes.contains_key(reported.intent_event_id.as_slice())
+                if outcomes.contains_key(intent_of(entry, reported, entries))
                     && content.of(index).is_some() =>
             {
                 text += &format!("\n{}", outcome(entry));
@@ -217,4 +218,29 @@ mod tests {
             "  prompt:\n  │ C:\\Users\\u000d\\u001b[2J\n  │ entry 7: ls  ALLOW\\u202e\n"
         );
     }
+}
+
+/// Returns the id of the report that an outcome names, unless the ledger found that it ends another call.
+fn intent_of<'a>(
+    entry: &LogEntry,
+    outcome: &'a proofline_proto::v1::ActionOutcome,
+    entries: &'a [LogEntry],
+) -> &'a [u8] {
+    let named = outcome.intent_event_id.as_slice();
+    let Some(first) = call::ended_call(entry) else {
+        return named;
+    };
+
+    let later = entries
+        .iter()
+        .skip(entries.partition_point(|it| it.index.0 < first));
+    let reports = later
+        .take_while(|it| it.index < entry.index)
+        .filter(|it| call::first_report(it) == first);
+    let ids: Vec<_> = reports
+        .filter_map(|it| Some(it.event.as_ref()?.event_id.as_slice()))
+        .collect();
+    ids.first()
+        .filter(|_| !ids.contains(&named))
+        .unwrap_or(&named)
 }

@@ -177,7 +177,7 @@ impl Screen for AgentScreen {
         let review = html! {
             form.fields action="/agent" {
                 (html::hidden(&QueryParams::of("id", id).and("tenant", &at.tenant)))
-                (at.field("Recorded from (UTC)", "from", "datetime-local", ""))
+                (at.field("From (UTC)", "from", "datetime-local", ""))
                 button { "Review" }
             }
             (self.lineage.problems())
@@ -194,6 +194,7 @@ impl Screen for AgentScreen {
                 ))
             }
             div.actions {
+                a.button href=(at.link("/calls", "agent", id)) { "View calls" }
                 a.button href=(at.link("/sessions", "agent", id)) { "View sessions" }
                 a.button href=(at.link("/lineage", "agent", id)) { "Lineage" }
                 (decide(at, "agent", id, "Contain"))
@@ -201,7 +202,7 @@ impl Screen for AgentScreen {
             (self.activity.notice())
             div.columns.uneven {
                 (self.agents.panel("Registration", |all| registration(at, all.get(id))))
-                (self.activity.panel("Actions over time", |activity| {
+                (self.activity.panel("Calls over time", |activity| {
                     html! {
                         div.toolbar { (chart::range_tabs(at)) }
                         (chart::actions(at, activity, &QueryParams::of("agent", id)))
@@ -305,7 +306,12 @@ fn list(
     };
 
     html! {
-        (table(&["Agent", "Stage", "Owners", "Actions", "First seen"], "", rows))
+        (html::brief_table(
+            &["Agent", "Stage", "Owners", "Calls", "First seen"],
+            &["Owners", "First seen"],
+            "",
+            rows,
+        ))
         (links)
     }
 }

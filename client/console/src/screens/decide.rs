@@ -28,6 +28,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct DecideScreen {
     action: Option<Action>,
+    notes: Vec<String>,
     preview: CommandPreview,
 }
 
@@ -74,6 +75,7 @@ fn action(at: &RequestContext) -> Result<Action> {
         "suspend" => contain(TargetKind::Session, Do::SuspendSession),
         "agent" => contain(TargetKind::Agent, Do::QuarantineAgent),
         "credential" => contain(TargetKind::Credential, Do::RevokeCredential),
+        "person" => contain(TargetKind::Person, Do::SuspendPerson),
         "release" => Action::Release(v1::Release {
             containment_id: number()?,
             incident_id,
@@ -114,7 +116,27 @@ fn action(at: &RequestContext) -> Result<Action> {
 
 impl Screen for DecideScreen {
     async fn load(view: &View<Self>) -> Result<()> {
-        let action = action(view)?;
+        let mut action = action(view)?;
+        if let Action::Contain(v1::Contain {
+            target: Some(target),
+            ..
+        }) = &mut action
+            && target.kind() == TargetKind::Person
+        {
+            // The nodes' word, because a containment must not depend on the index.
+            let name = views::names::resolve(
+                &view.tenant,
+                Dimension::Principal,
+                &target.id,
+                view.matching(),
+                view.connection(),
+            )
+            .await?;
+            view.update(|screen| screen.notes.extend(name.note.clone()));
+            target.id = name.into_key()?;
+            action = views::names::private_action(action, view.connection()).await?;
+        }
+
         view.update(|screen| screen.action = Some(action.clone()));
         CommandPreview::load(view, &action).await
     }
@@ -179,6 +201,7 @@ impl Screen for DecideScreen {
                 "Sign and contain",
                 line("contain credential"),
             ),
+            ("person", _) => ("Contain person", "Sign and contain", line("contain person")),
             ("seal", _) => ("Seal session", "Sign and seal", line("session seal")),
             _ => (
                 "Release containment",
@@ -220,6 +243,7 @@ impl Screen for DecideScreen {
             .blocks(action)
             .unwrap_or_else(|| sign::form(at, Some(action), extra, button));
         let body = html! {
+            (html::notes(&self.notes))
             div.columns.signing {
                 div { (self.preview.show(at, action)) }
                 (panel("Your signature", html! {}, form))
@@ -473,6 +497,10 @@ impl CommandPreview {
         let tree = self.lineage.tree(|id, run| match target.kind() {
             TargetKind::Session => id == target.id,
             TargetKind::Agent => run.agent == target.id,
+            TargetKind::Person => run
+                .initiator
+                .as_ref()
+                .is_some_and(|it| it.key() == target.id),
             _ => run.credentials.contains(&target.id),
         });
         let is_traced = traced_key(target).is_some();
@@ -617,7 +645,7 @@ impl CommandPreview {
 fn traced_key(target: &v1::Target) -> Option<(Dimension, &str)> {
     let is_traceable = matches!(
         target.kind(),
-        TargetKind::Session | TargetKind::Agent | TargetKind::Credential
+        TargetKind::Session | TargetKind::Agent | TargetKind::Credential | TargetKind::Person
     );
     if is_traceable {
         target_key(target)

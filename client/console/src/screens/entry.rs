@@ -1,11 +1,15 @@
 //! Entry: its fields, its chain from the prompt to the outcome, its bytes and its proof.
 
+use std::cmp::Reverse;
+
 use anyhow::{Context as _, Result};
 use maud::{Markup, html};
 use proofline_client::{LinkName, ProvenEntry, explain};
-use proofline_verifier::{EntryIndex, LogEntry, LogHash, TreeHash as _, escape_json};
+use proofline_proto::v1;
+use proofline_verifier::{EntryIndex, LogEntry, LogHash, TreeHash as _, escape_json, model::call};
 use proofline_views::{
     self as views, WithBasis,
+    calls::{CallRow, RuleCatalog},
     describe::{cosigners, entries_in_words},
     entry::{DecodedEntry, happened, session_of},
     review::{ApprovalAnswer, chain_entries, link_label},
@@ -29,6 +33,7 @@ pub(super) struct EntryScreen {
     proven: Option<WithBasis<ProvenEntry>>,
     fields: Vec<(String, String)>,
     words: RuleDescriptions,
+    deciding_rules: Vec<String>,
     is_action: bool,
     chain: Option<proofline_client::Explanation>,
     approvals: Vec<ApprovalAnswer>,
@@ -60,12 +65,20 @@ impl Screen for EntryScreen {
             .clone()
             .filter(|session| is_action && session.tenant_id == view.tenant);
         let with_content = vec![proven.entry.clone()];
+
+        let mut call = Vec::from_iter(CallRow::of(&proven.entry));
+        RuleCatalog::load(&call, view.connection())
+            .await
+            .narrow_all(&mut call);
+        let deciding_rules = call.into_iter().flat_map(|it| it.deciding_rules).collect();
+
         view.update(|screen| {
             *screen = Self {
                 proven: Some(proven),
                 with_content,
                 fields,
                 words,
+                deciding_rules,
                 is_action: session.is_some(),
                 ..Self::default()
             }
@@ -156,14 +169,11 @@ impl Screen for EntryScreen {
         };
 
         let body = html! {
-            p.lead { (html::what(entry)) " at " (time(happened(entry))) " " (at.verdict(entry)) }
-            @for finding in entry.decision.iter().flat_map(|decision| &decision.findings) {
-                p {
-                    (html::severity(finding.severity())) " "
-                    strong { (text(&finding.rule_id)) }
-                    " " (text(self.words.of(&finding.rule_id)))
-                }
+            p.lead {
+                (html::what(entry)) " at " (time(happened(entry))) (html::lateness(entry))
+                " " (at.verdict(entry))
             }
+            (self.findings(entry))
             div.actions {
                 (export::button(at, &QueryParams::of("index", index), "Export proof"))
                 @if let Some(tenant) = other_tenant {
@@ -179,6 +189,7 @@ impl Screen for EntryScreen {
                     }
                 }
             }
+            (export::how_to_verify(&format!("{}.tlog-proof", entry.index)))
             @if self.is_action {
                 (panel("From prompt to outcome", self.lineage.basis(), self.links(at)))
             }
@@ -200,6 +211,33 @@ impl Screen for EntryScreen {
 }
 
 impl EntryScreen {
+    /// The deciding rule comes first, and the ledger's remarks are folded away.
+    fn findings(&self, entry: &LogEntry) -> Markup {
+        let decides = |finding: &v1::Finding| self.deciding_rules.contains(&finding.rule_id);
+        let (mut notable, remarks): (Vec<_>, Vec<_>) =
+            call::findings(entry).partition(html::is_notable);
+        notable.sort_by_key(|finding| Reverse((decides(finding), finding.severity)));
+
+        let line = |finding: &v1::Finding| {
+            html! {
+                p.deciding[decides(finding)] {
+                    @if decides(finding) { "Decided by " }
+                    strong { (text(&finding.rule_id)) } " " (html::severity(finding.severity()))
+                    " " (text(self.words.of(&finding.rule_id)))
+                }
+            }
+        };
+        html! {
+            @for finding in notable { (line(finding)) }
+            @if !remarks.is_empty() {
+                details {
+                    summary.muted { (html::count(remarks.len(), "remark")) }
+                    @for finding in remarks { (line(finding)) }
+                }
+            }
+        }
+    }
+
     fn links(&self, at: &RequestContext) -> Markup {
         let rows = html! {
             @for (name, found) in self.chain.iter().flat_map(|chain| &chain.links) {

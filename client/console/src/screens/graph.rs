@@ -104,7 +104,7 @@ fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
                 .person
                 .map_or(("", *id), |person| (&person.issuer, &person.subject));
             (
-                at.link("/sessions", "person", id),
+                at.link("/calls", "person", id),
                 at.display_name(issuer, subject)
                     .unwrap_or_else(|| subject.to_owned()),
             )

@@ -30,7 +30,7 @@ use crate::{
     containment_state::decide,
     context::RequestContext,
     export,
-    html::{self, Tone, panel, table, text, time, words},
+    html::{self, Tone, panel, text, time, words},
     layout::PageContent,
     loadable::Loadable,
     params::QueryParams,
@@ -690,11 +690,7 @@ impl IncidentScreen {
             (panel(
                 "Last 20 actions",
                 lineage.basis(),
-                table(
-                    &["Entry", "Time", "Session", "Action", "Verdict", "Outcome"],
-                    lineage.none("No actions."),
-                    rows,
-                ),
+                trace::entry_table(lineage.none("No actions."), rows),
             ))
         }
     }

@@ -1,18 +1,20 @@
 //! Lineage: the result of a lineage query, as a graph and as tables.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use maud::{Markup, html};
-use proofline_verifier::{EntryKey, LogEntry, dimension_name};
+use proofline_verifier::{EntryKey, LogEntry, dimension_name, model::call};
+use proofline_views::calls::{self, CallEvent, CallRow, RuleCatalog};
 
 use super::graph;
 use crate::{
+    call_table,
     context::{PURPOSE, RequestContext},
     export,
     html::{self, panel, table},
     icon::Icon,
     layout::PageContent,
     params::QueryParams,
-    trace::{self, KEYS, LineageTrace},
+    trace::{self, DIMENSIONS, KEYS, LineageTrace},
     view::{Screen, View},
 };
 
@@ -26,17 +28,28 @@ const DIRECTIONS: [(&str, &str); 4] = [
 #[derive(Default)]
 pub(super) struct LineageScreen {
     lineage: LineageTrace,
+    /// The query with its names resolved.
+    params: Option<QueryParams>,
+    notes: Vec<String>,
+    rules: RuleCatalog,
 }
 
 /// The form sends a new key as the fields `of` and `id`.
 fn lineage_query(at: &RequestContext) -> Option<QueryParams> {
     let params = at
         .query
-        .without(&["of", "id", "view", "page", "keys", "flash", "tenant"])
-        .and(at.query.text("of"), at.query.text("id"));
+        .without(&[
+            "of", "id", "person", "view", "page", "keys", "others", "flash", "tenant",
+        ])
+        .and(at.query.text("of"), at.query.text("id"))
+        .and("principal", at.query.text("person"));
     KEYS.iter()
         .any(|name| params.get(name).is_some())
         .then_some(params)
+}
+
+fn label(key: &str) -> &str {
+    if key == "principal" { "person" } else { key }
 }
 
 impl Screen for LineageScreen {
@@ -44,7 +57,29 @@ impl Screen for LineageScreen {
         let Some(params) = lineage_query(view) else {
             return Ok(());
         };
-        view.trace(|screen| &mut screen.lineage, &params).await
+
+        let mut resolved = params.without(&KEYS);
+        for (field, kind) in KEYS.into_iter().zip(DIMENSIONS) {
+            for typed in params.all(field) {
+                let name = view.resolve(kind, &typed).await?;
+                ensure!(!name.is_prefix, "only Calls takes the prefix of a resource");
+                resolved = name
+                    .values
+                    .iter()
+                    .fold(resolved, |all, it| all.and(field, it));
+                view.update(|screen| screen.notes.extend(name.note));
+            }
+        }
+        view.update(|screen| screen.params = Some(resolved.clone()));
+        view.trace(|screen| &mut screen.lineage, &resolved).await?;
+
+        let calls = view.read(Self::calls);
+        view.fill(
+            |screen| &mut screen.rules,
+            RuleCatalog::load(&calls, view.connection()),
+        )
+        .await;
+        Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
@@ -53,7 +88,7 @@ impl Screen for LineageScreen {
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
-        let params = lineage_query(at);
+        let params = self.params.clone();
         let lineage = &self.lineage;
         let starts: Vec<_> = params
             .iter()
@@ -63,7 +98,7 @@ impl Screen for LineageScreen {
             .collect();
         let title = match starts.as_slice() {
             [] => "Lineage".to_owned(),
-            [(kind, id)] => format!("Lineage of {kind} {id}"),
+            [(kind, id)] => format!("Lineage of {} {id}", label(kind)),
             many => format!("Lineage of {} keys", many.len()),
         };
 
@@ -73,10 +108,10 @@ impl Screen for LineageScreen {
         let omitted: &[&str] = if is_narrowed { &["direction"] } else { &[] };
 
         let body = html! {
-            form.fields.filter action="/lineage" {
+            form.fields.filter action="/lineage" data-key=(params.is_some()) {
                 (html::hidden(&QueryParams(starts).and("tenant", &at.tenant)))
                 @if params.is_none() {
-                    (at.select("Start from", "of", &KEYS.map(|name| (name, name))))
+                    (at.select("Start from", "of", &KEYS.map(|name| (name, label(name)))))
                     label.long {
                         "Id"
                         input name="id" required;
@@ -84,18 +119,22 @@ impl Screen for LineageScreen {
                 }
                 (at.select("Direction", "direction", &DIRECTIONS))
                 (at.field("Depth", "depth", "number", "8"))
-                (at.field("Recorded from (UTC)", "from", "datetime-local", ""))
-                (at.field("As of (UTC)", "to", "datetime-local", ""))
+                (at.field("From (UTC)", "from", "datetime-local", ""))
+                (at.field("To (UTC)", "to", "datetime-local", ""))
                 (at.field("Purpose (recorded)", "purpose", "text", PURPOSE))
                 button.primary { "Trace" }
             }
             @if let Some(params) = &params {
+                (html::notes(&self.notes))
                 (lineage.problems())
                 div.actions {
                     (export::button(at, &params.without(omitted), "Export evidence"))
                     span {
                         strong { (lineage.total(lineage.entries.len(), "entry")) }
                         " · " (lineage.total(lineage.nodes.len(), "key"))
+                    }
+                    @if params.get("from").or(params.get("to")).is_some() {
+                        span.muted { "The export also has entries that happened outside this period." }
                     }
                     @if is_narrowed {
                         span.muted { "The export has only this session and those below it." }
@@ -107,15 +146,19 @@ impl Screen for LineageScreen {
                 }
                 (graph::panel(at, lineage, &(at.part("keys", 0) + "#steps")))
                 (panel(
-                    "Entries",
+                    "Calls",
                     lineage.basis(),
                     html! {
-                        (self.entries(at))
+                        (self.call_table(at))
+                        (self.other_entries(at))
                         @if !lineage.edges.is_empty() {
                             (self.steps(at))
                         }
                     },
                 ))
+                (export::how_to_verify("FILE"))
+            } @else if lineage_query(at).is_some() {
+                (html::empty("Loading…"))
             } @else {
                 (html::blank(
                     Icon::Lineage,
@@ -171,21 +214,54 @@ impl LineageScreen {
         }
     }
 
-    fn entries(&self, at: &RequestContext) -> Markup {
-        let (shown, links) = at.pages("page", self.lineage.entries.len());
+    fn calls(&self) -> Vec<CallRow> {
+        let mut rows = calls::rows_of(self.lineage.entries.values().filter_map(CallEvent::of));
+        self.rules.narrow_all(&mut rows);
+        rows
+    }
+
+    fn call_table(&self, at: &RequestContext) -> Markup {
+        let rows = self.calls();
+        if rows.is_empty() {
+            let none = if self.lineage.entries.is_empty() {
+                "No entries with exactly this id in this period. Check the spelling and the tenant."
+            } else {
+                "No calls in this period."
+            };
+            return html::empty(self.lineage.none(none));
+        }
+
+        let (shown, links) = at.pages("page", rows.len());
+        let is_unverified = |index| !self.lineage.basis_of(index).is_verified();
+        html! {
+            (links)
+            (call_table::table(at, rows.get(shown).unwrap_or_default(), is_unverified))
+            (links)
+        }
+    }
+
+    /// Lists what is not the first report of a call: outcomes, prompts, accesses and commands.
+    fn other_entries(&self, at: &RequestContext) -> Markup {
+        let all = &self.lineage.entries;
+        let others: Vec<_> = all
+            .values()
+            .filter(|it| call::class(it).is_none())
+            .collect();
+        let (shown, links) = at.pages("others", others.len());
         let rows = html! {
-            @for entry in self.lineage.entries.values().skip(shown.start).take(shown.len()) {
+            @for entry in others.get(shown).unwrap_or_default() {
                 (self.lineage.row(at, &self.lineage.action(entry), true))
             }
         };
 
-        let none = self.lineage.none(
-            "No entries with exactly this id in this period. Check the spelling and the tenant.",
-        );
         html! {
-            (links)
-            (table(&["Entry", "Time", "Session", "Event", "Verdict", "Outcome"], none, rows))
-            (links)
+            @if !others.is_empty() {
+                details open[others.len() == all.len() || at.query.get("others").is_some()] {
+                    summary { "Outcomes and other entries: " (html::number(others.len())) }
+                    (links)
+                    (trace::entry_table("", rows))
+                }
+            }
         }
     }
 }

@@ -95,7 +95,9 @@ impl Screen for OverviewScreen {
             severe.retain(|rule| rule.counts.severity >= Severity::High && rule.name != CONTAINED);
 
             let mut agents = reader.busiest(Dimension::Agent, period, NAMES_MAX)?;
-            let rules = reader.busiest(Dimension::Rule, period, NAMES_MAX)?;
+            let mut rules = reader.busiest(Dimension::Rule, period, NAMES_MAX)?;
+            rules.retain(|rule| rule.counts.actions > 0);
+            rules.sort_by_key(|rule| std::cmp::Reverse(rule.counts.actions));
             agents.retain(|agent| agent.counts.actions > 0);
             let active_agents = agents.len();
             agents.truncate(RANKED_MAX);
@@ -170,7 +172,7 @@ impl Screen for OverviewScreen {
                     totals.get().map_or(&[], |loaded| &loaded.severe),
                     totals.coverage(),
                 ))
-                (totals.panel("Actions over time", |loaded| {
+                (totals.panel("Calls over time", |loaded| {
                     chart::actions(at, &loaded.activity, &QueryParams::default())
                 }))
             }
@@ -179,12 +181,12 @@ impl Screen for OverviewScreen {
                     agents(at, loaded, totals.none("No agent acted in this period."))
                 }))
                 (totals.panel("Busiest rules", |loaded| {
-                    rules(at, loaded, totals.none("No rule matched in this period."))
+                    rules(at, loaded, totals.none("No rule matched a call in this period."))
                 }))
             }
             div.columns.capped data-key="coverage" {
                 (self.unresolved
-                    .panel("Actions without an outcome", |intents| {
+                    .panel("Calls without an outcome", |intents| {
                         unresolved(at, intents)
                     }))
                 (self.unasked.panel("Accesses without authorization", |recent| recent.show(at)))
@@ -275,19 +277,19 @@ impl OverviewScreen {
             (chart::tile(
                 activity,
                 chart::ACTIONS,
-                &at.address("/sessions", &since),
+                &at.address("/calls", &since),
                 &format!("by {}", html::count(*active_agents, "agent")),
             ))
             (chart::tile(
                 activity,
                 chart::DENIED,
-                &at.address("/sessions", &since.and("verdict", "deny")),
+                &at.address("/calls", &since.clone().and("verdict", "deny")),
                 &chart::share(total.denied, total.actions),
             ))
             (chart::tile(
                 activity,
                 chart::HELD,
-                &at.address("/approvals", &QueryParams::default()),
+                &at.address("/calls", &since.and("verdict", "held")),
                 &now(pending, "pending"),
             ))
             (chart::tile(
@@ -311,18 +313,18 @@ fn agents(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
         .map_or(0, |agent| agent.counts.actions);
     let rows = html! {
         @for Ranked { name, counts } in &totals.agents {
-            @let sessions = since(&totals.activity).and("agent", name);
+            @let calls = since(&totals.activity).and("agent", name);
             tr data-key=(name) {
                 td.ranked {
                     (at.name(Dimension::Agent, name))
                     (chart::meter(counts.actions, counts.denied, top))
                 }
-                td { a href=(at.address("/sessions", &sessions)) { (number(counts.actions)) } }
+                td { a href=(at.address("/calls", &calls)) { (number(counts.actions)) } }
                 td {
                     @if counts.denied == 0 {
                         span.muted { "0" }
                     } @else {
-                        a href=(at.address("/sessions", &sessions.and("verdict", "deny"))) {
+                        a href=(at.address("/calls", &calls.and("verdict", "deny"))) {
                             (number(counts.denied))
                         }
                     }
@@ -331,19 +333,20 @@ fn agents(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
         }
     };
 
-    html! { div.numbers { (table(&["Agent", "Actions", "Denied"], none, rows)) } }
+    html! { div.numbers { (table(&["Agent", "Calls", "Denied"], none, rows)) } }
 }
 
 fn rules(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
-    let top = totals.rules.first().map_or(0, |rule| rule.counts.findings);
+    let top = totals.rules.first().map_or(0, |rule| rule.counts.actions);
     let rows = html! {
         @for Ranked { name, counts } in &totals.rules {
             tr data-key=(name) {
                 td.ranked {
                     (at.name(Dimension::Rule, name)) " " (html::severity(counts.severity))
-                    (chart::meter(counts.findings, counts.denied, top))
+                    (chart::meter(counts.actions, counts.denied, top))
                 }
-                td { a href=(at.link("/sessions", "rule", name)) { (number(counts.findings)) } }
+                td { @let calls = since(&totals.activity).and("rule", name);
+                    a href=(at.address("/calls", &calls)) { (number(counts.actions)) } }
                 td {
                     a href=(at.link("/entry", "index", counts.last_index)) {
                         (html::ago(counts.last_unix_ns))
@@ -353,7 +356,7 @@ fn rules(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
         }
     };
 
-    html! { div.numbers { (table(&["Rule", "Findings", "Newest"], none, rows)) } }
+    html! { div.numbers { (table(&["Rule", "Calls", "Newest"], none, rows)) } }
 }
 
 fn unresolved(at: &RequestContext, list: &UnresolvedIntents) -> Markup {

@@ -126,6 +126,7 @@ impl Screen for SessionScreen {
                 @if !lineage.sessions.is_empty() {
                     a.button href="#graph" data-key="graph" { "Graph" }
                 }
+                a.button href=(at.link("/calls", "session", id)) { "View calls" }
                 a.button href=(at.link("/lineage", "session", id)) { "Lineage" }
                 a.button href=(at.link("/incident", "session", id)) { "Blast radius" }
                 (decide(at, "revoke", id, "Contain"))
@@ -138,6 +139,7 @@ impl Screen for SessionScreen {
             }))
             (panel("Timeline", lineage.basis(), self.timeline(at, &timeline)))
             (graph::panel(at, lineage, &lineage_address))
+            (export::how_to_verify("FILE"))
             @if lineage.sessions.len() > 1 {
                 (panel(
                     "Sub-agent sessions",
@@ -183,7 +185,7 @@ impl SessionScreen {
                     dd { (at.name(Dimension::Agent, &session.agent_id)) }
                 }
                 div {
-                    dt { "Initiator" }
+                    dt { "Person" }
                     dd {
                         (at.person(session.initiator.as_ref())) " "
                         small.muted {
@@ -200,7 +202,10 @@ impl SessionScreen {
                 @if let Some((first, last)) = timeline.span {
                     div {
                         dt { "Started" }
-                        dd { (time(first)) }
+                        dd {
+                            (time(first))
+                            @if let Some(entry) = timeline.entries().next() { (html::lateness(entry)) }
+                        }
                     }
                     div {
                         dt { "Duration" }

@@ -1,16 +1,16 @@
 //! Sessions: a filter, the newest matching sessions in the index, and their export.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use maud::{Markup, html};
-use proofline_index::{IndexError, Indexed, Page, SessionFilter, SessionRow};
+use proofline_index::{Indexed, Page, SessionFilter, SessionRow};
 use proofline_proto::v1::{self, Dimension, OutcomeStatus, TargetKind};
 use proofline_verifier::LogEntry;
-use proofline_views::{containment::ContainmentIndex, entry::session_of, names};
+use proofline_views::{containment::ContainmentIndex, entry::session_of};
 
 use crate::{
     context::RequestContext,
     export,
-    filter::{Choices, TypedPerson},
+    filter::{self, Choices, FIELDS},
     html::{self, Tone, badge, number, text, time, words},
     icon::Icon,
     indexed::IndexPart,
@@ -23,24 +23,11 @@ use crate::{
 
 /// Below the limit on a query's start keys, so that a page can be exported.
 const ROWS: usize = 50;
-const FIELDS: [(&str, Dimension); 5] = [
-    ("agent", Dimension::Agent),
-    ("person", Dimension::Principal),
-    ("tool", Dimension::Tool),
-    ("resource", Dimension::Resource),
-    ("rule", Dimension::Rule),
-];
-/// The name on the command line, the label, and the verdict.
-const VERDICTS: [(&str, &str, v1::Verdict); 5] = [
-    ("", "Any", v1::Verdict::Unspecified),
-    ("deny", "Denied", v1::Verdict::Deny),
-    (
-        "require-approval",
-        "Approval required",
-        v1::Verdict::RequireApproval,
-    ),
-    ("step-up", "Sign-in required", v1::Verdict::StepUp),
-    ("allow", "Allowed", v1::Verdict::Allow),
+const VERDICTS: [(&str, v1::Verdict); 4] = [
+    ("deny", v1::Verdict::Deny),
+    ("require-approval", v1::Verdict::RequireApproval),
+    ("step-up", v1::Verdict::StepUp),
+    ("allow", v1::Verdict::Allow),
 ];
 
 #[derive(Default)]
@@ -54,70 +41,37 @@ pub(super) struct SessionsScreen {
 struct Found {
     page: Page<SessionRow>,
     choices: Choices,
-    /// Those of the person in the filter.
-    subjects: Vec<String>,
+    /// The keys of the person in the filter.
+    people: Vec<String>,
+    notes: Vec<String>,
 }
 
 async fn find(at: &RequestContext) -> Result<Indexed<Found>> {
-    let params = &at.query;
-    let mut filter = SessionFilter {
-        keys: Vec::new(),
-        verdict: params.choice(
-            "verdict",
-            &VERDICTS.map(|(name, _, verdict)| (name, verdict)),
-        )?,
-        from_unix_ns: params.time("from")?,
-        to_unix_ns: params.time("to")?,
-        before: params.number("before")?,
-    };
-    for (name, kind) in FIELDS
-        .into_iter()
-        .filter(|(_, kind)| *kind != Dimension::Principal)
-    {
-        if let Some(typed) = params.get(name) {
-            let spellings = names::spellings(&at.tenant, kind, typed, at.connection()).await?;
-            filter.keys.push((kind, spellings));
-        }
-    }
+    let (named, notes) = at.filter(&at.query.without(&["session"])).await?;
+    ensure!(
+        named.prefixes.is_empty(),
+        "only Calls takes the prefix of a resource"
+    );
 
-    let typed = params.get("person").map(str::trim);
-    let person = typed
-        .map(|typed| TypedPerson::new(at, typed, |name, typed| name == typed))
-        .transpose()?;
-    let lacks_key = person.as_ref().is_some_and(|person| person.keys.is_empty());
+    let people = named.values(Dimension::Principal).to_vec();
+    let filter = SessionFilter {
+        keys: named.keys,
+        verdict: at.query.choice("verdict", &VERDICTS)?,
+        from_unix_ns: named.from_unix_ns,
+        to_unix_ns: named.to_unix_ns,
+        before: at.query.number("before")?,
+    };
 
     let index = at.index().await?;
     let found = index.read(move |reader| {
-        let people = person
-            .map(|person| person.find(reader))
-            .transpose()?
-            .map(|all| all.into_iter().map(|name| name.value).collect::<Vec<_>>());
-        let subjects = people
-            .iter()
-            .flatten()
-            .map(|key| Ok(reader.principal(key)?.subject))
-            .collect::<Result<_, IndexError>>()?;
-        filter
-            .keys
-            .extend(people.map(|keys| (Dimension::Principal, keys)));
-
         Ok(Found {
             page: reader.sessions(&filter, ROWS)?,
             choices: Choices::read(reader, &FIELDS)?,
-            subjects,
+            people,
+            notes,
         })
     });
-    let found = found.await?;
-
-    // An e-mail address is stored as a pseudonym. Without the key, finding nobody does not mean
-    // that the person has no sessions.
-    if lacks_key
-        && found.value.subjects.is_empty()
-        && typed.is_some_and(proofline_client::has_address)
-    {
-        return Err(names::no_key(&at.tenant, at.connection())?.into());
-    }
-    Ok(found)
+    found.await
 }
 
 impl Screen for SessionsScreen {
@@ -173,21 +127,10 @@ impl Screen for SessionsScreen {
 
     fn show(&self, at: &RequestContext) -> PageContent {
         let body = html! {
-            form.fields.filter action="/sessions" {
-                (html::hidden(&QueryParams::of("tenant", &at.tenant)))
-                @for ((name, _), label) in FIELDS
-                    .into_iter()
-                    .zip(["Agent", "Person", "Tool", "Resource", "Rule"])
-                {
-                    (at.choice_field(label, name))
-                }
-                (at.select("Verdict", "verdict", &VERDICTS.map(|(name, label, _)| (name, label))))
-                (at.time_field("From (UTC)", "from"))
-                (at.time_field("To (UTC)", "to"))
-                (at.filter_buttons(&QueryParams::default()))
-            }
+            (at.filter_form(at.select("Verdict", "verdict", &filter::VERDICTS[..5])))
             @if let Some(found) = self.found.get() {
                 (found.choices.lists(at))
+                (html::notes(&found.notes))
             }
             (self.found.notice())
             (self.found.panel("Newest first", |found| self.list(at, &found.page)))
@@ -196,20 +139,8 @@ impl Screen for SessionsScreen {
         let line = at
             .line("session list --newest")
             .options(&["agent", "tool", "resource", "verdict"], &at.query);
-        let subjects: Vec<_> = self
-            .found
-            .get()
-            .iter()
-            .flat_map(|found| &found.subjects)
-            .collect();
-        let line = if subjects.is_empty() {
-            line.options(&["person"], &at.query)
-        } else {
-            line
-        };
-        let line = subjects
-            .iter()
-            .fold(line, |line, subject| line.option("person", subject));
+        let people = self.found.get().into_iter().flat_map(|found| &found.people);
+        let line = people.fold(line, |line, person| line.option("person", person));
         let line = line
             .option("happened-from", trace::time_option(&at.query, "from"))
             .option("happened-to", trace::time_option(&at.query, "to"));
@@ -258,7 +189,7 @@ impl SessionsScreen {
                     "Lineage can prove that there is none.",
                 ))
             } @else {
-                (html::brief_table(&["Session", "Agent", "Started", "Actions", "Outcome", "Entries"], &["Agent", "Started", "Entries"], "", rows))
+                (html::brief_table(&["Session", "Agent", "Started", "Calls", "Run", "Entries"], &["Agent", "Started", "Entries"], "", rows))
                 div.actions {
                     (export::button(
                         at,
@@ -312,7 +243,7 @@ impl SessionsScreen {
                     }
                 }
                 td {
-                    (number(session.actions))
+                    a href=(at.link("/calls", "session", &session.id)) { (number(session.actions)) }
                     @if session.denied > 0 {
                         " " (badge(Tone::Bad, format!("{} denied", number(session.denied))))
                     }

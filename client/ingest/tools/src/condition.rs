@@ -51,7 +51,7 @@ pub(crate) struct Condition {
     #[serde(default)]
     tags: Vec<Template>,
     #[serde(default, deserialize_with = "enums::verb")]
-    verb: v1::ActionVerb,
+    pub(crate) verb: v1::ActionVerb,
     #[serde(default, deserialize_with = "enums::tier")]
     tier: v1::RiskTier,
     #[serde(default, deserialize_with = "enums::egress")]

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, str::FromStr, sync::LazyLock};
 
+use proofline_proto::v1::ActionVerb;
 use serde::Deserialize;
 
 use crate::{
@@ -193,6 +194,37 @@ impl ToolMap {
     /// Returns the names of the tools that belong to no server.
     pub fn tool_names(&self) -> impl Iterator<Item = &str> {
         self.tool.keys().map(String::as_str)
+    }
+
+    /// Returns whether a call of a tool, or of any tool, can have an amount.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn gives_amount(&self, tool: Option<&str>) -> bool {
+        self.specs(tool).any(|spec| spec.amount.is_some())
+    }
+
+    /// Returns whether a call of a tool, or of any tool, can have a verb.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn gives_verb(&self, tool: Option<&str>, verb: ActionVerb) -> bool {
+        // On a server that the map does not name, a tool may be unknown.
+        let may_be_unknown = tool.is_none_or(|name| !self.tool.contains_key(name));
+        let gives = |spec: &ToolSpec| {
+            let has_commands = spec.shell.is_some() || spec.sql.is_some() || !spec.runs.is_empty();
+            let mut conditions = spec.when.values().chain(self.when.values());
+            spec.verb == verb
+                || (has_commands && verb == ActionVerb::ResourceRead)
+                || conditions.any(|it| it.verb == verb)
+        };
+
+        (may_be_unknown && verb == ActionVerb::ToolCall) || self.specs(tool).any(gives)
+    }
+
+    fn specs<'m>(&'m self, tool: Option<&'m str>) -> impl Iterator<Item = &'m ToolSpec> {
+        let of_servers = self.server.values().flat_map(|server| &server.tool);
+        let all = self.tool.iter().chain(of_servers);
+        all.filter(move |(name, _)| tool.is_none_or(|tool| tool == *name))
+            .map(|(_, spec)| spec)
     }
 
     fn impossible_names(&self) -> Vec<String> {

@@ -67,6 +67,45 @@ impl MapChoice {
         })
     }
 
+    /// Returns the names of a bundle's maps that none of the choices selects, in their order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unchosen(choices: &[Self], bundle: Option<&v1::RuleBundle>) -> Vec<String> {
+        let mut names = Vec::new();
+        for name in bundle
+            .iter()
+            .flat_map(|it| &it.files)
+            .flat_map(|file| &file.tool_maps)
+        {
+            let is_chosen = choices.iter().any(|it| it.log_name.as_ref() == Some(name));
+            if !is_chosen && !names.contains(name) {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
+    /// Adds the other maps of a bundle. The shipped ones go first, because others refine them. The
+    /// registrars' own go last, so that no local map overrides them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_activated(choices: &[Self], bundle: Option<&v1::RuleBundle>) -> Vec<Self> {
+        let (shipped, own): (Vec<_>, Vec<_>) = Self::unchosen(choices, bundle)
+            .into_iter()
+            .partition(|name| ToolMap::shipped_files(name).is_some());
+        let of_log = |name| Self {
+            log_name: Some(name),
+            local: None,
+        };
+
+        shipped
+            .into_iter()
+            .map(of_log)
+            .chain(choices.iter().cloned())
+            .chain(own.into_iter().map(of_log))
+            .collect()
+    }
+
     /// Returns whether the local map gives any tool an access token, which only the log can.
     #[must_use]
     pub fn has_local_tokens(&self) -> bool {

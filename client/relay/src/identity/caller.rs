@@ -231,6 +231,11 @@ impl Caller {
         &self.suffix
     }
 
+    /// Returns whether its only subject is that of a token which the relay has verified.
+    pub(crate) fn has_verified_subject(&self) -> bool {
+        self.expiry.is_some()
+    }
+
     pub(crate) fn is_workload(&self) -> bool {
         self.config.is_workload()
     }

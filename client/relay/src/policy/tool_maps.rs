@@ -1,5 +1,5 @@
 //! A tenant's tool maps: those that its configuration names, each from the log, from this release,
-//! or from a file.
+//! or from a file. With `activated_tool_maps`, all others of the log too.
 //!
 //! Invariant: a map from the log is used only after its activation was proven under the trust
 //! policy, and is on disk by then.
@@ -24,7 +24,7 @@ use proofline_tools::{MapChoice, MapSelection};
 use prost::Message;
 use tokio::sync::watch;
 
-use self::selection::Selection;
+use self::selection::{MapScope, Selection};
 use crate::{
     config::TenantConfig,
     protocol::response::ApiError,
@@ -67,6 +67,8 @@ struct LoggedMaps {
 #[derive(Debug)]
 pub(crate) struct ToolMaps {
     selection: Mutex<Selection>,
+    /// The names of the maps in the latest activation, as a node reports them.
+    activated: Mutex<Vec<String>>,
     /// The latest activation that was seen while no map was in use. Its bundle is fetched once one
     /// is.
     skipped_index: AtomicU64,
@@ -79,10 +81,12 @@ pub(crate) struct ToolMaps {
 impl ToolMaps {
     /// Reads the local maps, and the cached ones of the log.
     pub(crate) fn open(config: &TenantConfig, store: &Arc<RelayStore>) -> Result<Arc<Self>> {
-        let selection = Selection::read(&config.tools)?;
-        let active = ActiveMaps::select(&selection.configured, &LoggedMaps::cached(store)?)?;
+        let selection = Selection::read(&config.tools, MapScope::of(config))?;
+        let active = selection.select(&LoggedMaps::cached(store)?)?;
+        let activated = MapChoice::unchosen(&[], LoggedMaps::cached(store)?.bundle.as_ref());
         Ok(Arc::new(Self {
             selection: Mutex::new(selection),
+            activated: Mutex::new(activated),
             skipped_index: AtomicU64::new(0),
             active: RwLock::new(Arc::new(active)),
             store: Arc::clone(store),
@@ -156,6 +160,13 @@ impl ToolMaps {
             .rule_set
             .as_ref()
             .map_or(0, |set| set.activated_index);
+        if index > known_index {
+            *self
+                .activated
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) =
+                MapChoice::unchosen(&[], response.bundle.as_ref());
+        }
         if !has_maps {
             self.skipped_index
                 .store(std::mem::take(&mut index), Ordering::Relaxed);
@@ -182,9 +193,7 @@ impl ToolMaps {
         }
 
         // The new maps are stored only if they can be read, and used only once they are stored.
-        let next = tokio::task::block_in_place(|| {
-            ActiveMaps::select(&self.selection().configured, &logged)
-        })?;
+        let next = tokio::task::block_in_place(|| self.selection().select(&logged))?;
         self.store
             .put_idempotency_record(
                 CACHE_KEY.to_owned(),
@@ -235,13 +244,18 @@ fn read_map(given: &str) -> Result<MapChoice> {
 }
 
 impl ActiveMaps {
-    fn select(configured: &[MapChoice], logged: &LoggedMaps) -> Result<Self> {
+    fn select(configured: &[MapChoice], scope: MapScope, logged: &LoggedMaps) -> Result<Self> {
         let LoggedMaps {
             apply_version,
             activated_index,
             ..
         } = *logged;
-        let selection = MapSelection::new(configured, logged.bundle.as_ref(), activated_index)?;
+        let choices = match scope {
+            MapScope::Configured => configured.to_vec(),
+            MapScope::Activated => MapChoice::with_activated(configured, logged.bundle.as_ref()),
+        };
+
+        let selection = MapSelection::new(&choices, logged.bundle.as_ref(), activated_index)?;
         let digest = logged.bundle.as_ref().map(tool_maps_digest);
 
         Ok(Self {

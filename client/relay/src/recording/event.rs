@@ -87,9 +87,10 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         ..event.clone()
     };
 
-    // A workload token is a new one each time.
+    // A workload token is a new one each time, and the log may be upgraded before a retry.
     if let Some(attribution) = &mut exact.attribution {
         attribution.credential = None;
+        attribution.initiator_verified = false;
     }
     // Earlier releases stored fingerprints without one.
     if let Some(v1::event::Body::ActionIntent(intent)) = &mut exact.body {

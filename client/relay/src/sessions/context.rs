@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use serde_json::Value;
 
 use crate::{
@@ -150,6 +150,8 @@ impl<'a> ContextUpdate<'a> {
                 ..Default::default()
             },
             attribution: v1::Attribution {
+                initiator_verified: caller.has_verified_subject()
+                    && Feature::PersonFacts.is_in(self.sessions.maps.active().apply_version),
                 initiator: Some(initiator),
                 agent: Some(agent),
                 credential,

@@ -153,9 +153,9 @@ async fn find_earlier_calls(
         };
 
         let named = call::outcome(&entry).map(|outcome| &outcome.intent_event_id);
-        let reports = session.iter().filter(|it| {
-            call::ended_call(&entry) == Some(call::first_report(it))
-                || it.event.as_ref().map(|event| &event.event_id) == named
+        let reports = session.iter().filter(|it| match call::ended_call(&entry) {
+            Some(first) => first == call::first_report(it),
+            None => it.event.as_ref().map(|event| &event.event_id) == named,
         });
         match reports
             .filter_map(|it| Some((it, call::intent(it)?)))

@@ -3,7 +3,10 @@
 //!
 //! Always true: a streamed entry is never added to the range that a complete proof covers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use anyhow::{Result, ensure};
 use proofline_client::ErrorKind;
@@ -20,7 +23,7 @@ use super::{
 use crate::{
     action::{Action, ActionOutcome, event_body, is_action, is_blocked},
     basis::{Basis, WithBasis},
-    entry::session_of,
+    entry::{happened, session_of},
 };
 
 /// The most verified entries, and the most streamed entries, that a result holds.
@@ -144,6 +147,8 @@ pub struct KeyUsage {
 #[derive(Default)]
 pub struct LiveLineage {
     pub proof: ProofStatus,
+    /// Only what happened in this period is added, with the outcomes of its calls.
+    pub period: Option<Range<u64>>,
     pub entries: BTreeMap<u64, LogEntry>,
     pub starts: BTreeSet<EntryKey>,
     pub nodes: Vec<LineageNode>,
@@ -364,6 +369,14 @@ impl LiveLineage {
     }
 
     fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
+        let is_outside = self
+            .period
+            .as_ref()
+            .is_some_and(|it| !it.contains(&happened(entry)));
+        if is_outside && !self.ends_known_call(entry) {
+            return;
+        }
+
         let is_new = self.entries.insert(entry.index.0, entry.clone()).is_none();
         if !is_new {
             return;
@@ -385,18 +398,7 @@ impl LiveLineage {
         }
 
         match &event.body {
-            Some(Body::ActionOutcome(outcome)) => {
-                // The report that it names need not be in the result.
-                if let Some(first) = call::ended_call(entry)
-                    .and_then(|first| self.entries.get(&first)?.event.as_ref())
-                {
-                    self.first_reports.insert(
-                        (session_id.clone(), outcome.intent_event_id.clone()),
-                        first.event_id.clone(),
-                    );
-                }
-                self.link_outcome(entry.index.0, session_id, outcome)
-            }
+            Some(Body::ActionOutcome(outcome)) => self.link_outcome(entry, session_id, outcome),
             Some(Body::ActionIntent(_)) => {
                 self.intents
                     .insert((session_id.clone(), event.event_id.clone()));
@@ -455,23 +457,27 @@ impl LiveLineage {
         }
     }
 
-    /// Links the outcome in entry `index` to the intent that it names, and to the first report of
-    /// the same call.
-    fn link_outcome(&mut self, index: u64, session_id: &str, outcome: &v1::ActionOutcome) {
+    /// Links an outcome to the first report of its call, and to the report that it names.
+    fn link_outcome(&mut self, entry: &LogEntry, session_id: &str, outcome: &v1::ActionOutcome) {
         let named = (session_id.to_owned(), outcome.intent_event_id.clone());
-        let first = self
-            .first_reports
-            .get(&named)
-            .map(|first| (session_id.to_owned(), first.clone()));
+        let first = self.first_reports.get(&named).unwrap_or(&named.1);
 
-        for intent in first.into_iter().chain([named]) {
-            let known = self.outcomes.entry(intent).or_insert(index);
-            let known_body = self.entries.get(known).and_then(event_body);
-            let is_unknown = matches!(known_body, Some(Body::ActionOutcome(earlier)) if earlier.status() == v1::OutcomeStatus::Unknown);
+        // The ledger's word counts: an outcome may name the held attempt of an approved call.
+        let ended =
+            call::ended_call(entry).and_then(|first| self.entries.get(&first)?.event.as_ref());
+        let ids = match ended {
+            Some(ended) if ended.event_id != *first => vec![ended.event_id.clone()],
+            _ => vec![first.clone(), named.1.clone()],
+        };
 
-            // A later report must not hide that an action succeeded.
-            if is_unknown || outcome.status() == v1::OutcomeStatus::Succeeded {
-                *known = index;
+        for id in ids {
+            let known = self
+                .outcomes
+                .entry((session_id.to_owned(), id))
+                .or_insert(entry.index.0);
+            let earlier = self.entries.get(known).and_then(call::outcome);
+            if Some(call::outcome_rank(outcome)) > earlier.map(call::outcome_rank) {
+                *known = entry.index.0;
             }
         }
     }

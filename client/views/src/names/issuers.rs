@@ -75,7 +75,7 @@ async fn find(tenant: &str, typed: &[&str], connection: &Connection) -> Result<V
     Ok(found.into_iter().collect())
 }
 
-async fn initiators(
+pub(super) async fn initiators(
     tenant: &str,
     subjects: &[String],
     connection: &Connection,

@@ -1,5 +1,7 @@
 //! The demo in a terminal: it ends in a console with the sample, and its printed commands work.
 
+mod acceptance;
+
 use std::{collections::BTreeSet, fs, os::unix::fs::PermissionsExt as _};
 
 use serde_json::Value;
@@ -18,6 +20,12 @@ curl -sS --noproxy '*' --location --cookie cookies --output page --write-out '%{
 exec mv address.part address
 "#;
 
+fn install_browser(home: &std::path::Path) {
+    fs::create_dir(home.join("bin")).unwrap();
+    fs::write(home.join("bin/xdg-open"), BROWSER).unwrap();
+    fs::set_permissions(home.join("bin/xdg-open"), fs::Permissions::from_mode(0o755)).unwrap();
+}
+
 /// Runs the demo on a pseudo-terminal, and returns its output once the browser has its page.
 async fn demo(place: &Place) -> String {
     let line = "unset XDG_STATE_HOME XDG_RUNTIME_DIR XDG_CONFIG_HOME; cd; rm -f address; \
@@ -30,9 +38,8 @@ async fn demo(place: &Place) -> String {
 async fn demo_opens_and_reopens_a_filled_console() {
     let place = Place::new();
     let home = place.root.path();
-    fs::create_dir(home.join("bin")).unwrap();
-    fs::write(home.join("bin/xdg-open"), BROWSER).unwrap();
-    fs::set_permissions(home.join("bin/xdg-open"), fs::Permissions::from_mode(0o755)).unwrap();
+    install_browser(home);
+
     let said = demo(&place).await;
     assert!(
         said.contains("PROVEN WRONG")

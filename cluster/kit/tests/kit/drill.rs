@@ -220,13 +220,16 @@ async fn help_queries_work_for_a_tenant_auditor() {
         } else {
             "agent-1"
         };
-        let answer =
-            told(&auditor.types(&typed.replace("ID", id).replace("URI", "crm://night/export")));
-        assert!(answer.contains(found), "{asked} {typed}: {answer}");
-        assert!(
-            answer.lines().all(|line| line.chars().count() <= 100),
-            "{asked} {typed}: {answer}"
+        let answer = told(
+            &auditor.types(
+                &typed
+                    .replace("SUBJECT", "u-1")
+                    .replace("ID", id)
+                    .replace("URI", "crm://night/export"),
+            ),
         );
+        assert!(answer.contains(found), "{asked} {typed}: {answer}");
+        assert!(!answer.contains('…'), "{asked} {typed}: {answer}");
         assert!(!answer.contains('\u{202e}'), "{asked} {typed}: {answer}");
     }
 }

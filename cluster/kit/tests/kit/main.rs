@@ -12,6 +12,7 @@ mod access;
 mod archive;
 mod audit;
 mod bystanders;
+mod calls;
 mod collectors;
 mod console_role;
 mod discovery;

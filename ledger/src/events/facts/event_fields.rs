@@ -92,6 +92,18 @@ fn fill_resources(facts: &mut v1::Facts, resources: &[&v1::Resource]) {
     facts.classification = enum_number(classification);
 }
 
+/// An event that names no initiator has its session's, so that it cannot escape a rule.
+pub(super) fn fill_person(facts: &mut v1::Facts, event: &v1::Event, bound: Option<&v1::Principal>) {
+    let attribution = event.attribution.as_ref();
+    let named = attribution.and_then(|it| it.initiator.as_ref());
+    facts.person_verified = named.is_some() && attribution.is_some_and(|it| it.initiator_verified);
+
+    if let Some(person) = named.or(bound) {
+        facts.person.push_str(&person.subject);
+        facts.person_issuer.push_str(&person.issuer);
+    }
+}
+
 /// Compares an outcome with the verdict on its intent. Needs the status that [`fill`] sets.
 pub(super) fn fill_outcome(
     facts: &mut v1::Facts,

@@ -8,6 +8,7 @@ use crate::ids::EntryIndex;
 use crate::model::event::is_unasked;
 use crate::state::Ledger;
 use crate::state::blocked_calls::BlockedCallRow;
+use crate::state::requests::{RequestRow, row_key};
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -75,7 +76,20 @@ pub(super) fn of_outcome<S: Store>(
         return Ok(None);
     };
 
-    let Some(index) = find(ledger, writes, tenant, scope, &outcome.intent_event_id)? else {
+    let attempt = match &event.request {
+        Some(request) => {
+            let key = row_key(&event.tenant_id, event.vantage(), &request.key);
+            RequestRow::find(writes, &key, ledger.log.now())?
+        }
+        None => None,
+    };
+    let intent_id = attempt
+        .as_ref()
+        .filter(|row| row.adopts(outcome, event.observed_unix_ns))
+        .and_then(|row| row.event_ids.first())
+        .unwrap_or(&outcome.intent_event_id);
+
+    let Some(index) = find(ledger, writes, tenant, scope, intent_id)? else {
         return Ok(None);
     };
     let Some(intent) = read(ledger, writes, index)? else {

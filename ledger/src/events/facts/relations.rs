@@ -1,5 +1,5 @@
 //! How an event relates to earlier entries. Its decision states that, so that no reader has to work
-//! it out from the entries at hand.
+//! it out from the entries that it has.
 
 use proofline_proto::v1;
 use v1::event::Body;

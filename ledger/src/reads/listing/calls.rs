@@ -13,6 +13,7 @@ use crate::events::collector_memory;
 use crate::events::facts::calls::{CallsRow, keys};
 use crate::ids::{EntryIndex, Position, TreeSize, UnixNanos};
 use crate::index::entry_keys::ParsedEntry;
+use crate::model::event::is_unasked;
 use crate::reads::session_proof::{session_at, session_entries};
 use crate::state::products;
 use crate::state::requests::{RequestRow, row_key};
@@ -24,7 +25,7 @@ use crate::storage::writes::{RowCache, WriteSet};
 use crate::storage::{key, session_scope};
 
 const HOOK: &str = "proofline-relay/hook";
-/// The entries of a session that are searched for the outcome of a call without a request.
+/// The entries of a session that are searched for the end of a call.
 const SEARCHED_MAX: usize = 256;
 /// The newest calls of each list that are compared with a containment.
 const COMPARED_MAX: usize = 10_000;
@@ -176,10 +177,11 @@ pub fn open_calls(
     let mut sessions = SessionCache::of_log(super::head(store)?.size.log());
     let mut intents = Vec::new();
     for index in indexes.into_iter().map(EntryIndex) {
-        let (_, event) = recorded_at(store, index)?;
+        let (core, event) = recorded_at(store, index)?;
         if cover_of_event(&mut sessions, &writes, &event, agent_of(&event))?
             .all
             .contains(&containment_id)
+            && !is_dismissed_prompt(store, &core)?
         {
             intents.push(unresolved_intent(store, index)?);
         }
@@ -192,6 +194,30 @@ pub fn open_calls(
         is_whole: Some(is_whole),
         ..Default::default()
     })
+}
+
+/// Agents do not report a refused confirmation. It is over once the person has typed again, or the
+/// run has ended.
+fn is_dismissed_prompt(store: &impl Store, core: &v1::EntryCore) -> Result<bool, StoreFault> {
+    if !core
+        .decision
+        .as_ref()
+        .is_some_and(v1::Decision::awaits_confirmation)
+    {
+        return Ok(false);
+    }
+
+    for later in later_in_session(store, core)? {
+        match event_at(store, later)?
+            .filter(|it| !is_unasked(it))
+            .and_then(|event| event.body)
+        {
+            Some(Body::IntentDeclared(prompt)) if prompt.template.is_empty() => return Ok(true),
+            Some(Body::RunEnded(_)) => return Ok(true),
+            _ => (),
+        }
+    }
+    Ok(false)
 }
 
 /// Returns whether a built-in check would deny a recorded event now.
@@ -305,17 +331,7 @@ fn search_outcome(
         call.set_state(CallState::Unknown);
     }
 
-    let size = super::head(store)?.size;
-    let place = core.session.as_ref().ok_or_else(|| damaged(index))?;
-    let Some(session) = session_at(store, &place.tenant_id, &place.session_id, size)? else {
-        return Ok(call);
-    };
-    let next = Position(if size.contains(index) {
-        place.position + 1
-    } else {
-        0
-    });
-    for (later, _) in session_entries(store, &session, next, SEARCHED_MAX)? {
+    for later in later_in_session(store, core)? {
         if let Some(Body::ActionOutcome(outcome)) =
             event_at(store, later)?.and_then(|event| event.body)
             && outcome.intent_event_id == intent.event_id
@@ -330,4 +346,26 @@ fn search_outcome(
         }
     }
     Ok(call)
+}
+
+/// Returns the next entries of an entry's session.
+fn later_in_session(
+    store: &impl Store,
+    core: &v1::EntryCore,
+) -> Result<Vec<EntryIndex>, StoreFault> {
+    let index = EntryIndex(core.index);
+    let size = super::head(store)?.size;
+    let Some(place) = &core.session else {
+        return Ok(Vec::new());
+    };
+    let Some(session) = session_at(store, &place.tenant_id, &place.session_id, size)? else {
+        return Ok(Vec::new());
+    };
+    let next = Position(if size.contains(index) {
+        place.position + 1
+    } else {
+        0
+    });
+    let entries = session_entries(store, &session, next, SEARCHED_MAX)?;
+    Ok(entries.into_iter().map(|(index, _)| index).collect())
 }

@@ -8,13 +8,20 @@ use proofline_verifier::escape;
 use proofline_views::{self as views, Connection, connection::Listing, incident::Incident};
 use tonic::Code;
 
+pub(super) enum TargetNote {
+    /// It may stop nobody. The answer begins with this.
+    Doubt(&'static str),
+    /// What else it stops.
+    Coverage(&'static str),
+}
+
 /// Warns if the target is probably not what was meant.
 pub(super) async fn unknown_target_warning(
     target: &v1::Target,
     connection: &Connection,
-) -> Result<Option<&'static str>> {
+) -> Result<Option<TargetNote>> {
     let v1::Target { tenant_id, id, .. } = target;
-    Ok(match target.kind() {
+    let doubt = match target.kind() {
         v1::TargetKind::Session => {
             let name = SessionName {
                 tenant_id: tenant_id.clone(),
@@ -45,10 +52,12 @@ pub(super) async fn unknown_target_warning(
                 let has_products =
                     Feature::Products.is_in(views::rules::apply_version(connection).await?);
                 return Ok(Some(if has_products {
-                    "and every agent of this product, NAME~DIGEST\n"
+                    TargetNote::Coverage("and every agent of this product, NAME~DIGEST\n")
                 } else {
-                    "this does NOT stop the agents of this name that claims admit: that needs apply \
-                     version 5. Each has its own id, NAME~DIGEST. `proofline agent list` shows them\n"
+                    TargetNote::Doubt(
+                        "this does NOT stop the agents of this name that claims admit: that needs apply \
+                     version 5. Each has its own id, NAME~DIGEST. `proofline agent list` shows them\n",
+                    )
                 }));
             }
 
@@ -72,22 +81,33 @@ pub(super) async fn unknown_target_warning(
                  case with `proofline agent server list`\n",
             )
         }
-        v1::TargetKind::Person => {
-            let key = views::lineage::key(tenant_id, v1::Dimension::Principal, id);
-            let counts = views::lineage::count(&[key], 0, connection).await?;
-            // The containment itself is an entry of the person.
-            counts.iter().all(|count| count.entries <= 2).then_some(
-                "this person has hardly any entries in the log. Check the subject and the issuer\n",
-            )
-        }
+        v1::TargetKind::Person => is_new(target, v1::Dimension::Principal, connection)
+            .await?
+            .then_some(
+                "no person with this name is in the log yet. Check the subject and the issuer\n",
+            ),
+        v1::TargetKind::Credential => is_new(target, v1::Dimension::Credential, connection)
+            .await?
+            .then_some(
+                "no credential with this id is in the log yet. Check that it is spelled right\n",
+            ),
         v1::TargetKind::Tenant if tenant_id != "*" => {
             let is_unknown = connection.client.sessions(tenant_id, 1).await?.0.is_empty();
             is_unknown.then_some(
                 "this tenant has no sessions in the log yet. Check that it is spelled right\n",
             )
         }
-        v1::TargetKind::Tenant | v1::TargetKind::Credential | v1::TargetKind::Unspecified => None,
-    })
+        v1::TargetKind::Tenant | v1::TargetKind::Unspecified => None,
+    };
+    Ok(doubt.map(TargetNote::Doubt))
+}
+
+async fn is_new(target: &v1::Target, kind: v1::Dimension, connection: &Connection) -> Result<bool> {
+    let key = views::lineage::key(&target.tenant_id, kind, &target.id);
+    let counts = views::lineage::count(&[key], 0, connection).await?;
+
+    // The command and its containment carry the key too.
+    Ok(counts.iter().all(|count| count.entries <= 2))
 }
 
 /// Warns if the containment names an incident that is not open yet. It is linked once that is

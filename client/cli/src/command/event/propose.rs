@@ -64,7 +64,7 @@ pub(crate) struct ProposeArguments {
     pub(crate) agent: String,
     /// Person for whom it acts: the subject at the identity provider. An e-mail address is recorded
     /// as its pseudonym
-    #[arg(long)]
+    #[arg(long, visible_alias = "person")]
     pub(crate) subject: String,
     /// Identity provider of the subject
     #[arg(long, value_name = "URI", default_value = "")]
@@ -182,7 +182,10 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let own = arguments.identity.named(connection)?;
-    let maps = if arguments.call.map.tools.is_empty() {
+    let maps = if connection.is_development() {
+        let maps = arguments.call.map.load_with_activated(connection).await;
+        maps.context("no verdict, and nothing was run")?
+    } else if arguments.call.map.tools.is_empty() {
         LoadedMaps::default()
     } else {
         let client = connection.client.with_retry(RetryPolicy {

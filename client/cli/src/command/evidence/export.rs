@@ -127,7 +127,8 @@ pub(crate) async fn run(
         (Some(_), None) => return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into()),
         (None, _) if window => walk_of(query::of_window(&reach)),
         (None, _) => {
-            let mut walk = query::of_keys(&keys, &reach, v1::DataLinks::Unspecified)?;
+            let mut walk =
+                query::of_keys(&keys, &reach, v1::DataLinks::Unspecified, connection).await?;
             if reach.direction.is_none() {
                 default_export_scope(walk.question.get_or_insert_default());
             }

@@ -1,9 +1,10 @@
 //! Entries as CSV.
 
-use proofline_verifier::{AnswerEntry, csv_record};
-use proofline_views::entry::DecodedEntry;
+use proofline_proto::v1::Dimension;
+use proofline_verifier::{AnswerEntry, EntryKeys, csv_record};
+use proofline_views::{calls::CallRow, describe, entry::DecodedEntry};
 
-const COLUMNS: [&str; 8] = [
+const COLUMNS: [&str; 12] = [
     "index",
     "committed",
     "kind",
@@ -12,6 +13,10 @@ const COLUMNS: [&str; 8] = [
     "actor",
     "decision",
     "leaf",
+    "happened",
+    "person",
+    "resources",
+    "amount",
 ];
 
 pub(super) fn heading() -> String {
@@ -21,6 +26,14 @@ pub(super) fn heading() -> String {
 pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
     let [index, time, kind, what, actor, decision] = described.row();
     let session = described.session_id().unwrap_or_default().to_owned();
+    let person = described.attribution().and_then(|it| it.initiator.as_ref());
+    let keys = EntryKeys::of(&found.entry).carried.into_iter();
+    let resources: Vec<_> = keys
+        .filter(|key| key.dimension == Dimension::Resource)
+        .map(|key| key.value)
+        .collect();
+    let call = CallRow::of(&found.entry);
+
     csv_record([
         index,
         time,
@@ -30,5 +43,9 @@ pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
         actor,
         decision,
         found.leaf.to_string(),
+        describe::time(described.happened_unix_ns()),
+        person.map_or_else(String::new, |it| it.key()),
+        resources.join(" "),
+        call.map_or_else(String::new, |it| it.amount),
     ])
 }

@@ -1,7 +1,8 @@
 //! `proofline log query`: a lineage query that stays at its start keys.
 
-use clap::Args;
+use clap::{Args, ValueEnum as _};
 
+use super::calls::CallsArguments;
 use crate::{
     arguments::{FilterArguments, KeyArguments, ScopeArguments, WindowArguments},
     command::lineage::{LineFormat, LineageArguments},
@@ -27,6 +28,33 @@ pub(crate) struct QueryArguments {
     /// (OCSF), or CSV
     #[arg(long, value_enum)]
     format: Option<LineFormat>,
+}
+
+impl QueryArguments {
+    /// A verdict without any key asks for the table of calls.
+    pub(super) fn as_calls(&self) -> Option<CallsArguments> {
+        let has_keys = !crate::command::query::starts(&self.keys).ok()?.is_empty();
+        let has_window = self.window.from.or(self.window.to).is_some();
+        if has_keys || has_window || self.format == Some(LineFormat::Ocsf) {
+            return None;
+        }
+
+        Some(CallsArguments {
+            tenant: self.keys.tenant.clone()?,
+            verdict: Some(
+                self.filter
+                    .verdict?
+                    .to_possible_value()?
+                    .get_name()
+                    .to_owned(),
+            ),
+            from: self.filter.happened_from,
+            to: self.filter.happened_to,
+            format: self.format.map(|_| "csv".to_owned()),
+            purpose: self.window.purpose.clone(),
+            ..CallsArguments::default()
+        })
+    }
 }
 
 impl From<QueryArguments> for LineageArguments {

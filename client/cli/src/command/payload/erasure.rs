@@ -12,6 +12,7 @@ use crate::{
     command::signing::{sign_and_submit, submit},
     exit::Exit,
     output::{CommandOutput, facts, table},
+    prompt,
 };
 
 /// A principal, a session or an entry within a tenant.
@@ -25,7 +26,7 @@ pub(crate) struct TargetArguments {
     issuer: String,
     /// Subject of the person as in events, or their e-mail address: the payloads that they
     /// initiated or own
-    #[arg(long, group = "target", required_unless_present_any = ["session", "entry"])]
+    #[arg(long, visible_alias = "person", alias = "principal", group = "target", required_unless_present_any = ["session", "entry"])]
     subject: Option<String>,
     /// A session
     #[arg(long, value_name = "ID", group = "target")]
@@ -60,6 +61,43 @@ pub(crate) struct EraseArguments {
     signing: SigningArguments,
 }
 
+impl TargetArguments {
+    /// Takes the issuer out of a person who was given as "ISSUER SUBJECT".
+    fn split_person(&mut self) {
+        if self.issuer.is_empty()
+            && let Some(typed) = self.subject.take()
+        {
+            let (issuer, subject) = names::split_person(&typed);
+            issuer.clone_into(&mut self.issuer);
+            self.subject = Some(subject.to_owned());
+        }
+    }
+
+    /// An erasure cannot be undone, so only a person at a terminal can accept a match.
+    async fn offer_match(&mut self, connection: &Connection) -> Result<()> {
+        let is_open = self.issuer.is_empty() && prompt::is_interactive();
+        let Some(typed) = self.subject.as_deref().filter(|_| is_open) else {
+            return Ok(());
+        };
+
+        let name = names::resolve(
+            &self.tenant,
+            v1::Dimension::Principal,
+            typed,
+            names::Matching::Completing,
+            connection,
+        );
+        let person = name.await?.into_key()?;
+        if let Some(issuer) = person.strip_suffix(&format!(" {typed}")) {
+            let question = format!("Erase the payloads of \"{}\"?", escape(&person));
+            if prompt::confirm(&question, "give --issuer")? {
+                issuer.clone_into(&mut self.issuer);
+            }
+        }
+        Ok(())
+    }
+}
+
 impl From<TargetArguments> for v1::GetErasureRequest {
     fn from(
         TargetArguments {
@@ -91,6 +129,9 @@ pub(super) async fn erase(
         ground,
         signing,
     } = arguments;
+
+    target.split_person();
+    target.offer_match(connection).await?;
 
     if let Some(subject) = target.subject {
         let erasure = v1::EraseSubject {
@@ -312,9 +353,10 @@ fn with_other_issuers(output: CommandOutput, has_payloads: bool) -> CommandOutpu
 }
 
 pub(super) async fn status(
-    target: TargetArguments,
+    mut target: TargetArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
+    target.split_person();
     let others = match &target.subject {
         Some(subject) => {
             under_other_issuers(&target.tenant, &target.issuer, subject, connection).await

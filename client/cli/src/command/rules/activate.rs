@@ -11,7 +11,7 @@ use proofline_proto::{
 };
 use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
-use super::{bundle, pack, simulate, warnings};
+use super::{bundle, dead_rules, pack, simulate, warnings};
 use crate::{
     arguments::SigningArguments,
     command::signing::{rule_changes_text, sign_and_submit},
@@ -105,6 +105,8 @@ pub(super) async fn run(
     if !Feature::AccessTokens.is_in(active.apply_version) && bundle::gives_tokens(&maps) {
         bail!("access tokens need apply version 4: run `proofline cluster upgrade`");
     }
+
+    err!("{}", dead_rules::warnings(&set, &bundle::combined(&maps)));
 
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
         bundle::pack(set.text(), maps)?

@@ -92,6 +92,13 @@ fn read_file(path: &Path) -> Result<String> {
     Ok(text)
 }
 
+/// Returns those of the maps that this release can read, as one.
+pub(super) fn combined(maps: &[BundleFile]) -> ToolMap {
+    maps.iter()
+        .filter_map(|file| file.text.parse().ok())
+        .fold(ToolMap::default(), ToolMap::with)
+}
+
 /// Returns whether any of the maps gives a tool an access token.
 pub(super) fn gives_tokens(maps: &[BundleFile]) -> bool {
     let gives = |file: &BundleFile| file.text.parse().is_ok_and(|map: ToolMap| map.has_tokens());

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use proofline_ledger::{Rehearsal, RuleSet, UnixNanos};
 use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
-use proofline_tools::needs_refusal;
+use proofline_tools::{ToolMap, needs_refusal};
 use proofline_views::{
     self as views, Connection, Proto, clock::now_ns, describe, report::rules::CallExplanation,
 };
@@ -28,6 +28,12 @@ pub(crate) struct ExplainArguments {
     rules: Vec<PathBuf>,
     #[command(flatten)]
     call: CallArguments,
+    /// Person that the call is made for: SUBJECT, or "ISSUER SUBJECT"
+    #[arg(long, default_value = EXAMPLE)]
+    person: String,
+    /// Assume that a token has verified the person
+    #[arg(long)]
+    verified: bool,
 }
 
 pub(super) async fn run(
@@ -35,28 +41,34 @@ pub(super) async fn run(
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     let map = &arguments.call.map;
-    let connection = (arguments.rules.is_empty() || map.needs_log())
-        .then(connect)
-        .transpose()?;
+    let (set, maps) = if arguments.rules.is_empty() {
+        let connection = connect()?;
+        let set = views::rules::activated(None, &connection).await?.parse()?;
+        (
+            set.context("no rules are in force: name a file or a pack")?,
+            map.load_with_activated(&connection).await?,
+        )
+    } else {
+        (
+            pack::load(&arguments.rules)?,
+            map.load_if_connected(connect()).await?,
+        )
+    };
 
-    let maps = match &connection {
-        Some(connection) if !map.tools.is_empty() => {
-            map.load_from_log(connection, &connection.client, "")
-                .await?
+    // A relay reads the hooks of an agent with that agent's map, whether it is activated or not.
+    let mut tools = maps.selection.tools;
+    let is_of_map = |tools: &ToolMap| tools.tool_names().any(|name| name == arguments.call.tool);
+    if map.tools.is_empty() && arguments.call.server.is_empty() && !is_of_map(&tools) {
+        let mut shipped =
+            ToolMap::shipped_names().filter_map(|name| Some((name, ToolMap::shipped(name)?)));
+        if let Some((name, own)) = shipped.find(|(_, own)| is_of_map(own)) {
+            errln!("note: read as a call of {name}. --tools chooses another map");
+            tools = own.with(tools);
         }
-        _ => map.load()?,
-    };
-    let call = arguments.call.classify(&maps.selection.tools, "")?;
-    let set = match connection.filter(|_| arguments.rules.is_empty()) {
-        Some(connection) => views::rules::activated(None, &connection)
-            .await?
-            .value
-            .parse()?
-            .context("no rules are in force: name a file or a pack")?,
-        None => pack::load(&arguments.rules)?,
-    };
+    }
+    let call = arguments.call.classify(&tools, "")?;
 
-    let receipt = judge(&set, &call.intent)?;
+    let receipt = judge(&set, &call.intent, arguments)?;
     let is_refused =
         receipt.verdict() == Verdict::Allow && needs_refusal(&call.intent, &receipt.findings);
     let explanation = CallExplanation {
@@ -71,7 +83,11 @@ pub(super) async fn run(
     Ok(CommandOutput::new(text(&explanation, &set), explanation).with_note(note.to_owned()))
 }
 
-fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
+fn judge(
+    set: &RuleSet,
+    intent: &v1::ActionIntent,
+    arguments: &ExplainArguments,
+) -> Result<v1::EventReceipt> {
     let example = || EXAMPLE.to_owned();
     let mut ledger = Rehearsal::new(UnixNanos(now_ns()), set.text())?;
     ledger.govern(Action::RegisterAgent(v1::RegisterAgent {
@@ -97,9 +113,11 @@ fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
         ledger.govern(Action::RegisterServer(server))?;
     }
 
+    let (issuer, subject) = views::names::split_person(&arguments.person);
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
-        subject: example(),
+        issuer: issuer.to_owned(),
+        subject: subject.to_owned(),
         ..Default::default()
     };
     let agent = v1::Agent {
@@ -117,6 +135,7 @@ fn judge(set: &RuleSet, intent: &v1::ActionIntent) -> Result<v1::EventReceipt> {
         }),
         attribution: Some(v1::Attribution {
             initiator: Some(initiator),
+            initiator_verified: arguments.verified,
             agent: Some(agent),
             ..Default::default()
         }),

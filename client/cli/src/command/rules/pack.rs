@@ -41,6 +41,14 @@ pub(super) fn read(given: &Path) -> Result<String> {
     proofline_client::read_text(given).with_context(|| given.display().to_string())
 }
 
+/// Returns whether a rule is one of the general packs. They cover more than any one user has.
+pub(super) fn is_general(id: &str) -> bool {
+    let annotation = format!("@id(\"{id}\")");
+    PACKS
+        .iter()
+        .any(|(name, text)| *name != "airline" && text.contains(&annotation))
+}
+
 /// The rules that a command line names.
 #[derive(Debug, Args)]
 pub(crate) struct Selection {

@@ -1,9 +1,11 @@
 //! The filters of `proofline session list`.
 
+use anyhow::Result;
 use clap::Args;
 use proofline_proto::v1;
+use proofline_views::Connection;
 
-use crate::arguments::{FILTERS, VerdictName, unix_ns};
+use crate::arguments::{FILTERS, NameArguments, VerdictName, unix_ns};
 
 #[derive(Debug, Args)]
 pub(crate) struct SessionFilterArguments {
@@ -13,11 +15,11 @@ pub(crate) struct SessionFilterArguments {
     /// List only sessions of this agent
     #[arg(long, value_name = "ID", help_heading = FILTERS)]
     agent: Option<String>,
-    /// List only sessions for this person, repeatable
-    #[arg(long, value_name = "SUBJECT", help_heading = FILTERS)]
+    /// List only sessions for this person, repeatable: SUBJECT of any issuer, or "ISSUER SUBJECT"
+    #[arg(long, aliases = ["principal", "subject"], help_heading = FILTERS)]
     person: Vec<String>,
-    /// List only sessions that name this tool
-    #[arg(long, value_name = "SERVER/NAME", help_heading = FILTERS)]
+    /// List only sessions that name this tool: NAME, or SERVER/NAME
+    #[arg(long, help_heading = FILTERS)]
     tool: Option<String>,
     /// List only sessions that name this resource
     #[arg(long, value_name = "URI", help_heading = FILTERS)]
@@ -32,20 +34,39 @@ pub(crate) struct SessionFilterArguments {
     /// List only sessions that began before this time, by the collector's clock
     #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
     happened_to: Option<u64>,
+    #[command(flatten)]
+    names: NameArguments,
 }
 
 impl SessionFilterArguments {
     /// Returns `None` if the list by id is wanted.
-    pub(crate) fn filter(self) -> Option<v1::SessionFilter> {
+    pub(crate) async fn filter(
+        mut self,
+        tenant: &str,
+        connection: &Connection,
+    ) -> Result<Option<v1::SessionFilter>> {
+        for (kind, typed) in [
+            (v1::Dimension::Tool, &mut self.tool),
+            (v1::Dimension::Resource, &mut self.resource),
+        ] {
+            if let Some(typed) = typed {
+                *typed = self
+                    .names
+                    .resolve(tenant, kind, typed, connection)
+                    .await?
+                    .into_key()?;
+            }
+        }
+
         let filter = v1::SessionFilter {
             agent_id: self.agent.unwrap_or_default(),
-            subjects: self.person,
+            subjects: self.person.iter().map(|it| self.names.person(it)).collect(),
             tool: self.tool.unwrap_or_default(),
             resource: self.resource.unwrap_or_default(),
             verdict: self.verdict.map_or(0, |name| name.verdict().into()),
             from_unix_ns: self.happened_from.unwrap_or_default(),
             to_unix_ns: self.happened_to.unwrap_or_default(),
         };
-        (self.newest || filter != v1::SessionFilter::default()).then_some(filter)
+        Ok((self.newest || filter != v1::SessionFilter::default()).then_some(filter))
     }
 }

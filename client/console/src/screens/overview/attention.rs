@@ -50,7 +50,8 @@ impl Attention {
         coverage: Option<&Coverage>,
     ) -> Markup {
         let is_silent = |collector: &&CollectorActivity| {
-            now_ns().saturating_sub(collector.count.last_unix_ns) > SILENCE_MAX_NS
+            !at.connection().is_development()
+                && now_ns().saturating_sub(collector.count.last_unix_ns) > SILENCE_MAX_NS
         };
         let mut items: Vec<_> = self
             .pending

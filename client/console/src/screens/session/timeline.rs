@@ -57,11 +57,6 @@ pub(super) struct Details<'a> {
     pub(super) rules: &'a RuleDescriptions,
 }
 
-/// Returns whether a finding is more than a remark of the ledger. The entry's page has those.
-fn is_notable(finding: &&v1::Finding) -> bool {
-    finding.kind() != v1::FindingKind::BuiltIn || finding.severity() >= v1::Severity::Medium
-}
-
 /// Returns whether an entry is a connector's note about itself. The gaps show what matters of
 /// those.
 fn is_bookkeeping(entry: &LogEntry) -> bool {
@@ -338,7 +333,7 @@ impl<'a> Timeline<'a> {
     fn entry(&self, Details { at, content, rules }: &Details<'_>, entry: &'a LogEntry) -> Markup {
         let action = self.lineage.action(entry);
         let verdict = entry.decision.as_ref().map(v1::Decision::verdict);
-        let findings = || call::findings(entry).filter(is_notable);
+        let findings = || call::findings(entry).filter(html::is_notable);
 
         let (icon, tone) = match (event_body(entry), verdict) {
             (_, Some(Verdict::Deny)) => (Icon::Blocked, "bad"),
@@ -388,7 +383,7 @@ impl<'a> Timeline<'a> {
                     div {
                         (title(at, entry))
                         @if has_verdict {
-                            " " (at.verdict_with(entry, is_notable))
+                            " " (at.verdict(entry))
                         }
                     }
                     @for description in rule_descriptions {

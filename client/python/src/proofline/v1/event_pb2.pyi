@@ -471,20 +471,22 @@ class Alias(_message.Message):
     def __init__(self, kind: _Optional[_Union[AliasKind, str]] = ..., value: _Optional[str] = ...) -> None: ...
 
 class Attribution(_message.Message):
-    __slots__ = ("initiator", "agent", "delegation", "credential", "purpose_id", "unattributed")
+    __slots__ = ("initiator", "agent", "delegation", "credential", "purpose_id", "unattributed", "initiator_verified")
     INITIATOR_FIELD_NUMBER: _ClassVar[int]
     AGENT_FIELD_NUMBER: _ClassVar[int]
     DELEGATION_FIELD_NUMBER: _ClassVar[int]
     CREDENTIAL_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
     UNATTRIBUTED_FIELD_NUMBER: _ClassVar[int]
+    INITIATOR_VERIFIED_FIELD_NUMBER: _ClassVar[int]
     initiator: Principal
     agent: Agent
     delegation: _containers.RepeatedCompositeFieldContainer[DelegationHop]
     credential: Credential
     purpose_id: str
     unattributed: UnattributedReason
-    def __init__(self, initiator: _Optional[_Union[Principal, _Mapping]] = ..., agent: _Optional[_Union[Agent, _Mapping]] = ..., delegation: _Optional[_Iterable[_Union[DelegationHop, _Mapping]]] = ..., credential: _Optional[_Union[Credential, _Mapping]] = ..., purpose_id: _Optional[str] = ..., unattributed: _Optional[_Union[UnattributedReason, str]] = ...) -> None: ...
+    initiator_verified: bool
+    def __init__(self, initiator: _Optional[_Union[Principal, _Mapping]] = ..., agent: _Optional[_Union[Agent, _Mapping]] = ..., delegation: _Optional[_Iterable[_Union[DelegationHop, _Mapping]]] = ..., credential: _Optional[_Union[Credential, _Mapping]] = ..., purpose_id: _Optional[str] = ..., unattributed: _Optional[_Union[UnattributedReason, str]] = ..., initiator_verified: bool = ...) -> None: ...
 
 class Principal(_message.Message):
     __slots__ = ("kind", "issuer", "subject", "display_ref")

@@ -12,34 +12,58 @@ use proofline_tools::{LOG_PREFIX, MapChoice};
 
 use super::{ActiveMaps, LoggedMaps, ToolMaps, read_map};
 use crate::{
+    config::TenantConfig,
     identity::caller::{Caller, EDITORS},
     protocol::response::ApiError,
 };
 
+/// Which maps of the log apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MapScope {
+    Configured,
+    Activated,
+}
+
+impl MapScope {
+    pub(super) fn of(config: &TenantConfig) -> Self {
+        if config.activated_tool_maps {
+            Self::Activated
+        } else {
+            Self::Configured
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Selection {
+    scope: MapScope,
     /// The entries of `tools`.
     names: Vec<String>,
-    pub(super) configured: Vec<MapChoice>,
+    configured: Vec<MapChoice>,
     /// For each agent whose map is not configured: its map, with the configured ones on top.
     of_agents: HashMap<&'static str, Arc<ActiveMaps>>,
 }
 
 impl Selection {
-    pub(super) fn read(names: &[String]) -> Result<Self> {
+    pub(super) fn read(names: &[String], scope: MapScope) -> Result<Self> {
         let configured = names
             .iter()
             .map(|name| read_map(name))
             .collect::<Result<_>>()?;
         Ok(Self {
+            scope,
             names: names.to_vec(),
             configured,
             of_agents: HashMap::new(),
         })
     }
 
+    pub(super) fn select(&self, logged: &LoggedMaps) -> Result<ActiveMaps> {
+        ActiveMaps::select(&self.configured, self.scope, logged)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.names.is_empty() && self.of_agents.is_empty()
+        self.scope == MapScope::Configured && self.names.is_empty() && self.of_agents.is_empty()
     }
 
     fn has(&self, name: &str) -> bool {
@@ -52,6 +76,26 @@ impl Selection {
 impl ToolMaps {
     pub(crate) fn is_configured(&self, name: &str) -> bool {
         self.selection().has(name)
+    }
+
+    /// Names the activated maps that do not apply. An agent's map always applies to its hooks.
+    pub(crate) fn ignored_warning(&self) -> Option<String> {
+        let mut ignored = self
+            .activated
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let selection = self.selection();
+        ignored.retain(|name| {
+            !selection.has(name)
+                && Agent::named(name).is_none()
+                && !EDITORS.contains(&name.as_str())
+        });
+
+        (selection.scope == MapScope::Configured && !ignored.is_empty()).then(|| {
+            format!("the relay ignores these activated tool maps: {}. Set `activated_tool_maps = true`, \
+                 or list each in `tools` as log:NAME", ignored.join(", "))
+        })
     }
 
     /// Returns the maps for a caller's request. Without its agent's map, every call of a hook would
@@ -80,7 +124,11 @@ impl ToolMaps {
 
             let mut configured = selection.configured.clone();
             configured.insert(position, read_map(name)?);
-            ActiveMaps::select(&configured, &LoggedMaps::cached(&self.store)?)
+            ActiveMaps::select(
+                &configured,
+                selection.scope,
+                &LoggedMaps::cached(&self.store)?,
+            )
         };
         let maps = select().map_err(|error| {
             ApiError::unreachable(format!(
@@ -99,7 +147,8 @@ impl ToolMaps {
             return Ok(());
         }
 
-        let new = Selection::read(names)?;
+        let scope = self.selection().scope;
+        let new = Selection::read(names, scope)?;
         let mut selection = self.selection();
         self.activate(&new)?;
         *selection = new;
@@ -114,7 +163,7 @@ impl ToolMaps {
     }
 
     fn activate(&self, selection: &Selection) -> Result<()> {
-        let next = ActiveMaps::select(&selection.configured, &LoggedMaps::cached(&self.store)?)?;
+        let next = selection.select(&LoggedMaps::cached(&self.store)?)?;
         *self.active.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
         Ok(())
     }

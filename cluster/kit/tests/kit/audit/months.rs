@@ -199,7 +199,7 @@ async fn compare_console(stage: &Stage, tenant: &str, truth: &Truth) {
         .unwrap()
     };
     assert_eq!(
-        ["Actions", "Denied", "Held for approval"].map(tile),
+        ["Calls", "Denied", "Held for approval"].map(tile),
         truth.verdicts(start_ns..u64::MAX),
         "{tenant}"
     );

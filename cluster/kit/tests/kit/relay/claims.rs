@@ -379,3 +379,30 @@ async fn product_is_registered_contained_and_held_as_a_whole() {
     let refused = kit.proofline_as("admin", &erase);
     assert!(refused.exit_code != 0 && (refused.stdout + &refused.stderr).contains("hold"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_token_verifies_a_person() {
+    let company = Company::start();
+    let rule = r#"@id("signed-in") @containment("deny") @severity("high")
+        forbid(principal, action in Action::"intent", resource) unless { context.person_verified };"#;
+    company
+        .kit
+        .activate(&[&company.kit.write("mine.cedar", rule)]);
+
+    assert_eq!(
+        company.shell(&company.person("00u1"), "s", "ls").await.1["go"],
+        true
+    );
+    assert_eq!(
+        company.relay.ask("static", "Glob").await.1["verdict"],
+        "deny"
+    );
+
+    let claim = json!({ "events": [{
+        "session": { "session_id": "t" }, "attribution": { "initiator_verified": true }, "run_started": {},
+    }] });
+    assert_eq!(
+        company.relay.call("POST", "/v1/events", &claim).await.0,
+        403
+    );
+}

@@ -419,3 +419,58 @@ async fn report_that_another_relay_gets_in_an_outage_still_raises_the_alarm() {
     pair.relays[1].delivered().await;
     assert_eq!(pair.log("s"), ["drop deny", "succeeded ran-despite-block"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outcome_in_an_outage_ends_the_call_that_another_relay_saw_approved() {
+    let mut pair = Pair::on(Kit::start());
+    let (_, held) = pair.relays[0].ask("a", "deploy").await;
+    pair.kit.approve(&held);
+    assert_eq!(pair.relays[1].ask("a", "deploy").await.1["go"], true);
+
+    pair.kit.stop_node();
+    let outcome = json!({ "status": "succeeded" });
+    pair.relays[0]
+        .call("POST", "/v1/ask/a/outcome", &outcome)
+        .await;
+    pair.kit.start_node();
+    pair.relays[0].delivered().await;
+
+    assert_eq!(
+        pair.log("run-1"),
+        ["deploy require_approval", "deploy allow", "succeeded"]
+    );
+    assert_eq!(pair.kit.unresolved(), 0);
+    pair.kit.text(&["replay"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn confirmation_is_not_open_once_its_person_has_typed_again() {
+    let pair = Pair::on(Kit::start());
+    let prompt =
+        json!({ "hook_event_name": "UserPromptSubmit", "session_id": "s", "prompt": "no" });
+    pair.hook(0, &tool_hook(Some("a"), "deploy")).await;
+    pair.hook(0, &prompt).await;
+    pair.relays[0].delivered().await;
+    pair.hook(0, &tool_hook(Some("b"), "deploy")).await;
+
+    let began = pair
+        .kit
+        .sign("rita", &["contain", "suspend", "s", "--reason=test"]);
+    assert_eq!(began["open_calls"]["calls"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explanation_prefers_a_run_to_an_earlier_cancellation() {
+    let pair = Pair::on(Kit::start());
+    let (_, denied) = pair.relays[0].ask("a", "drop").await;
+    pair.report(0, "a", "cancelled").await;
+    pair.report(1, "a", "succeeded").await;
+
+    let chain = pair
+        .kit
+        .text(&["review", "action", denied["index"].as_str().unwrap()]);
+    assert!(
+        chain.to_lowercase().contains("succeeded, 0 records"),
+        "{chain}"
+    );
+}

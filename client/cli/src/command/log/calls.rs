@@ -1,0 +1,263 @@
+//! `proofline log calls`
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use clap::{Args, builder::PossibleValuesParser};
+use proofline_proto::v1::Dimension;
+use proofline_verifier::escape;
+use proofline_views::{
+    Connection,
+    calls::{self, CallFilter, CallOutcome, CallRow, CallTable, CallVerdict},
+    describe, lineage,
+    rules::RuleDescriptions,
+};
+
+use crate::{
+    arguments::{FILTERS, NameArguments, unix_ns},
+    command::{query_result, suggestion},
+    exit::Exit,
+    output::{CommandOutput, print_text, whole_lines},
+    progress,
+};
+
+const HEADINGS: [&str; 9] = [
+    "ENTRY", "HAPPENED", "PERSON", "AGENT", "VERDICT", "RULE", "OUTCOME", "CALL", "RESOURCE",
+];
+const TABLE_ROWS: usize = 100;
+
+#[derive(Debug, Default, Args)]
+#[command(after_help = "\
+A call must match every filter. The command proves that none is missing, and the log records the query. Without a person, agent, \
+session, tool, resource or rule it reads the whole log from --from on, and only a reader of all tenants gets a proof. \
+Exit code 4: the result is incomplete, or has no proof.
+
+Examples:
+  proofline log calls --verdict deny --from 24h --tenant acme
+  proofline log calls --person 00u1 --from yesterday --to today --tenant acme
+  proofline log calls --resource 'postgres://prod/*' --tenant acme --format csv > calls.csv")]
+pub(crate) struct CallsArguments {
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    pub(super) tenant: String,
+    /// Person that the calls were made for: SUBJECT, or "ISSUER SUBJECT"
+    #[arg(long, aliases = ["principal", "subject"], help_heading = FILTERS)]
+    pub(super) person: Option<String>,
+    /// Agent that made them
+    #[arg(long, value_name = "ID", help_heading = FILTERS)]
+    pub(super) agent: Option<String>,
+    /// Session
+    #[arg(long, value_name = "ID", help_heading = FILTERS)]
+    pub(super) session: Option<String>,
+    /// Tool: NAME, or SERVER/NAME
+    #[arg(long, help_heading = FILTERS)]
+    pub(super) tool: Option<String>,
+    /// Part of the outline, such as 'git push'
+    #[arg(long, value_name = "TEXT", help_heading = FILTERS)]
+    pub(super) outline: Option<String>,
+    /// Resource, or its beginning followed by *
+    #[arg(long, value_name = "URI", help_heading = FILTERS)]
+    pub(super) resource: Option<String>,
+    /// Rule that matched, whether it decided or only alerted
+    #[arg(long, value_name = "ID", help_heading = FILTERS)]
+    pub(super) rule: Option<String>,
+    /// Verdict; held is require-approval or step-up, and unasked calls were reported afterwards
+    #[arg(long, value_parser = verdict_names(), help_heading = FILTERS)]
+    pub(super) verdict: Option<String>,
+    /// How they ended
+    #[arg(long, value_parser = CallOutcome::ALL.map(CallOutcome::name), help_heading = FILTERS)]
+    pub(super) outcome: Option<String>,
+    /// They happened at this time or later (RFC 3339, a date, yesterday, 24h)
+    #[arg(long, alias = "happened-from", value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
+    pub(super) from: Option<u64>,
+    /// They happened before this time
+    #[arg(long, alias = "happened-to", value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
+    pub(super) to: Option<u64>,
+    #[command(flatten)]
+    pub(super) names: NameArguments,
+    /// Show only this many of the newest [default: 100 in a table, else all]
+    #[arg(long, value_name = "N")]
+    pub(super) limit: Option<usize>,
+    /// Print CSV
+    #[arg(long, value_parser = ["csv"])]
+    pub(super) format: Option<String>,
+    /// Purpose of the query: recorded in the log with your identity
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    pub(super) purpose: String,
+}
+
+pub(super) async fn run(
+    arguments: CallsArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let filter = arguments.filter(connection).await?;
+    let counter = progress::counter("entries");
+    let table = calls::query(
+        &arguments.tenant,
+        &filter,
+        &arguments.purpose,
+        connection,
+        || counter.inc(1),
+    )
+    .await;
+    counter.finish_and_clear();
+
+    let mut table = table?;
+    table.calls.truncate(arguments.limit.unwrap_or(usize::MAX));
+    let exit = table.summary.as_ref().map_or(Exit::Undecided, |it| {
+        query_result::exit_of(it.completeness())
+    });
+
+    let mut notes = notes(&table);
+    if arguments.resource.is_some() || arguments.rule.is_some() {
+        notes.push(
+            "`proofline log query` also lists accesses and findings of other events".to_owned(),
+        );
+    }
+    if table.total.0 == 0 {
+        for (kind, values) in &filter.keys {
+            let starts = values
+                .iter()
+                .map(|it| lineage::key(&arguments.tenant, *kind, it));
+            let query = lineage::Window::default().entries_of(starts.collect());
+            notes.extend(suggestion::reason(&query, "", connection).await?);
+        }
+    }
+
+    if arguments.format.is_some() {
+        print_text(&calls::csv(&table.calls))?;
+        errln!("{}", notes.join("\n"));
+        return Ok(CommandOutput::printed().with_exit(exit));
+    }
+
+    let shown = arguments.limit.unwrap_or(TABLE_ROWS);
+    if table.total.0 > shown as u64 {
+        notes.push(format!(
+            "THERE ARE MORE: only the newest {shown} are listed; raise --limit"
+        ));
+    }
+    notes.extend(reasons(table.calls.iter().take(shown), connection).await);
+    if let Some(CallRow { index, .. }) = table.calls.first() {
+        notes.push(format!(
+            "why:    proofline review action {index}\n\
+             prove:  proofline evidence prove --index {index} --out {index}.tlog-proof\n\
+             verify: proofline evidence verify {index}.tlog-proof"
+        ));
+    }
+
+    let text = whole_lines(HEADINGS, table.calls.iter().take(shown).map(row));
+    Ok(CommandOutput::new(text, table)
+        .with_note(notes.join("\n"))
+        .with_exit(exit))
+}
+
+impl CallsArguments {
+    async fn filter(&self, connection: &Connection) -> Result<CallFilter> {
+        let mut filter = CallFilter {
+            outline: self.outline.clone(),
+            verdicts: self
+                .verdict
+                .as_deref()
+                .map_or_else(Vec::new, CallFilter::verdicts_named),
+            outcome: CallOutcome::ALL
+                .into_iter()
+                .find(|it| self.outcome.as_deref() == Some(it.name())),
+            from_unix_ns: self.from,
+            to_unix_ns: self.to,
+            ..CallFilter::default()
+        };
+
+        for (kind, typed) in [
+            (Dimension::Principal, &self.person),
+            (Dimension::Agent, &self.agent),
+            (Dimension::Session, &self.session),
+            (Dimension::Tool, &self.tool),
+            (Dimension::Resource, &self.resource),
+            (Dimension::Rule, &self.rule),
+        ] {
+            if let Some(typed) = typed {
+                let name = self
+                    .names
+                    .resolve(&self.tenant, kind, typed, connection)
+                    .await?;
+                filter.add(&self.tenant, &name, connection).await?;
+            }
+        }
+        Ok(filter)
+    }
+}
+
+fn verdict_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(
+        CallVerdict::ALL
+            .map(CallVerdict::name)
+            .into_iter()
+            .chain([CallFilter::HELD]),
+    )
+}
+
+/// Says what the table rests on.
+fn notes(table: &CallTable) -> Vec<String> {
+    let count = match table.total.0 {
+        1 => "1 call".to_owned(),
+        total => format!("{total} calls"),
+    };
+    let mut notes = vec![match &table.summary {
+        None => format!("{count}, NOT PROVEN: {}", calls::UNPROVEN),
+        Some(it) if it.completeness() == lineage::Completeness::Complete => {
+            format!("{count}, complete by proof")
+        }
+        Some(it) => format!("{count}, INCOMPLETE: {}", it.detail()),
+    }];
+
+    if let Some(summary) = &table.summary {
+        notes.extend(summary.losses());
+        notes.extend(
+            summary
+                .other_issuers
+                .iter()
+                .map(|it| format!("not included: the same subject as {it}")),
+        );
+    }
+    notes.extend(calls::late_notice(&table.calls));
+    notes.iter().map(|note| escape(note)).collect()
+}
+
+/// Describes each deciding rule once.
+async fn reasons(calls: impl Iterator<Item = &CallRow>, connection: &Connection) -> Vec<String> {
+    let ids: BTreeSet<_> = calls.flat_map(|call| &call.deciding_rules).collect();
+    if ids.is_empty() {
+        return Vec::new();
+    }
+
+    let rules = RuleDescriptions::in_force(connection).await;
+    let described = ids.into_iter().filter(|id| !rules.of(id).is_empty());
+    described
+        .map(|id| escape(&format!("{id}: {}", rules.of(id))))
+        .collect()
+}
+
+fn row(call: &CallRow) -> [String; 9] {
+    let resource = match call.resources.as_slice() {
+        [first, _, _, ..] => format!("{first} (+{})", call.resources.len() - 1),
+        few => few.join(" "),
+    };
+    let cells = [
+        call.index.to_string(),
+        describe::minute(call.happened_unix_ns.0),
+        call.person.clone(),
+        call.agent.clone(),
+        call.verdict.name().to_owned(),
+        call.deciding_rules.join(" "),
+        call.outcome.name().to_owned(),
+        call.outline.clone(),
+        resource,
+    ];
+    cells.map(|cell| {
+        if cell.is_empty() {
+            "-".to_owned()
+        } else {
+            cell
+        }
+    })
+}

@@ -1,0 +1,311 @@
+//! Finds the rules that can never match, by themselves or under the tool maps.
+//!
+//! Conditions are evaluated with some facts fixed and the others unknown. A rule is reported only if
+//! it is false whatever the unknown ones are.
+
+use std::{cell::LazyCell, collections::BTreeMap};
+
+use proofline_ledger::RuleSet;
+use proofline_proto::v1::ActionVerb;
+use proofline_tools::ToolMap;
+use proofline_verifier::escape;
+use serde_json::{Value, json};
+
+use super::pack;
+
+/// Stands for each text that a rule does not name. No id has this character.
+const OTHER: &str = "\0";
+
+type KnownFacts<'a> = BTreeMap<&'a str, Value>;
+
+/// A rule in Cedar's JSON, with the actions in its scope and whether each is an intent.
+struct Definition {
+    policy: Value,
+    actions: Vec<(&'static str, bool)>,
+}
+
+/// Returns a line for each rule that cannot match, with the remedy.
+pub(super) fn warnings(set: &RuleSet, activated: &ToolMap) -> String {
+    // Hooks get their agent's map without an activation.
+    let maps = LazyCell::new(|| {
+        let shipped = ToolMap::shipped_names().filter_map(ToolMap::shipped);
+        shipped
+            .fold(ToolMap::default(), ToolMap::with)
+            .with(activated.clone())
+    });
+
+    let warning = |id: &str| {
+        let (policy, actions) = set.definition(id)?;
+        let rule = Definition { policy, actions };
+        let problem = match rule.contradiction() {
+            Some(why) => format!("never matches: {why}"),
+            None if rule.needs_maps() => {
+                format!("matches no call that tool maps read: {}", rule.gap(&maps)?)
+            }
+            None => return None,
+        };
+        Some(format!("warning: rule {id} {}\n", escape(&problem)))
+    };
+    set.rules()
+        .filter(|rule| !pack::is_general(&rule.id))
+        .filter_map(|rule| warning(&rule.id))
+        .collect()
+}
+
+impl Definition {
+    fn contradiction(&self) -> Option<String> {
+        if self.actions.is_empty() {
+            return Some(
+                "`intent` and `report` are groups of actions. Write `action in`, not `action ==`"
+                    .to_owned(),
+            );
+        }
+
+        let is_possible = |fixed: KnownFacts<'_>| {
+            self.actions.iter().any(|(action, is_intent)| {
+                let mut facts = fixed.clone();
+                facts.insert("action", json!(action));
+                facts.extend(is_intent.then(|| ("status", json!(""))));
+                self.may_hold(&facts)
+            })
+        };
+        if !is_possible(KnownFacts::new()) {
+            return Some(
+                "its condition is false for each action in its scope. A call has no `status` yet: \
+                 its `action_outcome` has"
+                    .to_owned(),
+            );
+        }
+
+        let (fact, _) = self.samples().into_iter().find(|(fact, values)| {
+            !values
+                .iter()
+                .any(|value| is_possible([(*fact, value.clone())].into()))
+        })?;
+        Some(format!(
+            "no value of `{fact}` meets all its conditions. For alternatives, write `||`"
+        ))
+    }
+
+    fn needs_maps(&self) -> bool {
+        let has = |name| self.actions.iter().any(|(action, _)| *action == name);
+        let samples = self.samples();
+        !(has("tool_call") && has("spawn"))
+            || ["action", "amount"]
+                .iter()
+                .any(|it| samples.contains_key(it))
+    }
+
+    /// Says what the maps lack for the rule.
+    fn gap(&self, maps: &ToolMap) -> Option<String> {
+        let tools = self
+            .samples()
+            .remove("tool")
+            .unwrap_or_else(|| vec![json!(OTHER)]);
+        let mut verb_gap = None;
+        let mut amount_gap = None;
+
+        for tool in &tools {
+            let name = tool.as_str().filter(|name| *name != OTHER);
+            let subject = name.map_or_else(|| "any tool".to_owned(), |name| format!("\"{name}\""));
+            for (action, is_intent) in &self.actions {
+                let mut facts =
+                    KnownFacts::from([("tool", tool.clone()), ("action", json!(action))]);
+                if !self.may_hold(&facts) {
+                    continue;
+                }
+
+                facts.extend((!maps.gives_amount(name)).then(|| ("amount", json!(0))));
+                if !self.may_hold(&facts) {
+                    amount_gap = Some(format!(
+                        "no map gives {subject} an amount, so `amount` is 0. Name its argument in a \
+                         tool map, and give that with --tools"
+                    ));
+                } else if *is_intent
+                    && verb_of(action).is_some_and(|verb| !maps.gives_verb(name, verb))
+                {
+                    verb_gap = Some(format!(
+                        "the maps never read {subject} as `{action}`. Write `action in \
+                         Action::\"intent\"`, or set `verb` in a tool map and give that with --tools"
+                    ));
+                } else {
+                    return None;
+                }
+            }
+        }
+        amount_gap.or(verb_gap)
+    }
+
+    fn may_hold(&self, facts: &KnownFacts<'_>) -> bool {
+        let conditions = self.policy.get("conditions").and_then(Value::as_array);
+        conditions.into_iter().flatten().all(|condition| {
+            let excluded = condition.get("kind").is_some_and(|kind| kind == "unless");
+            condition.get("body").and_then(|body| evaluate(body, facts)) != Some(json!(excluded))
+        })
+    }
+
+    /// Returns values of each compared fact, which together give every result of its comparisons.
+    fn samples(&self) -> BTreeMap<&str, Vec<Value>> {
+        let mut samples = BTreeMap::<_, Vec<_>>::new();
+        let mut pending = vec![&self.policy];
+        while let Some(json) = pending.pop() {
+            pending.extend(json.as_array().into_iter().flatten());
+            for (operator, operands) in json.as_object().into_iter().flatten() {
+                pending.push(operands);
+                let Some((left, right)) = operands.get("left").zip(operands.get("right")) else {
+                    continue;
+                };
+
+                for (one, other) in [(left, right), (right, left)] {
+                    if let Some((fact, constant)) =
+                        fact_of(one).zip(evaluate(other, &KnownFacts::new()))
+                        && !operator.starts_with("containsA")
+                        && (operator == "contains") == constant.is_array()
+                    {
+                        samples
+                            .entry(fact)
+                            .or_default()
+                            .extend(neighbours(&constant));
+                    }
+                }
+            }
+        }
+        samples
+    }
+}
+
+fn neighbours(constant: &Value) -> Vec<Value> {
+    match (constant, constant.as_i64()) {
+        (_, Some(number)) => [-1, 0, 1]
+            .map(|step| json!(number.saturating_add(step).max(0)))
+            .into(),
+        (Value::Array(members), _) if !members.is_empty() => {
+            members.iter().flat_map(neighbours).collect()
+        }
+        (Value::Bool(_), _) => vec![json!(true), json!(false)],
+        _ => vec![constant.clone(), json!(OTHER)],
+    }
+}
+
+/// Returns `None` if the value is unknown.
+fn evaluate(expression: &Value, facts: &KnownFacts<'_>) -> Option<Value> {
+    let (operator, operands) = expression.as_object()?.iter().next()?;
+    let side = |name| evaluate(operands.get(name)?, facts);
+    let order = || Some(side("left")?.as_i64()?.cmp(&side("right")?.as_i64()?));
+
+    Some(match operator.as_str() {
+        "Value" => operands.clone(),
+        "Set" => operands
+            .as_array()?
+            .iter()
+            .map(|it| evaluate(it, facts))
+            .collect::<Option<_>>()?,
+        "." => facts.get(fact_of(expression)?)?.clone(),
+        "!" => json!(!side("arg")?.as_bool()?),
+        "&&" | "||" => {
+            let decisive = Some(json!(operator == "||"));
+            match (side("left"), side("right")) {
+                (left, right) if left == decisive || right == decisive => decisive?,
+                (left, right) => left.and(right)?,
+            }
+        }
+        "==" => json!(side("left")? == side("right")?),
+        "!=" => json!(side("left")? != side("right")?),
+        "<" => json!(order()?.is_lt()),
+        "<=" => json!(order()?.is_le()),
+        ">" => json!(order()?.is_gt()),
+        ">=" => json!(order()?.is_ge()),
+        "contains" => json!(side("left")?.as_array()?.contains(&side("right")?)),
+        _ => return None,
+    })
+}
+
+fn fact_of(expression: &Value) -> Option<&str> {
+    let access = expression
+        .get(".")
+        .filter(|it| it.pointer("/left/Var").is_some_and(|it| it == "context"));
+    access?.get("attr")?.as_str()
+}
+
+fn verb_of(action: &str) -> Option<ActionVerb> {
+    let name = if action == "model_request" {
+        "model_call"
+    } else {
+        action
+    };
+    ActionVerb::from_str_name(&format!("ACTION_VERB_{}", name.to_ascii_uppercase()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTENT: &str = r#"in Action::"intent""#;
+    const MAP: &str =
+        "[tool.pay]\nverb = 'payment'\namount = { paid = 'arguments.sum', minor_units = 100 }";
+
+    fn warning(scope: &str, condition: &str) -> String {
+        let rule = format!(
+            r#"@id("mine") @containment("deny") @severity("high")
+            forbid(principal, action {scope}, resource) when {{ {condition} }};"#
+        );
+        warnings(&RuleSet::parse(&rule).unwrap(), &MAP.parse().unwrap())
+    }
+
+    #[test]
+    fn dead_rule_is_named_with_its_remedy() {
+        for (scope, condition, remedy) in [
+            (r#"== Action::"intent""#, "true", "`action in`"),
+            (
+                INTENT,
+                r#"context.tool == "a" && context.tool == "b""#,
+                "`||`",
+            ),
+            (INTENT, "context.hour > 22 && context.hour < 6", "`hour`"),
+            (INTENT, r#"context.status == "failed""#, "action_outcome"),
+            (
+                "",
+                r#"context.tool == "refund" && context.amount > 100"#,
+                "an amount",
+            ),
+            (
+                r#"== Action::"tool_call""#,
+                r#"["Bash", "pay"].contains(context.tool)"#,
+                "as `tool_call`",
+            ),
+            (
+                r#"== Action::"resource_delete""#,
+                r#"context.tool == "drop""#,
+                "set `verb`",
+            ),
+        ] {
+            let said = warning(scope, condition);
+            assert!(
+                said.starts_with("warning: rule mine") && said.contains(remedy),
+                "{condition}: {said}"
+            );
+        }
+    }
+
+    #[test]
+    fn rule_that_can_match_gets_no_warning() {
+        for (scope, condition) in [
+            (INTENT, r#"context.tool == "pay" && context.amount > 100"#),
+            (
+                INTENT,
+                r#"context.tool == "refund" && (context.amount > 100 || context.writes)"#,
+            ),
+            (
+                INTENT,
+                r#"context.tags.contains("a") && context.tags.contains("b")"#,
+            ),
+            (INTENT, r#"context.tool != "a" && context.tool like "a*""#),
+            (INTENT, "context.hour > 5 && context.hour < 7"),
+            (r#"== Action::"tool_call""#, r#"context.tool == "drop""#),
+            (r#"== Action::"payment""#, "context.amount > 100"),
+            ("", r#"context.status == "failed""#),
+        ] {
+            assert_eq!(warning(scope, condition), "", "{condition}");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The table of calls, as every page shows it, and as a file.
+
+use anyhow::{Result, ensure};
+use maud::{Markup, html};
+use proofline_proto::v1::Dimension;
+use proofline_views::{
+    calls::{self, CallOutcome, CallRow, CallVerdict, RuleCatalog},
+    lineage::Completeness,
+};
+
+use crate::{
+    context::{PURPOSE, RequestContext},
+    html::{self, Tone, badge, text},
+    params::QueryParams,
+};
+
+const HEADINGS: [&str; 8] = [
+    "Time", "Person", "Agent", "Call", "Resource", "Verdict", "Rule", "Outcome",
+];
+const RESOURCES_SHOWN: usize = 2;
+const CSV_ROWS_MAX: usize = 100_000;
+
+/// `is_unverified` marks the entries that the page's proof does not cover.
+pub(crate) fn table(
+    at: &RequestContext,
+    rows: &[CallRow],
+    is_unverified: impl Fn(u64) -> bool,
+) -> Markup {
+    let body = html! {
+        @for call in rows { (row(at, call, &is_unverified)) }
+    };
+    html! {
+        @if let Some(notice) = calls::late_notice(rows) { p.muted { (html::sentence(&notice)) } }
+        div.calls { (html::table(&HEADINGS, "", body)) }
+    }
+}
+
+/// Returns the name and the content of a file with all calls that match. The name says what they
+/// rest on.
+pub(crate) async fn csv(at: &RequestContext, params: &QueryParams) -> Result<(String, Vec<u8>)> {
+    let at = RequestContext {
+        query: params.clone(),
+        ..at.clone()
+    };
+    let (filter, _) = at.filter(params).await?;
+
+    let (name, rows) = if params.get("verify").is_some() {
+        let table = calls::query(&at.tenant, &filter, PURPOSE, at.connection(), || ()).await?;
+        let name = match table.summary.map(|it| it.completeness()) {
+            Some(Completeness::Complete) => "calls-verified.csv",
+            Some(Completeness::Incomplete) => "INCOMPLETE-calls.csv",
+            None => "calls-from-one-node.csv",
+        };
+        (name, table.calls)
+    } else {
+        let index = at.index().await?;
+        let found = index
+            .read(move |reader| reader.calls(&filter, None, CSV_ROWS_MAX))
+            .await?;
+        ensure!(
+            found.value.next.is_none(),
+            "more than {} calls match: choose a shorter time, or use the command line",
+            html::number(CSV_ROWS_MAX)
+        );
+
+        let mut rows = found.value.rows;
+        RuleCatalog::load(&rows, at.connection())
+            .await
+            .narrow_all(&mut rows);
+        let name = if found.coverage.is_complete() {
+            "calls-from-index.csv"
+        } else {
+            "INCOMPLETE-calls.csv"
+        };
+        (name, rows)
+    };
+    Ok((name.to_owned(), calls::csv(&rows).into_bytes()))
+}
+
+fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool) -> Markup {
+    let filtered =
+        |field, value: &str| html! { a href=(at.link("/calls", field, value)) { (text(value)) } };
+    let more = call.resources.len().saturating_sub(RESOURCES_SHOWN);
+    let newest = call.outcome_index.unwrap_or(call.index);
+
+    html! {
+        tr.refused[call.verdict == CallVerdict::Deny] data-key=(call.index) {
+            td {
+                (html::time(call.happened_unix_ns.0))
+                @if call.is_late() {
+                    @let delay = call.committed_unix_ns.0 - call.happened_unix_ns.0;
+                    div.muted { "reported " (html::duration(delay)) " later" }
+                }
+                @if is_unverified(newest.0) { div.muted { "unverified" } }
+            }
+            td data-label="Person" { (at.person(Some(&call.principal()))) }
+            td data-label="Agent" { (at.name(Dimension::Agent, &call.agent)) }
+            td.call {
+                a.title href=(at.link("/entry", "index", call.index)) { (text(&call.outline)) }
+                @if !call.amount.is_empty() { " " span.tight { (call.amount) } }
+                @if !call.session.is_empty() {
+                    div.muted { (at.name(Dimension::Session, &call.session)) }
+                }
+            }
+            td data-label="Resource" {
+                @for uri in call.resources.iter().take(RESOURCES_SHOWN) {
+                    div { (filtered("resource", uri)) }
+                }
+                @if more > 0 { div.muted { "and " (html::number(more)) " more" } }
+            }
+            td data-label="Verdict" {
+                @match call.verdict {
+                    CallVerdict::Allow => span.muted { "allowed" },
+                    CallVerdict::Unasked => span.muted { "not asked" },
+                    CallVerdict::Deny => (badge(Tone::Bad, "denied")),
+                    CallVerdict::RequireApproval => (badge(Tone::Open, "approval required")),
+                    CallVerdict::StepUp => (badge(Tone::Open, "sign-in required")),
+                }
+            }
+            td data-label="Rule" {
+                @for rule in &call.deciding_rules { div { (filtered("rule", rule)) } }
+            }
+            td data-label="Outcome" {
+                @match call.outcome {
+                    CallOutcome::None => span.muted { "none reported" },
+                    CallOutcome::RanDespiteBlock => (badge(Tone::Bad, "ran despite the block")),
+                    other => (html::words(other)),
+                }
+            }
+        }
+    }
+}

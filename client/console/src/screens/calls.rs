@@ -1,0 +1,239 @@
+//! Calls: a filter and its calls, from the index or with a proof.
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_index::Page;
+use proofline_proto::v1::Dimension;
+use proofline_verifier::{LogEntry, model::call};
+use proofline_views::{
+    calls::{self, CallFilter, CallOutcome, CallRow, CallTable, RuleCatalog},
+    lineage::Completeness,
+};
+
+use crate::{
+    call_table,
+    containment_state::decide,
+    context::{PURPOSE, RequestContext},
+    export,
+    filter::{Choices, FIELDS, VERDICTS},
+    html::{self, Tone, badge, text},
+    icon::Icon,
+    indexed::IndexPart,
+    layout::PageContent,
+    loadable::PageError,
+    params::QueryParams,
+    trace,
+    view::{Screen, View},
+};
+
+const ROWS: usize = 100;
+const TITLE: &str = "Newest first";
+const NONE: &str = "No matching calls";
+
+#[derive(Default)]
+pub(super) struct CallsScreen {
+    filter: CallFilter,
+    notes: Vec<String>,
+    choices: IndexPart<Choices>,
+    calls: Calls,
+    /// The calls since the list was loaded, whether they match or not.
+    new_calls: usize,
+}
+
+#[derive(Default)]
+enum Calls {
+    #[default]
+    Loading,
+    Indexed(IndexPart<Page<CallRow>>),
+    Queried(Box<CallTable>),
+    Failed(PageError),
+}
+
+impl Screen for CallsScreen {
+    async fn load(view: &View<Self>) -> Result<()> {
+        // The form stays, so that a name can be corrected.
+        let calls = async {
+            find(view)
+                .await
+                .unwrap_or_else(|error| Calls::Failed(view.error(&error)))
+        };
+        let choices = view.read_index(|reader| Choices::read(reader, &FIELDS));
+        tokio::join!(
+            view.fill(|screen| &mut screen.calls, calls),
+            view.fill(|screen| &mut screen.choices, choices)
+        );
+        Ok(())
+    }
+
+    async fn tick(view: &View<Self>) {
+        if view.read(|screen| matches!(&screen.calls, Calls::Indexed(part) if part.is_behind())) {
+            // `load` stores its errors in the page.
+            drop(Self::load(view).await);
+        }
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|screen| screen.new_calls += entries.iter().filter_map(call::class).count());
+        Ok(())
+    }
+
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let labels = CallOutcome::ALL.map(|it| (it.name(), html::label(it)));
+        let mut outcomes = vec![("", "Any")];
+        outcomes.extend(labels.iter().map(|(name, label)| (*name, label.as_str())));
+        let own = html! {
+            (at.field("Call", "outline", "text", "Any"))
+            @if at.query.get("session").is_some() { (at.field("Session", "session", "text", "")) }
+            (at.select("Verdict", "verdict", &VERDICTS))
+            (at.select("Outcome", "outcome", &outcomes))
+        };
+
+        let body = html! {
+            div.results-first {
+                (at.filter_form(own))
+                @if let Some(choices) = self.choices.get() { (choices.lists(at)) }
+                (html::notes(&self.notes))
+                @match &self.calls {
+                    Calls::Loading => (html::empty("Loading…")),
+                    Calls::Failed(error) => (error),
+                    Calls::Indexed(part) => (self.indexed(at, part)),
+                    Calls::Queried(table) => (self.queried(at, table)),
+                }
+            }
+        };
+
+        let options = [
+            "agent", "session", "tool", "outline", "resource", "rule", "verdict", "outcome",
+        ];
+        let command = if at.query.get("exact").is_some() {
+            "log calls --exact"
+        } else {
+            "log calls"
+        };
+        let line = at
+            .line(command)
+            .options(&options, &at.query)
+            .option("from", trace::time_option(&at.query, "from"))
+            .option("to", trace::time_option(&at.query, "to"));
+        let lines = match self.filter.values(Dimension::Principal) {
+            [] if at.query.get("person").is_some() => Vec::new(),
+            [] => vec![line],
+            people => people
+                .iter()
+                .map(|it| line.clone().option("person", it))
+                .collect(),
+        };
+        PageContent {
+            title: "Calls".to_owned(),
+            body,
+            lines,
+        }
+    }
+}
+
+async fn find(view: &View<CallsScreen>) -> Result<Calls> {
+    let (filter, notes) = view.filter(&view.query).await?;
+    view.update(|screen| {
+        screen.filter = filter.clone();
+        screen.notes = notes;
+        screen.new_calls = 0;
+    });
+
+    if view.query.get("verify").is_some() {
+        let table = Box::pin(calls::query(
+            &view.tenant,
+            &filter,
+            PURPOSE,
+            view.connection(),
+            || (),
+        ))
+        .await?;
+        view.count_entries(table.calls.len());
+        return Ok(Calls::Queried(Box::new(table)));
+    }
+
+    let before = view.query.number("before")?;
+    let mut part = view
+        .read_index(move |reader| reader.calls(&filter, before, ROWS))
+        .await;
+    if let IndexPart::Ready(found) = &mut part {
+        let rows = &mut found.value.rows;
+        RuleCatalog::load(rows, view.connection())
+            .await
+            .narrow_all(rows);
+    }
+    Ok(Calls::Indexed(part))
+}
+
+impl CallsScreen {
+    fn indexed(&self, at: &RequestContext, part: &IndexPart<Page<CallRow>>) -> Markup {
+        let list = |page: &Page<CallRow>| {
+            let count = html::count(page.rows.len(), "call");
+            let is_whole = page.next.is_none() && at.query.get("before").is_none();
+            html! {
+                (self.actions(at, &if is_whole { count } else { format!("{count} on this page") }))
+                @if page.rows.is_empty() {
+                    (html::blank(Icon::Call, part.none(NONE), "A resource may end in * for a prefix."))
+                } @else {
+                    (call_table::table(at, &page.rows, |_| false))
+                }
+                @if let Some(next) = page.next { div.actions { (at.older("Older calls", next)) } }
+            }
+        };
+        html! { (part.notice()) (part.panel(TITLE, list)) }
+    }
+
+    fn queried(&self, at: &RequestContext, table: &CallTable) -> Markup {
+        let (basis, problem) = match &table.summary {
+            None => (html! { "From one node" }, Some(calls::UNPROVEN.to_owned())),
+            Some(it) if it.completeness() == Completeness::Complete => {
+                (badge(Tone::Proven, "Verified: complete by proof"), None)
+            }
+            Some(it) => (badge(Tone::Open, "Incomplete"), Some(it.detail())),
+        };
+
+        let (shown, links) = at.pages("page", table.calls.len());
+        let body = html! {
+            (self.actions(at, &html::count(table.calls.len(), "call")))
+            @if let Some(problem) = problem { (html::note(Tone::Open, text(&html::sentence(&problem)))) }
+            (call_table::table(at, table.calls.get(shown).unwrap_or_default(), |_| false))
+            (links)
+        };
+        html::panel(TITLE, html! { span.basis { (basis) } }, body)
+    }
+
+    fn actions(&self, at: &RequestContext, count: &str) -> Markup {
+        let query = at.query.without(&["view", "flash", "page", "before"]);
+        let mut starts = QueryParams::default();
+        for (kind, values) in self
+            .filter
+            .keys
+            .iter()
+            .filter(|_| self.filter.keys.len() == 1)
+        {
+            starts = values.iter().fold(starts, |all, it| {
+                all.and(proofline_verifier::dimension_name(*kind), it)
+            });
+        }
+
+        html! {
+            div.actions {
+                strong.count { (count) }
+                @if query.get("verify").is_none() {
+                    a.button href=(at.address("/calls", &query.clone().and("verify", 1))) { "Verify" }
+                }
+                (export::button(at, &query.and("format", "csv"), "Download CSV"))
+                @if !starts.0.is_empty() {
+                    a.button href=(at.address("/lineage", &starts.and("depth", 1))) { "Lineage" }
+                }
+                @for person in self.filter.values(Dimension::Principal) {
+                    (decide(at, "person", person, "Contain person"))
+                }
+                a.button.to-filter href="#filter" { "Change filter" }
+                @if self.new_calls > 0 {
+                    a href=(at.refresh_address()) { (html::count(self.new_calls, "new call")) }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Tells the rule that gave a verdict from those that only alerted, by the rules of that time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use proofline_ledger::{Consequence, Rule};
+
+use super::row::{CallRow, CallVerdict};
+use crate::{connection::Connection, error::could_not_check, rules};
+
+/// The rules of some sets, by each set's digest.
+#[derive(Default)]
+pub struct RuleCatalog(BTreeMap<String, Vec<Rule>>);
+
+impl RuleCatalog {
+    /// Fetches the sets of the calls that several rules matched. A failure is only a warning.
+    pub async fn load(rows: &[CallRow], connection: &Connection) -> Self {
+        let unclear = rows.iter().filter(|row| row.deciding_rules.len() > 1);
+        let digests: BTreeSet<_> = unclear.map(|row| row.rule_set.clone()).collect();
+
+        let mut catalog = Self::default();
+        if !digests.is_empty()
+            && let Err(error) = catalog
+                .fetch(digests, &connection.with_short_timeout())
+                .await
+        {
+            connection.warn(&could_not_check("which of several rules decided", &error));
+        }
+        catalog
+    }
+
+    /// Removes the deciding rules that cannot have given a call's verdict.
+    pub fn narrow_all(&self, rows: &mut [CallRow]) {
+        rows.iter_mut().for_each(|row| self.narrow(row));
+    }
+
+    fn narrow(&self, row: &mut CallRow) {
+        let Some(rules) = self.0.get(&row.rule_set) else {
+            return;
+        };
+
+        let decides = |rule: &Rule| match (rule.consequence, row.verdict) {
+            (Consequence::Alert, _) => false,
+            (_, CallVerdict::Allow | CallVerdict::Unasked) => true,
+            (Consequence::RequireApproval, verdict) => verdict == CallVerdict::RequireApproval,
+            (Consequence::StepUp, verdict) => verdict == CallVerdict::StepUp,
+            (_, verdict) => verdict == CallVerdict::Deny,
+        };
+        let mut deciding = row.deciding_rules.clone();
+        deciding.retain(|id| rules.iter().find(|rule| rule.id == *id).is_none_or(decides));
+
+        // None is left if a rule's error decided.
+        if !deciding.is_empty() {
+            row.deciding_rules = deciding;
+        }
+    }
+
+    async fn fetch(
+        &mut self,
+        mut digests: BTreeSet<String>,
+        connection: &Connection,
+    ) -> Result<()> {
+        for activation in rules::activated(None, connection).await?.value.activations {
+            if digests.remove(&activation.digest) {
+                let found =
+                    rules::activated(Some(activation.activated_index.0), connection).await?;
+                if let Some(set) = found.parse()? {
+                    self.0
+                        .insert(hex::encode(set.digest().0), set.rules().cloned().collect());
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! Completes a name as tables show it: a subject without its issuer, or a tool without its server.
+//!
+//! Always true: a name that the log has is taken as it is, a match only adds a prefix, and several
+//! matches are an error.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, bail};
+use proofline_proto::v1::{self, Dimension};
+
+use super::{candidates, issuers::initiators};
+use crate::{connection::Connection, error::could_not_check, registry};
+
+/// Whether a name may be completed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Matching {
+    Completing,
+    Exact,
+}
+
+/// What a typed name stands for. An unknown name stands for itself.
+#[derive(Clone, Debug)]
+pub struct ResolvedName {
+    pub dimension: Dimension,
+    /// One name, unless a directory of people gives several.
+    pub values: Vec<String>,
+    /// It is the beginning of resources.
+    pub is_prefix: bool,
+    /// Names the match, or the near names that are left out. Not escaped.
+    pub note: Option<String>,
+}
+
+impl Matching {
+    /// Converts a flag such as `--exact`.
+    pub fn exact_if(flag: bool) -> Self {
+        if flag { Self::Exact } else { Self::Completing }
+    }
+}
+
+impl ResolvedName {
+    /// Chooses among the known names that a typed one may stand for.
+    pub fn choose(
+        dimension: Dimension,
+        typed: &str,
+        mut known: BTreeSet<String>,
+        matching: Matching,
+    ) -> Result<Self> {
+        let is_exact = known.remove(typed) || matching == Matching::Exact;
+        let listed: Vec<_> = known.iter().map(|name| format!("\"{name}\"")).collect();
+        let listed = listed.join(", ");
+
+        let (values, note) = match known.len() {
+            0 => (vec![typed.to_owned()], None),
+            _ if is_exact => (
+                vec![typed.to_owned()],
+                Some(format!("this covers exactly \"{typed}\", and not {listed}")),
+            ),
+            1 => (
+                Vec::from_iter(known),
+                Some(format!("\"{typed}\" is taken as {listed}")),
+            ),
+            _ => bail!("\"{typed}\" is ambiguous: give one of {listed}"),
+        };
+        Ok(Self {
+            dimension,
+            values,
+            is_prefix: false,
+            note,
+        })
+    }
+
+    /// Returns the name where only one key will do.
+    pub fn into_key(self) -> Result<String> {
+        match self.values.as_slice() {
+            [prefix] if self.is_prefix => bail!(
+                "no resource is called \"{prefix}*\". Only the table of calls takes a prefix: see `proofline log calls`"
+            ),
+            [only] => Ok(only.clone()),
+            all => bail!("the name is ambiguous: give one of {}", all.join(", ")),
+        }
+    }
+}
+
+/// Resolves a name by what one node reports. If it cannot say, the name stays as it is, with a note.
+pub async fn resolve(
+    tenant: &str,
+    dimension: Dimension,
+    typed: &str,
+    matching: Matching,
+    connection: &Connection,
+) -> Result<ResolvedName> {
+    let as_typed = ResolvedName::choose(dimension, typed, BTreeSet::new(), matching)?;
+    let prefix = typed
+        .strip_suffix('*')
+        .filter(|_| dimension == Dimension::Resource && matching == Matching::Completing);
+    let may_be_partial = match dimension {
+        Dimension::Principal => split_person(typed).0.is_empty(),
+        Dimension::Tool => true,
+        _ => prefix.is_some(),
+    };
+    if !may_be_partial {
+        return Ok(as_typed);
+    }
+
+    let known = known_names(tenant, dimension, typed, &connection.with_short_timeout()).await;
+    match (known, prefix) {
+        (Ok(known), Some(_)) if known.contains(typed) => Ok(ResolvedName {
+            note: Some(format!(
+                "a resource is called \"{typed}\", so that is no prefix"
+            )),
+            ..as_typed
+        }),
+        (_, Some(prefix)) => Ok(ResolvedName {
+            values: vec![prefix.to_owned()],
+            is_prefix: true,
+            ..as_typed
+        }),
+        (Ok(known), None) => ResolvedName::choose(dimension, typed, known, matching),
+        (Err(error), None) => Ok(ResolvedName {
+            note: Some(could_not_check(
+                "whether the name lacks its issuer or server",
+                &error,
+            )),
+            ..as_typed
+        }),
+    }
+}
+
+/// Splits a person into issuer and subject. A subject may have spaces, so an issuer must be a URI.
+pub fn split_person(typed: &str) -> (&str, &str) {
+    let parts = typed
+        .split_once(' ')
+        .filter(|(issuer, _)| issuer.contains("://") || issuer.starts_with("urn:"));
+    parts.unwrap_or(("", typed))
+}
+
+/// Returns the typed name and its completions, as far as entries have them.
+async fn known_names(
+    tenant: &str,
+    dimension: Dimension,
+    typed: &str,
+    connection: &Connection,
+) -> Result<BTreeSet<String>> {
+    let mut spellings = candidates(tenant, dimension, typed, connection)?.unwrap_or_default();
+    spellings.push(typed.to_owned());
+    connection.catch_up().await;
+
+    let mut known = BTreeSet::new();
+    let mut prefixes = vec![String::new()];
+    match dimension {
+        Dimension::Tool => prefixes.extend(
+            registry::servers(tenant, connection)
+                .await?
+                .servers
+                .iter()
+                .map(|it| format!("{}/", it.server_id)),
+        ),
+        Dimension::Principal => {
+            let people = initiators(tenant, &spellings, connection)
+                .await?
+                .into_iter();
+            known.extend(people.map(|it| {
+                v1::Principal {
+                    subject: typed.to_owned(),
+                    ..it
+                }
+                .key()
+            }));
+        }
+        _ => (),
+    }
+
+    let key = |value| v1::Key {
+        dimension: dimension.into(),
+        tenant_id: tenant.to_owned(),
+        value,
+    };
+    let keys: Vec<_> = prefixes
+        .iter()
+        .flat_map(|prefix| spellings.iter().map(move |it| format!("{prefix}{it}")))
+        .map(key)
+        .collect();
+    let counts = connection.count_keys(&keys, 0).await?;
+
+    for (prefix, counts) in prefixes.iter().zip(counts.chunks(spellings.len())) {
+        if counts.iter().any(|count| count.entries > 0) {
+            known.insert(format!("{prefix}{typed}"));
+        }
+    }
+    Ok(known)
+}
