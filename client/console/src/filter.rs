@@ -134,7 +134,11 @@ impl RequestContext {
             }
         }
 
-        if people.is_empty() {
+        // Only the nodes know whether a bare subject began a session.
+        let has_bare = people
+            .iter()
+            .any(|it| it.issuer.is_empty() && it.subject == typed);
+        if people.is_empty() || (has_bare && people.len() > 1 && !is_display_name) {
             // A query would put the display name into the log.
             ensure!(!is_display_name, "the index has no entry of {typed}");
             return names::resolve(

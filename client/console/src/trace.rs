@@ -81,10 +81,9 @@ pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::Wal
         "the depth of a query is at most {DEPTH_MAX}"
     );
 
-    // Pages go by when things happened. Nothing is committed earlier, but it may be at any later time.
     let window = Window {
         from: params.time("from")?.map(WindowBound::UnixNs),
-        to: None,
+        to: params.time("to")?.map(WindowBound::UnixNs),
         purpose: params.get("purpose").unwrap_or(PURPOSE).to_owned(),
     };
     let direction = params
@@ -130,7 +129,7 @@ pub(crate) fn time_option(query: &QueryParams, name: &str) -> String {
 
 /// Adds a lineage query's options to a command.
 pub(crate) fn line(command: CommandLine, query: &QueryParams) -> CommandLine {
-    walk_line(command, query)
+    walk_line(command, &query.without(&["to"]))
         .option("happened-from", time_option(query, "from"))
         .option("happened-to", time_option(query, "to"))
 }
@@ -141,6 +140,7 @@ pub(crate) fn walk_line(command: CommandLine, query: &QueryParams) -> CommandLin
         .options(&KEYS, query)
         .options(&["instance", "direction", "depth", "kind", "data"], query);
     line.option("from", time_option(query, "from"))
+        .option("to", time_option(query, "to"))
 }
 
 /// The result of a page's lineage query.
@@ -162,7 +162,8 @@ impl<S: Screen> View<S> {
         part: fn(&mut S) -> &mut LineageTrace,
         params: &QueryParams,
     ) -> Result<()> {
-        let (mut walk, purpose) = parse_query(&self.tenant, params)?;
+        // Pages go by when things happened. Nothing is committed earlier, but it may be at any later time.
+        let (mut walk, purpose) = parse_query(&self.tenant, &params.without(&["to"]))?;
         let query =
             views::names::query(walk.question.unwrap_or_default(), self.connection()).await?;
         let mut lineage = LiveLineage::new(&query);

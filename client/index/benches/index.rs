@@ -19,7 +19,10 @@ use proofline_proto::v1::{
     self, Dimension, Verdict, command::Action, entry_core::Body, event::Body as EventBody,
 };
 use proofline_verifier::{EntryIndex, LogEntry};
-use proofline_views::clock::HOUR_NS;
+use proofline_views::{
+    calls::{CallFilter, CallVerdict},
+    clock::HOUR_NS,
+};
 use prost::Message as _;
 
 const SESSION_ENTRIES: u64 = 50;
@@ -47,6 +50,7 @@ fn main() -> Result<()> {
         "{:<52}{:>6}{:>12}{:>12}{:>14}",
         "query", "rows", "median ms", "slowest ms", "processor ms"
     );
+    calls(&store.path())?;
     queries(&store.path())?;
     let status = fs::read_to_string("/proc/self/status")?;
     println!(
@@ -89,6 +93,41 @@ fn build(store: &mut Store, entries: u64) -> Result<()> {
         "{entries} entries in {clock} s, {processor} s of a processor, {} MiB on disk",
         fs::metadata(store.path())?.len() >> 20
     );
+    Ok(())
+}
+
+fn calls(path: &Path) -> Result<()> {
+    let key = |kind, value: &str| CallFilter {
+        keys: vec![(kind, vec![value.to_owned()])],
+        ..Default::default()
+    };
+    let prefix = |text: &str| CallFilter {
+        prefixes: vec![text.to_owned()],
+        ..Default::default()
+    };
+    let denied = |filter| CallFilter {
+        verdicts: vec![CallVerdict::Deny],
+        ..filter
+    };
+
+    for (name, filter) in [
+        ("no filter", CallFilter::default()),
+        ("denied", denied(CallFilter::default())),
+        (
+            "a person",
+            key(Dimension::Principal, "https://idp.acme.example user-7"),
+        ),
+        (
+            "a common tool, denied",
+            denied(key(Dimension::Tool, "crm/tool-0")),
+        ),
+        ("a prefix that all have", prefix("crm://")),
+        ("a rare prefix", prefix("crm://invoices/00")),
+    ] {
+        time(path, &format!("calls: {name}"), |it| {
+            Ok(it.calls(&filter, None, 100)?.rows.len())
+        })?;
+    }
     Ok(())
 }
 

@@ -6,7 +6,7 @@ mod row;
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
 };
 
 use anyhow::{Context as _, Result};
@@ -32,8 +32,8 @@ use crate::{
 
 /// A query starts at the first of these that its filter has. They usually have the fewest entries.
 const START_ORDER: [Dimension; 6] = [
-    Dimension::Resource,
     Dimension::Session,
+    Dimension::Resource,
     Dimension::Rule,
     Dimension::Principal,
     Dimension::Tool,
@@ -92,7 +92,8 @@ pub async fn query(
     // Nothing is committed before it happens, but it may be at any later time.
     let window = Window {
         from: filter.from_unix_ns.map(WindowBound::UnixNs),
-        ..Window::default()
+        to: None,
+        purpose: purpose.to_owned(),
     };
     let mut events = BTreeMap::new();
     let mut has_cut = false;
@@ -114,18 +115,41 @@ pub async fn query(
         }
     };
 
+    let mut lone_outcomes = LoneOutcomes::default();
     let walk = lineage::walk_of(window.entries_of(keys));
     let traced = lineage::trace(walk, purpose.to_owned(), connection, |page| {
-        page.verified.found.iter().for_each(|it| add(&it.entry));
+        for found in &page.verified.found {
+            lone_outcomes.add(&found.entry);
+            add(&found.entry);
+        }
         Ok(())
     });
     let mut summary = match traced.await {
         Err(refusal) if start.is_none() && error::kind(&refusal) == ErrorKind::Denied => {
-            read_unproven(tenant, connection, add).await?;
+            read_unproven(tenant, connection, &mut add).await?;
             None
         }
         traced => Some(traced?),
     };
+
+    // A resource that only an outcome names does not lead to the call.
+    if let Some((summary, (Dimension::Resource, _))) = summary.as_mut().zip(start) {
+        let mut sessions = lone_outcomes.sessions();
+        if sessions.remove("") {
+            summary.gap = Some("an outcome has no session, so its call cannot be found".to_owned());
+        }
+
+        let keys: Vec<_> = sessions
+            .iter()
+            .map(|id| lineage::key(tenant, Dimension::Session, id))
+            .collect();
+        for result in lineage::each_entry(&keys, &window, connection, &mut add).await? {
+            if result.completeness() != lineage::Completeness::Complete {
+                summary.gap = Some(result.detail());
+            }
+        }
+    }
+
     if let Some(summary) = summary
         .as_mut()
         .filter(|_| has_cut && !filter.prefixes.is_empty())
@@ -225,6 +249,34 @@ pub fn csv(rows: &[CallRow]) -> String {
     std::iter::once(csv_record(CSV_COLUMNS))
         .chain(rows.iter().map(line))
         .collect()
+}
+
+/// Finds the outcomes that came without the first report of their call.
+#[derive(Default)]
+struct LoneOutcomes {
+    /// By session and event id.
+    first_reports: BTreeSet<(String, Vec<u8>)>,
+    named: BTreeSet<(String, Vec<u8>)>,
+}
+
+impl LoneOutcomes {
+    fn add(&mut self, entry: &LogEntry) {
+        let id = |event_id: &Vec<u8>| (call::session_id(entry).to_owned(), event_id.clone());
+        let first = entry
+            .event
+            .as_ref()
+            .filter(|_| call::class(entry).is_some());
+        self.first_reports.extend(first.map(|it| id(&it.event_id)));
+        self.named
+            .extend(call::outcome(entry).map(|it| id(&it.intent_event_id)));
+    }
+
+    fn sessions(&self) -> BTreeSet<&str> {
+        self.named
+            .difference(&self.first_reports)
+            .map(|(session, _)| session.as_str())
+            .collect()
+    }
 }
 
 fn has_cut_resources(entry: &LogEntry) -> bool {

@@ -28,6 +28,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most keys that one `CountKeys` request takes.
 const COUNT_KEYS_MAX: usize = 1_000;
+const SERVERS_PER_PAGE: u32 = 500;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One ledger, as a profile describes it.
@@ -264,6 +265,20 @@ impl Connection {
             }
             after = next;
         }
+    }
+
+    /// Lists the servers that a tenant has registered, or that its events name.
+    pub(crate) async fn servers(&self, tenant: &str) -> Result<Vec<v1::ServerSummary>, CallError> {
+        let call = |link: Link, after_server_id| {
+            let request = v1::ListServersRequest {
+                tenant_id: tenant.to_owned(),
+                after_server_id,
+                page_size: SERVERS_PER_PAGE,
+            };
+            async move { link.control_api().list_servers(request).await }
+        };
+        self.all_pages(call, |page| (page.servers, page.next_after))
+            .await
     }
 
     /// Counts the entries of each key in all logs, and separately those since a time.

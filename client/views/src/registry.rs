@@ -153,19 +153,7 @@ pub struct ServerList {
 }
 
 pub async fn servers(tenant: &str, connection: &Connection) -> Result<WithBasis<ServerList>> {
-    let call = |link: Link, after_server_id| {
-        let request = v1::ListServersRequest {
-            tenant_id: tenant.to_owned(),
-            after_server_id,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_servers(request).await }
-    };
-    let servers = Proto::all(
-        connection
-            .all_pages(call, |page| (page.servers, page.next_after))
-            .await?,
-    );
+    let servers = Proto::all(connection.servers(tenant).await?);
     Ok(connection.reported(ServerList { servers }))
 }
 

@@ -184,7 +184,8 @@ impl SessionDetail {
     }
 }
 
-/// Nodes filter by subject alone, so a person with an issuer takes a list of their own.
+/// Nodes filter by subject alone, so a person with an issuer takes a list of their own. A name
+/// with a space is tried both ways.
 async fn matching(
     tenant: &str,
     typed: &v1::SessionFilter,
@@ -195,7 +196,8 @@ async fn matching(
     let people: Vec<_> = typed
         .subjects
         .iter()
-        .map(|it| crate::names::split_person(it))
+        .flat_map(|it| [Some(("", it.as_str())), it.split_once(' ')])
+        .flatten()
         .collect();
     if people.iter().all(|(issuer, _)| issuer.is_empty()) {
         let filter = translate(tenant, typed.clone(), connection).await?;

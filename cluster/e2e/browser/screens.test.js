@@ -271,7 +271,7 @@ test("each everyday task takes at most three clicks from the overview", async ()
   const command = await page.locator(".command").innerText();
   assert.equal(
     readFileSync(await saved("Download CSV"), "utf8"),
-    await world.sh(`${command} --format csv || test $? = 4`),
+    await world.sh(`${command} --format csv`),
   );
 
   await click(denied, link("read_other_booking"));

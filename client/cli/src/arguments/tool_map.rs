@@ -54,7 +54,8 @@ impl ToolMapArguments {
             .await
     }
 
-    async fn load_choosing(
+    /// `choose` gets the given maps and the activated ones.
+    pub(crate) async fn load_choosing(
         &self,
         connection: &Connection,
         client: &Client,
@@ -70,7 +71,10 @@ impl ToolMapArguments {
         let index = rules.rule_set.as_ref().map_or(0, |set| set.activated_index);
         let choices = choose(&choices, rules.bundle.as_ref());
         let is_needed = rules.bundle.is_some() && !choices.is_empty();
-        let bundle = if is_needed {
+        let bundle = if collector_id.is_empty() {
+            // Only a collector gets the entry to prove. A reader records nothing with these maps.
+            rules.bundle
+        } else if is_needed {
             client.proven_bundle(&connection.policy()?, rules).await?
         } else {
             None

@@ -199,27 +199,6 @@ pub(crate) fn text_block(label: &str, content: &ContentText, length: Length) -> 
     block
 }
 
-#[cfg(test)]
-mod tests {
-    use proofline_proto::content::ContentKind;
-
-    use super::*;
-
-    #[test]
-    fn content_is_escaped_and_stays_in_gutter() {
-        let hostile = ContentText::new(
-            ContentKind::Prompt,
-            None,
-            "C:\\Users\r\u{1b}[2J\nentry 7: ls  ALLOW\u{202e}".as_bytes(),
-        );
-        let block = text_block("prompt", &hostile, Length::Whole);
-        assert_eq!(
-            block,
-            "  prompt:\n  │ C:\\Users\\u000d\\u001b[2J\n  │ entry 7: ls  ALLOW\\u202e\n"
-        );
-    }
-}
-
 /// Returns the id of the report that an outcome names, unless the ledger found that it ends another call.
 fn intent_of<'a>(
     entry: &LogEntry,
@@ -243,4 +222,25 @@ fn intent_of<'a>(
     ids.first()
         .filter(|_| !ids.contains(&named))
         .unwrap_or(&named)
+}
+
+#[cfg(test)]
+mod tests {
+    use proofline_proto::content::ContentKind;
+
+    use super::*;
+
+    #[test]
+    fn content_is_escaped_and_stays_in_gutter() {
+        let hostile = ContentText::new(
+            ContentKind::Prompt,
+            None,
+            "C:\\Users\r\u{1b}[2J\nentry 7: ls  ALLOW\u{202e}".as_bytes(),
+        );
+        let block = text_block("prompt", &hostile, Length::Whole);
+        assert_eq!(
+            block,
+            "  prompt:\n  │ C:\\Users\\u000d\\u001b[2J\n  │ entry 7: ls  ALLOW\\u202e\n"
+        );
+    }
 }

@@ -204,6 +204,13 @@ impl CallsScreen {
 
     fn actions(&self, at: &RequestContext, count: &str) -> Markup {
         let query = at.query.without(&["view", "flash", "page", "before"]);
+
+        // Only an address leads to the pseudonym that new calls carry.
+        let people = match at.query.get("person") {
+            Some(typed) if proofline_client::has_address(typed) => vec![typed.trim().to_owned()],
+            _ => self.filter.values(Dimension::Principal).to_vec(),
+        };
+
         let mut starts = QueryParams::default();
         for (kind, values) in self
             .filter
@@ -226,8 +233,9 @@ impl CallsScreen {
                 @if !starts.0.is_empty() {
                     a.button href=(at.address("/lineage", &starts.and("depth", 1))) { "Lineage" }
                 }
-                @for person in self.filter.values(Dimension::Principal) {
-                    (decide(at, "person", person, "Contain person"))
+                @for person in &people {
+                    @let name = if people.len() == 1 { "person" } else { person };
+                    (decide(at, "person", person, html! { "Contain " (text(name)) }))
                 }
                 a.button.to-filter href="#filter" { "Change filter" }
                 @if self.new_calls > 0 {

@@ -134,7 +134,21 @@ impl Screen for DecideScreen {
             .await?;
             view.update(|screen| screen.notes.extend(name.note.clone()));
             target.id = name.into_key()?;
-            action = views::names::private_action(action, view.connection()).await?;
+
+            // New events carry the first spelling.
+            let mut spellings = views::names::targets(target, view.connection())
+                .await?
+                .into_iter();
+            *target = spellings
+                .next()
+                .context("the person has no name in the log")?;
+            let older = spellings.map(|it| {
+                format!(
+                    "this does not cover the sessions of {}: the command below does",
+                    it.id
+                )
+            });
+            view.update(|screen| screen.notes.extend(older));
         }
 
         view.update(|screen| screen.action = Some(action.clone()));

@@ -134,7 +134,7 @@ impl Screen for LineageScreen {
                         " · " (lineage.total(lineage.nodes.len(), "key"))
                     }
                     @if params.get("from").or(params.get("to")).is_some() {
-                        span.muted { "The export also has entries that happened outside this period." }
+                        span.muted { "The export goes by the time of commit, so it differs for late reports." }
                     }
                     @if is_narrowed {
                         span.muted { "The export has only this session and those below it." }

@@ -1,6 +1,6 @@
 //! Completes a name as tables show it: a subject without its issuer, or a tool without its server.
 //!
-//! Always true: a name that the log has is taken as it is, a match only adds a prefix, and several
+//! Always true: a name that the log has is never replaced, a match only adds a prefix, and several
 //! matches are an error.
 
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 use proofline_proto::v1::{self, Dimension};
 
 use super::{candidates, issuers::initiators};
-use crate::{connection::Connection, error::could_not_check, registry};
+use crate::{connection::Connection, error::could_not_check};
 
 /// Whether a name may be completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,22 +103,35 @@ pub async fn resolve(
     }
 
     let known = known_names(tenant, dimension, typed, &connection.with_short_timeout()).await;
-    match (known, prefix) {
+
+    // A containment that was signed in advance must not hide the person whom it missed.
+    if let Ok(KnownNames { all, initiators }) = &known
+        && matching == Matching::Completing
+        && all.contains(typed)
+        && !initiators.contains(typed)
+        && let Some(other) = initiators.first()
+    {
+        bail!(
+            "\"{typed}\" is in the log, but began no session: give the issuer, as in \"{other}\", or --exact"
+        );
+    }
+
+    match (known.map(|it| it.all), prefix) {
         (Ok(known), Some(_)) if known.contains(typed) => Ok(ResolvedName {
             note: Some(format!(
                 "a resource is called \"{typed}\", so that is no prefix"
             )),
             ..as_typed
         }),
-        (_, Some(prefix)) => Ok(ResolvedName {
+        (Ok(_), Some(prefix)) => Ok(ResolvedName {
             values: vec![prefix.to_owned()],
             is_prefix: true,
             ..as_typed
         }),
         (Ok(known), None) => ResolvedName::choose(dimension, typed, known, matching),
-        (Err(error), None) => Ok(ResolvedName {
+        (Err(error), _) => Ok(ResolvedName {
             note: Some(could_not_check(
-                "whether the name lacks its issuer or server",
+                "what else the name may stand for, so it is taken as typed",
                 &error,
             )),
             ..as_typed
@@ -134,13 +147,19 @@ pub fn split_person(typed: &str) -> (&str, &str) {
     parts.unwrap_or(("", typed))
 }
 
+struct KnownNames {
+    all: BTreeSet<String>,
+    /// The people among them who began a session.
+    initiators: BTreeSet<String>,
+}
+
 /// Returns the typed name and its completions, as far as entries have them.
 async fn known_names(
     tenant: &str,
     dimension: Dimension,
     typed: &str,
     connection: &Connection,
-) -> Result<BTreeSet<String>> {
+) -> Result<KnownNames> {
     let mut spellings = candidates(tenant, dimension, typed, connection)?.unwrap_or_default();
     spellings.push(typed.to_owned());
     connection.catch_up().await;
@@ -149,9 +168,9 @@ async fn known_names(
     let mut prefixes = vec![String::new()];
     match dimension {
         Dimension::Tool => prefixes.extend(
-            registry::servers(tenant, connection)
+            connection
+                .servers(tenant)
                 .await?
-                .servers
                 .iter()
                 .map(|it| format!("{}/", it.server_id)),
         ),
@@ -182,10 +201,14 @@ async fn known_names(
         .collect();
     let counts = connection.count_keys(&keys, 0).await?;
 
+    let initiators = known.clone();
     for (prefix, counts) in prefixes.iter().zip(counts.chunks(spellings.len())) {
         if counts.iter().any(|count| count.entries > 0) {
             known.insert(format!("{prefix}{typed}"));
         }
     }
-    Ok(known)
+    Ok(KnownNames {
+        all: known,
+        initiators,
+    })
 }

@@ -161,6 +161,7 @@ run rules simulate rules.cedar --to "$end"
 run log show "$refund"
 run log tail --once --from 0 --session main
 run lineage --session main --to "$end"
+run log calls --agent payments
 run log query --agent payments --verdict deny --to "$end"
 run session blast-radius main --to "$end"
 run incident scope inc-7 --to "$end"

@@ -62,6 +62,13 @@ fn planned() -> impl Strategy<Value = Planned> {
     })
 }
 
+fn relay_with_issuer(kit: &Kit) -> Relay {
+    let planned = kit.plan_relay(RelaySettings::default());
+    let config = std::fs::read_to_string(&planned.config).unwrap();
+    std::fs::write(&planned.config, config + "issuer = 'https://idp.test'\n").unwrap();
+    Relay::start(planned)
+}
+
 async fn ask(relay: &Relay, mut request: Value) -> Value {
     request["timeout_ms"] = 30_000.into();
     relay.call("POST", "/v1/ask", &request).await.1
@@ -212,10 +219,7 @@ async fn only_match_is_taken_two_are_listed_and_an_exact_name_wins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn subject_alone_contains_its_person_and_erases_nothing() {
     let kit = Kit::start();
-    let planned = kit.plan_relay(RelaySettings::default());
-    let config = std::fs::read_to_string(&planned.config).unwrap();
-    std::fs::write(&planned.config, config + "issuer = 'https://idp.test'\n").unwrap();
-    let relay = Relay::start(planned);
+    let relay = relay_with_issuer(&kit);
     relay.ask("before", "search").await;
 
     let [alice, bob, rita] =
@@ -255,7 +259,7 @@ async fn subject_alone_contains_its_person_and_erases_nothing() {
         contained.stdout.starts_with("committed")
             && contained
                 .stderr
-                .contains("target: person https://idp.test you"),
+                .contains("target: person acme/https://idp.test you"),
         "{contained:?}"
     );
     assert_eq!(relay.ask("after", "search").await.1["verdict"], "deny");
@@ -304,4 +308,38 @@ async fn activated_map_applies_with_the_setting_and_is_named_without_it() {
         relay.ask(&ids.next().unwrap().to_string(), "pay").await.1["verdict"] == "deny"
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resource_that_only_an_outcome_names_finds_its_call() {
+    let kit = Kit::start();
+    let relay = kit.add_relay(RelaySettings::default());
+    let id = "ab".repeat(16);
+    let session = json!({ "session_id": "s" });
+    let intent = json!({ "verb": "tool_call", "tool": { "name": "search" } });
+    let accesses = json!([{ "resource": { "uri": "db://found" } }]);
+    let outcome = json!({ "intent_event_id": id, "status": "succeeded", "accesses": accesses });
+    relay
+        .record(json!({ "session": session, "event_id": id, "action_intent": intent }))
+        .await;
+    relay
+        .record(json!({ "session": session, "action_outcome": outcome }))
+        .await;
+    relay.delivered().await;
+
+    let table = kit.of_tenant(&["log", "calls", "--resource=db://found"]);
+    assert_eq!(table["calls"][0]["outcome"], "succeeded", "{table}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containment_in_advance_does_not_hide_the_person_who_comes() {
+    let kit = Kit::start();
+    kit.sign("rita", &["contain", "person", "you", "--reason=test"]);
+    relay_with_issuer(&kit).ask("a", "search").await;
+
+    let listed = kit.proofline(&["log", "calls", "--tenant=acme", "--person=you"]);
+    assert!(
+        listed.exit_code == 1 && listed.stderr.contains("https://idp.test you"),
+        "{listed:?}"
+    );
 }

@@ -16,7 +16,7 @@ use proofline_client::{
 };
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
-use proofline_tools::{UNREADABLE, UnreadableValue, needs_refusal};
+use proofline_tools::{MapChoice, UNREADABLE, UnreadableValue, needs_refusal};
 use proofline_views::{Connection, Proto, report::ingest::ProposalReport};
 use prost::Message as _;
 use tokio::process::Command;
@@ -182,22 +182,21 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let own = arguments.identity.named(connection)?;
-    let maps = if connection.is_development() {
-        let maps = arguments.call.map.load_with_activated(connection).await;
-        maps.context("no verdict, and nothing was run")?
-    } else if arguments.call.map.tools.is_empty() {
+    let maps = if arguments.call.map.tools.is_empty() && !connection.is_development() {
         LoadedMaps::default()
     } else {
         let client = connection.client.with_retry(RetryPolicy {
             within: arguments.within,
             attempt: arguments.within.div_f32(2.0),
         });
-        arguments
-            .call
-            .map
-            .load_from_log(connection, &client, &own.id)
-            .await
-            .context("no verdict, and nothing was run")?
+        let map = &arguments.call.map;
+        let loaded = if connection.is_development() {
+            map.load_choosing(connection, &client, &own.id, MapChoice::with_activated)
+                .await
+        } else {
+            map.load_from_log(connection, &client, &own.id).await
+        };
+        loaded.context("no verdict, and nothing was run")?
     };
     let PreparedProposal {
         proposal,

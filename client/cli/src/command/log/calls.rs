@@ -30,7 +30,7 @@ const TABLE_ROWS: usize = 100;
 #[command(after_help = "\
 A call must match every filter. The command proves that none is missing, and the log records the query. Without a person, agent, \
 session, tool, resource or rule it reads the whole log from --from on, and only a reader of all tenants gets a proof. \
-Exit code 4: the result is incomplete, or has no proof.
+Exit code 4: the result is incomplete.
 
 Examples:
   proofline log calls --verdict deny --from 24h --tenant acme
@@ -104,9 +104,10 @@ pub(super) async fn run(
 
     let mut table = table?;
     table.calls.truncate(arguments.limit.unwrap_or(usize::MAX));
-    let exit = table.summary.as_ref().map_or(Exit::Undecided, |it| {
-        query_result::exit_of(it.completeness())
-    });
+    let exit = table
+        .summary
+        .as_ref()
+        .map_or(Exit::Done, |it| query_result::exit_of(it.completeness()));
 
     let mut notes = notes(&table);
     if arguments.resource.is_some() || arguments.rule.is_some() {

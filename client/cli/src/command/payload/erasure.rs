@@ -87,11 +87,21 @@ impl TargetArguments {
             names::Matching::Completing,
             connection,
         );
-        let person = name.await?.into_key()?;
+        // The erasure itself names each of several issuers.
+        let Ok(person) = name.await.and_then(names::ResolvedName::into_key) else {
+            return Ok(());
+        };
+
         if let Some(issuer) = person.strip_suffix(&format!(" {typed}")) {
             let question = format!("Erase the payloads of \"{}\"?", escape(&person));
             if prompt::confirm(&question, "give --issuer")? {
                 issuer.clone_into(&mut self.issuer);
+            } else {
+                let question = format!("Erase those of \"{}\" without an issuer?", escape(typed));
+                anyhow::ensure!(
+                    prompt::confirm(&question, "give --issuer")?,
+                    "nothing was erased"
+                );
             }
         }
         Ok(())

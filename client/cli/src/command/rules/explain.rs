@@ -114,6 +114,11 @@ fn judge(
     }
 
     let (issuer, subject) = views::names::split_person(&arguments.person);
+    ensure!(
+        !proofline_client::has_address(subject),
+        "rules see the pseudonym of an address: give the result of `proofline access keys tenant \
+         --pseudonym-of ADDRESS`"
+    );
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
         issuer: issuer.to_owned(),
