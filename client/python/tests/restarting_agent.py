@@ -45,8 +45,9 @@ def main() -> None:
         event = {"model_call": {"provider": "example", "request_model": id}}
         while not relay.record(event, session=NAME, id=f"{id}-event"):
             time.sleep(RETRY_S)
+        tool = "drop" if number % 3 == 2 else "search"
         # A call that has run needs only its outcome. It would get no second permission.
-        go = id in lines("ran") or answer(relay, id, "drop" if number % 3 == 2 else "search")
+        go = id in lines("ran") or answer(relay, id, tool)
         if go:
             if id not in lines("ran"):
                 note("ran", id)
