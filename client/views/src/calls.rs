@@ -224,7 +224,7 @@ pub fn late_notice(rows: &[CallRow]) -> Option<String> {
     ))
 }
 
-/// Writes calls as CSV, with a heading. Spaces separate the members of a list.
+/// Writes calls as CSV, with a heading. Semicolons separate the members of a list.
 pub fn csv(rows: &[CallRow]) -> String {
     let line = |row: &CallRow| {
         csv_record([
@@ -234,10 +234,10 @@ pub fn csv(rows: &[CallRow]) -> String {
             row.agent.clone(),
             row.outline.clone(),
             row.tool.clone(),
-            row.resources.join(" "),
+            row.resources.join("; "),
             row.amount.clone(),
             row.verdict.name().to_owned(),
-            row.deciding_rules.join(" "),
+            row.deciding_rules.join("; "),
             row.outcome.name().to_owned(),
             row.session.clone(),
             row.index.to_string(),

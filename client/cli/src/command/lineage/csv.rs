@@ -45,7 +45,7 @@ pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
         found.leaf.to_string(),
         describe::time(described.happened_unix_ns()),
         person.map_or_else(String::new, |it| it.key()),
-        resources.join(" "),
+        resources.join("; "),
         call.map_or_else(String::new, |it| it.amount),
     ])
 }

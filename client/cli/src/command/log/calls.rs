@@ -240,8 +240,8 @@ async fn reasons(calls: impl Iterator<Item = &CallRow>, connection: &Connection)
 
 fn row(call: &CallRow) -> [String; 9] {
     let resource = match call.resources.as_slice() {
-        [first, _, _, ..] => format!("{first} (+{})", call.resources.len() - 1),
-        few => few.join(" "),
+        [first, _, ..] => format!("{first} (+{})", call.resources.len() - 1),
+        one => one.concat(),
     };
     let cells = [
         call.index.to_string(),

@@ -116,11 +116,11 @@ async fn check_table(place: &Place, exports: &str) {
             .filter(|it| !it.is_empty())
             .collect();
         for (position, option) in COLUMNS {
-            let is_list = matches!(option, "rule" | "resource");
-            let shown = cells[position].split(|it| is_list && it == ' ');
+            let cell = cells[position].split(" (+").next().unwrap();
+            let shown = cell.split(|it| option == "rule" && it == ' ');
             names.extend(
                 shown
-                    .filter(|it| *it != "-" && !it.starts_with("(+"))
+                    .filter(|it| *it != "-")
                     .map(|name| ((option, name), cells[0])),
             );
         }
