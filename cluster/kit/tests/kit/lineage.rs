@@ -295,11 +295,10 @@ async fn people_see_why_an_answer_is_short(kit: &Kit, gateway: &mut Collector) {
     );
     // The collector says that it happened a nanosecond after 1970 began.
     assert_eq!(
-        lines[1][..9],
+        lines[1][..8],
         [
             &*denied.to_string(),
-            "01",
-            "Jan",
+            "1970-01-01",
             "00:00:00",
             "agent-1",
             "u-1",
