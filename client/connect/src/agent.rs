@@ -19,6 +19,26 @@ pub enum Agent {
     GeminiCli,
 }
 
+/// A program that has a settings file for hooks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Product {
+    ClaudeCode,
+    Codex,
+    GeminiCli,
+    Cursor,
+}
+
+impl Product {
+    /// Returns the agent whose hook command it runs.
+    pub(crate) const fn agent(self) -> Agent {
+        match self {
+            Self::ClaudeCode | Self::Cursor => Agent::ClaudeCode,
+            Self::Codex => Agent::Codex,
+            Self::GeminiCli => Agent::GeminiCli,
+        }
+    }
+}
+
 /// The directories that hold the settings of one agent.
 #[derive(Clone, Debug)]
 pub struct Locations {
@@ -125,17 +145,14 @@ impl Agent {
 
     /// The directory with the administrator's settings on this system.
     fn managed_directory(self) -> PathBuf {
-        let of_windows = |name, default: &str| variable(name).unwrap_or_else(|| default.into());
-        let data = || of_windows("ProgramData", r"C:\ProgramData");
-
         match (env::consts::OS, self) {
             ("macos", Self::ClaudeCode) => "/Library/Application Support/ClaudeCode".into(),
             ("macos", Self::GeminiCli) => "/Library/Application Support/GeminiCli".into(),
-            ("windows", Self::ClaudeCode) => {
-                of_windows("ProgramFiles", r"C:\Program Files").join("ClaudeCode")
-            }
-            ("windows", Self::Codex) => data().join(r"OpenAI\Codex"),
-            ("windows", Self::GeminiCli) => data().join("gemini-cli"),
+            ("windows", Self::ClaudeCode) => variable("ProgramFiles")
+                .unwrap_or_else(|| r"C:\Program Files".into())
+                .join("ClaudeCode"),
+            ("windows", Self::Codex) => program_data().join(r"OpenAI\Codex"),
+            ("windows", Self::GeminiCli) => program_data().join("gemini-cli"),
             _ => PathBuf::from("/etc").join(self.name()),
         }
     }
@@ -181,6 +198,11 @@ fn variable(name: &str) -> Option<PathBuf> {
     env::var_os(name)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from)
+}
+
+/// Returns the directory in which Windows keeps the settings of all users.
+pub(crate) fn program_data() -> PathBuf {
+    variable("ProgramData").unwrap_or_else(|| r"C:\ProgramData".into())
 }
 
 /// Returns the name of the program that has `connect` and `doctor`, for messages.

@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use crate::{
     agent::{Agent, Locations, home, state_directory},
-    doctor::is_guarded,
+    cursor,
+    doctor::{cursor_guard, is_guarded},
     file_change::{FileChange, read},
     remote::RelayClient,
 };
@@ -141,6 +142,9 @@ fn installed_agents() -> Result<BTreeMap<String, String>> {
             _ if !is_installed && has_trace.is_err() => Guard::Unknown,
             _ if !is_installed => continue,
             Some(locations) if is_guarded(locations) => Guard::Guarded,
+            None if name == cursor::NAME && cursor_guard() == Some(Guard::Guarded) => {
+                Guard::Guarded
+            }
             None if has_claude_hook && EDITORS.contains(&name) => Guard::Unknown,
             Some(_) | None => Guard::Unguarded,
         };

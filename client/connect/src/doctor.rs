@@ -2,18 +2,27 @@
 //! agent itself is not run.
 
 mod activity;
+mod editor;
+mod faults;
+mod hooks;
+mod layers;
 pub(crate) mod self_test;
 mod sources;
 mod switches;
 
 use std::env;
 
-use self::{sources::Environment, switches::Layers};
+use proofline_proto::device::Guard;
+
+use self::{layers::Layers, sources::Environment};
 use crate::{
     agent::{Agent, Locations, own_name},
+    cursor,
     hook::{Hook, StatusError},
     status::HookStatus,
 };
+
+const HOOKS: &str = "Hooks";
 
 /// The result of one check.
 #[derive(Clone, Debug)]
@@ -68,7 +77,7 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
         Err(error) => return vec![Check::failed("Settings", format!("{error:#}"))],
     };
 
-    let (hook, mut checks) = layers.check();
+    let (hook, mut checks) = hooks::check(&layers);
     let Some(hook) = hook else { return checks };
 
     if matches!(hook, Hook::Command(_))
@@ -93,10 +102,35 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
     checks
 }
 
+/// Like [`diagnose`], for the hook in Cursor's own files.
+pub(crate) async fn diagnose_cursor() -> Vec<Check> {
+    match editor::check_cursor() {
+        Ok(Some((hook, check))) => {
+            let (_, relay_checks) = check_relay(Agent::ClaudeCode, &hook).await;
+            [check].into_iter().chain(relay_checks).collect()
+        }
+        Ok(None) => {
+            let remedy = faults::reprint(cursor::NAME);
+            let detail = format!("No `hooks.json` has a hook of Proofline. {remedy}");
+            vec![Check::failed(HOOKS, detail)]
+        }
+        Err(error) => vec![Check::failed("Settings", format!("{error:#}"))],
+    }
+}
+
+/// Returns `None` if Cursor's own files have no hook of Proofline.
+pub(crate) fn cursor_guard() -> Option<Guard> {
+    Some(match editor::check_cursor().transpose()? {
+        Ok((_, check)) if check.state == CheckState::Passed => Guard::Guarded,
+        Ok(_) => Guard::Unguarded,
+        Err(_) => Guard::Unknown,
+    })
+}
+
 /// Returns whether an agent's settings have a hook that nothing known switches off.
 pub(crate) fn is_guarded(locations: &Locations) -> bool {
     Layers::read(locations, Environment(env::vars_os().collect())).is_ok_and(|layers| {
-        let (_, checks) = layers.check();
+        let (_, checks) = hooks::check(&layers);
         checks.iter().all(|check| check.state != CheckState::Failed)
     })
 }

@@ -3,23 +3,22 @@
 use std::{
     fmt,
     path::{self, Path},
-    process::Stdio,
+    process::Output,
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use proofline_http::{Destination, Roots};
-use proofline_proto::shell::quote;
 use serde_json::{Value, json};
-use tokio::{io::AsyncWriteExt as _, process::Command};
+use tokio::io::AsyncWriteExt as _;
 
-use crate::{agent::Agent, status::HookStatus, token::Token};
+use crate::{agent::Agent, shell::Shell, status::HookStatus, token::Token};
 
 /// The agent's hook timeout. The hook times out earlier, because most agents run the call if a hook
 /// does not respond in time.
-const TIMEOUT_S: u64 = 30;
-/// A program that is not there, or is killed, blocks the call as well.
-pub(crate) const OR_BLOCK: &str = " || exit 2";
+pub(crate) const TIMEOUT_S: u64 = 30;
+/// The only exit code on which agents block a call. They show the reason to the model.
+pub(crate) const EXIT_BLOCK: u8 = 2;
 /// The name by which Gemini CLI's settings can disable the hook.
 pub(crate) const NAME: &str = "proofline";
 
@@ -87,12 +86,7 @@ impl Hook {
                 .flat_map(|file| ["--token-file", file]),
         );
 
-        // Both cmd.exe and Git Bash keep a path between double quotes as it is.
-        let quoted = |word: &str| match word.as_bytes() {
-            [drive, b':', b'\\' | b'/', ..] if drive.is_ascii_alphabetic() => format!("\"{word}\""),
-            _ => quote(word),
-        };
-        Self::Command(words.into_iter().map(quoted).collect::<Vec<_>>().join(" "))
+        Self::Command(Shell::for_program(program).line(&words))
     }
 
     /// Makes a command honour the proxy variables.
@@ -119,7 +113,8 @@ impl Hook {
             let is_ours = (command.contains("proofline-guard")
                 || command.contains("proofline-relay"))
                 && command.contains(&format!(" hook {}", agent.name()));
-            return is_ours.then(|| Self::Command(command.trim_end_matches(OR_BLOCK).to_owned()));
+            let command = command.trim_end_matches(Shell::of_syntax(command).or_block());
+            return is_ours.then(|| Self::Command(command.to_owned()));
         }
         // Earlier releases printed `/hooks/TOKEN/AGENT`.
         let url = text("/url")?;
@@ -140,13 +135,18 @@ impl Hook {
         let blocks = agent.blocking_events().contains(&event);
         let mut members = match self {
             Self::Command(command) => {
-                vec![
+                let shell = Shell::of_syntax(command);
+                let end = if blocks { shell.or_block() } else { "" };
+                let mut members = vec![
                     ("type", "command".into()),
-                    (
-                        "command",
-                        format!("{command}{}", if blocks { OR_BLOCK } else { "" }).into(),
-                    ),
-                ]
+                    ("command", format!("{command}{end}").into()),
+                ];
+
+                // Otherwise it uses Git Bash where that is installed.
+                if agent == Agent::ClaudeCode && shell == Shell::PowerShell {
+                    members.push(("shell", "powershell".into()));
+                }
+                members
             }
             Self::Http { url, authorization } => {
                 let headers = authorization
@@ -189,6 +189,19 @@ impl Hook {
     pub(crate) async fn report_device(&self) -> Result<()> {
         if let Self::Command(command) = self {
             run_command(&format!("{command} --report-device"), &Value::Null).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes a command fail, and checks that its shell ends with the exit code that blocks a call.
+    pub(crate) async fn check_exit_code(&self) -> Result<()> {
+        if let Self::Command(command) = self {
+            let ended = run_in_shell(&format!("{command} --no-such-option"), &Value::Null).await?;
+            ensure!(
+                ended.status.code() == Some(EXIT_BLOCK.into()),
+                "a hook that fails lets the call run: its shell ends with {}, not {EXIT_BLOCK}",
+                ended.status
+            );
         }
         Ok(())
     }
@@ -250,35 +263,21 @@ fn refusal(answer: &Value) -> anyhow::Error {
     )
 }
 
-#[cfg(not(windows))]
-fn shell(command: &str) -> Command {
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", command]);
-    shell
-}
-
-#[cfg(windows)]
-fn shell(command: &str) -> Command {
-    let mut shell = Command::new("cmd.exe");
-    shell.raw_arg(format!("/D /S /C \"{command}\""));
-    shell
-}
-
-async fn run_command(command: &str, input: &Value) -> Result<Value> {
-    let mut shell = shell(command);
-    shell
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true);
-    let mut child = shell.spawn().context("cannot start the shell")?;
+/// Runs a command as the hook before a call, in the agent's shell.
+async fn run_in_shell(command: &str, input: &Value) -> Result<Output> {
+    let line = format!("{command}{}", Shell::of_syntax(command).or_block());
+    let mut child = Shell::running(command).spawn(&line)?;
     if let Some(mut stdin) = child.stdin.take() {
         // A command that reads nothing is judged by its exit code and its output.
         drop(stdin.write_all(input.to_string().as_bytes()).await);
     }
     let ended =
         tokio::time::timeout(Duration::from_secs(TIMEOUT_S), child.wait_with_output()).await;
-    let ended = ended.map_err(|_| anyhow!("the hook does not answer within {TIMEOUT_S} s"))??;
+    Ok(ended.map_err(|_| anyhow!("the hook does not answer within {TIMEOUT_S} s"))??)
+}
+
+async fn run_command(command: &str, input: &Value) -> Result<Value> {
+    let ended = run_in_shell(command, input).await?;
     ensure!(
         ended.status.success(),
         "the hook fails ({}): {}",

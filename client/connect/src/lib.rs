@@ -14,6 +14,7 @@
 mod agent;
 mod codex_trust;
 pub mod command;
+mod cursor;
 mod device;
 mod doctor;
 mod document;
@@ -26,6 +27,7 @@ mod relay_config;
 mod remote;
 pub mod report;
 mod settings;
+mod shell;
 mod status;
 mod token;
 

@@ -1,16 +1,17 @@
-//! A person's sign-in for one relay: the device flow, the tokens on disk, and their refresh.
+//! The sign-in of a person or a CI job for one relay: its tokens on disk, and their renewal.
 //!
 //! Invariants: a token goes only to the relay that it was obtained for. One process at a time
 //! refreshes, because a provider may take each refresh token only once.
 
 use std::{
+    env,
     fs::{self, File, TryLockError},
     path::PathBuf,
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
-use proofline_oidc::{DeviceClient, GrantError, Provider, Tokens, check_secure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use proofline_oidc::{Claims, DeviceClient, GrantError, JobClient, Provider, Tokens};
 use proofline_proto::{clock, terminal::escape};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -36,11 +37,19 @@ pub(crate) struct LoginFile {
 
 #[derive(Serialize, Deserialize)]
 struct Login {
-    client: DeviceClient,
+    client: LoginClient,
     token: String,
+    /// For a job, the token with which it requests others.
     refresh_token: Option<String>,
     renew_at_s: u64,
     expires_at_s: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum LoginClient {
+    Person(DeviceClient),
+    Job(JobClient),
 }
 
 impl LoginFile {
@@ -59,13 +68,6 @@ impl LoginFile {
 
     /// Has the person sign in with a browser, on any device.
     pub(crate) async fn sign_in(&self, client: DeviceClient) -> Result<()> {
-        check_secure(
-            &self
-                .relay
-                .parse()
-                .context("the relay's address is not a URL")?,
-        )?;
-
         let provider = Provider::new(&client.issuer, None);
         let grant = client.begin(&provider).await?;
         let page = grant
@@ -86,7 +88,23 @@ impl LoginFile {
                  token. Its administrator can allow `offline_access`"
             );
         }
-        self.store(Some(&Login::new(client, tokens, None)?))
+        self.store(Some(&Login::of_person(&client, &tokens, None)?))
+    }
+
+    /// Signs a job of GitHub Actions in. Agents may hide the job's variables from their hooks.
+    pub(crate) async fn sign_in_job(&self, audience: &str) -> Result<()> {
+        let variable = |name| {
+            env::var(name).with_context(|| {
+                format!("{name} is not set: give the job the permission `id-token: write`")
+            })
+        };
+        let client = JobClient {
+            request_url: variable("ACTIONS_ID_TOKEN_REQUEST_URL")?,
+            audience: audience.to_owned(),
+        };
+        let request_token = variable("ACTIONS_ID_TOKEN_REQUEST_TOKEN")?;
+
+        self.store(Some(&Login::of_job(&client, &request_token).await?))
     }
 
     /// Deletes the tokens. Returns whether there were any.
@@ -116,6 +134,19 @@ impl LoginFile {
         Ok(login.token.into())
     }
 
+    /// Returns another token for one that the relay has called expired.
+    pub(crate) async fn replace(&self, expired: &Token) -> Result<Token> {
+        let _lock = self.lock().await?;
+        let mut login = self.load()?;
+
+        if login.token == expired.secret() {
+            login.expires_at_s = 0;
+            login = self.renewed(login).await?;
+            self.store(Some(&login))?;
+        }
+        Ok(login.token.into())
+    }
+
     async fn renewed(&self, login: Login) -> Result<Login> {
         let Some(refresh_token) = &login.refresh_token else {
             ensure!(
@@ -126,18 +157,17 @@ impl LoginFile {
             return Ok(login);
         };
 
-        let provider = Provider::new(&login.client.issuer, None);
-        match login.client.refresh(&provider, refresh_token).await {
-            Ok(tokens) => Login::new(login.client, tokens, login.refresh_token),
-            Err(GrantError::Unreachable(_)) if now_s() < login.expires_at_s => Ok(Login {
-                renew_at_s: login.expires_at_s.min(now_s() + RETRY_S),
-                ..login
-            }),
-            Err(GrantError::Unreachable(error)) => Err(error.context("cannot renew the sign-in")),
-            Err(refusal) => bail!(
+        match login.client.refresh(refresh_token).await {
+            Ok(renewed) => Ok(renewed),
+            Err(refusal @ GrantError::Refused { .. }) => bail!(
                 "the sign-in has ended, because {refusal}: {}",
                 self.remedy()
             ),
+            Err(_) if now_s() < login.expires_at_s => Ok(Login {
+                renew_at_s: login.expires_at_s.min(now_s() + RETRY_S),
+                ..login
+            }),
+            Err(temporary) => bail!("cannot renew the sign-in: {temporary}"),
         }
     }
 
@@ -180,27 +210,69 @@ impl LoginFile {
     }
 }
 
+impl LoginClient {
+    async fn refresh(&self, refresh_token: &str) -> Result<Login, GrantError> {
+        match self {
+            Self::Person(client) => {
+                let provider = Provider::new(&client.issuer, None);
+                let tokens = client.refresh(&provider, refresh_token).await?;
+                Ok(Login::of_person(client, &tokens, Some(refresh_token))?)
+            }
+            Self::Job(client) => Login::of_job(client, refresh_token).await,
+        }
+    }
+}
+
 impl Login {
     /// A provider that does not rotate refresh tokens sends none with a refresh.
-    fn new(client: DeviceClient, tokens: Tokens, earlier: Option<String>) -> Result<Self> {
-        let (token, claims) = client.token_for_relay(&tokens)?;
-        let token = token.to_owned();
+    fn of_person(client: &DeviceClient, tokens: &Tokens, earlier: Option<&str>) -> Result<Self> {
+        let token = client.token_for_relay(tokens)?;
+        let refresh_token = tokens.refresh_token.as_deref().or(earlier);
+        let client = LoginClient::Person(client.clone());
+        Self::new(client, token, refresh_token, tokens.expires_in_s())
+    }
 
-        // Its lifetime is counted from now, because this machine's clock may be wrong.
-        let now = clock::since_epoch().as_secs_f64();
+    async fn of_job(client: &JobClient, request_token: &str) -> Result<Self, GrantError> {
+        let token = client.token(request_token).await?;
+        let client = LoginClient::Job(client.clone());
+        Ok(Self::new(client, &token, Some(request_token), None)?)
+    }
+
+    fn new(
+        client: LoginClient,
+        token: &str,
+        refresh_token: Option<&str>,
+        expires_in_s: Option<f64>,
+    ) -> Result<Self> {
+        let claims = Claims::unverified(token)
+            .map_err(|why| anyhow!("the provider's token is not valid: {why}"))?;
         let expiry = claims
             .time("exp")
             .context("the provider's token has no `exp`")?;
-        let life = Duration::try_from_secs_f64(expiry - claims.time("iat").unwrap_or(now));
-        let life_s = life.context("the provider's token has expired")?.as_secs();
 
-        let expires_at_s = now_s().saturating_add(life_s);
+        // Each may be wrong: this machine's clock may be off, Entra ID dates `iat` early, and
+        // `expires_in` may be that of another token.
+        let estimates = [
+            Some(expiry - clock::since_epoch().as_secs_f64()),
+            claims.time("iat").map(|issued| expiry - issued),
+            expires_in_s,
+        ];
+        let lives_s = estimates
+            .into_iter()
+            .filter_map(|seconds| Some(Duration::try_from_secs_f64(seconds?).ok()?.as_secs()));
+        let (shortest_s, longest_s) = lives_s
+            .clone()
+            .min()
+            .zip(lives_s.max())
+            .context("the provider's token has expired")?;
+
+        // Between the two, the relay decides whether the token is still valid.
         Ok(Self {
             client,
-            token,
-            refresh_token: tokens.refresh_token.or(earlier),
-            renew_at_s: expires_at_s - MARGIN_S.min(life_s / 2),
-            expires_at_s,
+            token: token.to_owned(),
+            refresh_token: refresh_token.map(str::to_owned),
+            renew_at_s: now_s().saturating_add(shortest_s - MARGIN_S.min(shortest_s / 2)),
+            expires_at_s: now_s().saturating_add(longest_s),
         })
     }
 }

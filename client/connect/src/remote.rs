@@ -9,8 +9,10 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use clap::Args;
 use proofline_http::{Destination, Roots};
+use proofline_oidc::EXPIRED;
 use proofline_proto::text_file::read_text;
-use reqwest::{Method, StatusCode, header};
+use reqwest::{Method, RequestBuilder, StatusCode, header};
+use serde_json::Value;
 
 use crate::{agent::Agent, hook::StatusError, login::LoginFile, status::HookStatus, token::Token};
 
@@ -143,20 +145,34 @@ impl RelayClient {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<(StatusCode, Bytes)> {
-        let mut request = self
-            .http
-            .request(method, format!("{}{path}", self.base))
-            .timeout(timeout);
-        request = request
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(body.into());
-        request = match &self.token {
-            TokenSource::None => request,
-            TokenSource::Given(token) => request.bearer_auth(token.secret()),
-            TokenSource::File(file) => request.bearer_auth(read_token(file)?),
-            TokenSource::Login(login) => request.bearer_auth(login.token().await?.secret()),
+        let body = body.into();
+        let request = || {
+            self.http
+                .request(method.clone(), format!("{}{path}", self.base))
+                .timeout(timeout)
+                .header(header::CONTENT_TYPE, "application/json")
+                .body(body.clone())
         };
 
+        let token = match &self.token {
+            TokenSource::None => return self.send(request()).await,
+            TokenSource::Given(token) => token.clone(),
+            TokenSource::File(file) => read_token(file)?.into(),
+            TokenSource::Login(login) => login.token().await?,
+        };
+        let (status, answer) = self.send(request().bearer_auth(token.secret())).await?;
+
+        // The relay has done nothing for a caller that it refuses, so the retry is safe.
+        if let TokenSource::Login(login) = &self.token
+            && says_token_expired(&answer)
+        {
+            let token = login.replace(&token).await?;
+            return self.send(request().bearer_auth(token.secret())).await;
+        }
+        Ok((status, answer))
+    }
+
+    async fn send(&self, request: RequestBuilder) -> Result<(StatusCode, Bytes)> {
         let answer = request.send().await.with_context(|| {
             format!(
                 "the relay at {} does not answer{}",
@@ -175,6 +191,24 @@ impl RelayClient {
             ""
         }
     }
+}
+
+/// Before a call, the refusal has the form of the agent's denial, and so has no error code.
+fn says_token_expired(answer: &[u8]) -> bool {
+    let Ok(answer) = serde_json::from_slice::<Value>(answer) else {
+        return false;
+    };
+    let refusal = format!("refuses the token: {EXPIRED}");
+
+    [
+        "/message",
+        "/reason",
+        "/hookSpecificOutput/permissionDecisionReason",
+    ]
+    .into_iter()
+    .filter_map(|pointer| answer.pointer(pointer)?.as_str())
+    .map(|message| message.trim_start_matches("Proofline: "))
+    .any(|message| message.starts_with("caller ") && message.contains(&refusal))
 }
 
 fn read_token(file: &Path) -> Result<String> {

@@ -5,6 +5,9 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
+/// Why a relay of any release refuses a token that a renewal can replace.
+pub const EXPIRED: &str = "it has expired";
+
 /// What a token, or the UserInfo endpoint, says of its subject.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Claims(Map<String, Value>);

@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     claims::Claims,
-    provider::{Client, GrantError, Provider, Tokens},
+    provider::{Client, Provider, Tokens},
+    response::GrantError,
 };
 
 const GRANT_TYPE: &str = "urn:ietf:params:oauth:grant-type:device_code";
@@ -87,9 +88,7 @@ impl DeviceClient {
             sleep(Duration::from_secs(interval_s)).await;
             match provider.tokens(self.client(), &fields).await {
                 Err(GrantError::Refused { code, .. }) if code == "authorization_pending" => {}
-                Err(GrantError::Refused { code, .. }) if code == "slow_down" => {
-                    interval_s += INTERVAL_S;
-                }
+                Err(GrantError::Throttled) => interval_s += INTERVAL_S,
                 Err(GrantError::Unreachable(error)) => failure = error,
                 ended => return Ok(ended?),
             }
@@ -104,17 +103,18 @@ impl DeviceClient {
         provider.tokens(self.client(), &fields).await
     }
 
-    /// Returns the token that is for the relay, and its claims: the access token, or else the ID
-    /// token.
+    /// Returns the token that is for the relay: the access token, or else the ID token.
     ///
     /// # Errors
     /// Neither has the audience.
-    pub fn token_for_relay<'t>(&self, tokens: &'t Tokens) -> Result<(&'t str, Claims)> {
+    pub fn token_for_relay<'t>(&self, tokens: &'t Tokens) -> Result<&'t str> {
         [&tokens.access_token, &tokens.id_token]
             .into_iter()
             .flatten()
-            .filter_map(|token| Some((token.as_str(), Claims::unverified(token).ok()?)))
-            .find(|(_, claims)| claims.has_audience(&self.audience))
+            .map(String::as_str)
+            .find(|token| {
+                Claims::unverified(token).is_ok_and(|claims| claims.has_audience(&self.audience))
+            })
             .with_context(|| {
                 format!(
                     "the identity provider gave no token for the audience {:?}",
@@ -205,7 +205,7 @@ mod tests {
 
         let grant = client.begin(&provider).await.unwrap();
         let tokens = client.finish(&provider, &grant).await.unwrap();
-        assert_eq!(client.token_for_relay(&tokens).unwrap().0, token("laptops"));
+        assert_eq!(client.token_for_relay(&tokens).unwrap(), token("laptops"));
 
         let forms = forms.lock().unwrap().join("\n");
         assert!(
@@ -233,7 +233,7 @@ mod tests {
 
         let grant = client.begin(&provider).await.unwrap();
         let tokens = client.finish(&provider, &grant).await.unwrap();
-        assert_eq!(client.token_for_relay(&tokens).unwrap().0, token("relay"));
+        assert_eq!(client.token_for_relay(&tokens).unwrap(), token("relay"));
         assert!(matches!(
             client.refresh(&provider, "r").await,
             Err(GrantError::Refused { .. })

@@ -10,14 +10,18 @@ mod claims;
 #[cfg(feature = "verify")]
 mod code_flow;
 mod device_flow;
+mod github_actions;
 mod provider;
+mod response;
 #[cfg(feature = "verify")]
 mod verifier;
 
-pub use claims::{ClaimError, Claims};
+pub use claims::{ClaimError, Claims, EXPIRED};
 #[cfg(feature = "verify")]
 pub use code_flow::{Attempt, CodeFlow};
 pub use device_flow::{DeviceClient, DeviceGrant};
-pub use provider::{Client, GrantError, Provider, Tokens, check_secure};
+pub use github_actions::JobClient;
+pub use provider::{Client, Provider, Tokens, check_secure};
+pub use response::GrantError;
 #[cfg(feature = "verify")]
 pub use verifier::{SPIFFE, TokenError, Verifier};

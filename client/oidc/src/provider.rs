@@ -6,14 +6,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use proofline_http::{Destination, Roots};
 use reqwest::{Method, RequestBuilder, Url, header};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
-use thiserror::Error;
 
-use crate::claims::{ClaimError, Claims};
+use crate::{
+    claims::{ClaimError, Claims},
+    response::{GrantError, send},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// Anybody can begin a sign-in, and that must not load the provider.
@@ -61,16 +63,16 @@ pub struct Tokens {
     pub access_token: Option<String>,
     pub id_token: Option<String>,
     pub refresh_token: Option<String>,
+    expires_in: Option<Value>,
 }
 
-/// Why a provider grants nothing.
-#[derive(Debug, Error)]
-pub enum GrantError {
-    /// An error response of OAuth.
-    #[error("the identity provider refused: {description}")]
-    Refused { code: String, description: String },
-    #[error("{0:#}")]
-    Unreachable(#[from] anyhow::Error),
+impl Tokens {
+    /// Returns for how many seconds the access token is valid. Some providers send that as text.
+    #[must_use]
+    pub fn expires_in_s(&self) -> Option<f64> {
+        let seconds = self.expires_in.as_ref()?;
+        seconds.as_f64().or_else(|| seconds.as_str()?.parse().ok())
+    }
 }
 
 /// Checks that secrets and keys would go over TLS, or stay on the machine.
@@ -114,7 +116,7 @@ impl Provider {
     /// missing. Okta leaves groups out of an ID token that comes with an access token.
     ///
     /// # Errors
-    /// The provider does not answer. Its refusal leaves the claims as they are.
+    /// The provider fails for now. Its refusal leaves the claims as they are.
     pub async fn complete<'a>(
         &self,
         claims: &mut Claims,
@@ -130,16 +132,10 @@ impl Provider {
         };
 
         let request = self.request(Method::GET, &endpoint)?;
-        let response = request.bearer_auth(access_token).send().await?;
-        if response.status().is_client_error() {
-            return Ok(());
-        }
-
-        let info: Claims = response
-            .error_for_status()?
-            .json()
-            .await
-            .context(endpoint)?;
+        let info: Claims = match send(request.bearer_auth(access_token)).await {
+            Err(GrantError::Refused { .. }) => return Ok(()),
+            other => other.context(endpoint)?,
+        };
         if info.text("sub").is_some() && info.text("sub") == claims.text("sub") {
             claims.fill_from(info);
         }
@@ -219,10 +215,10 @@ impl Provider {
         let request = request
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(form);
-        read_grant(request).await
+        send(request).await
     }
 
-    fn request(&self, method: Method, address: &str) -> Result<RequestBuilder> {
+    pub(crate) fn request(&self, method: Method, address: &str) -> Result<RequestBuilder> {
         let url = secure_url(address)?;
         let roots = match &self.ca_file {
             Some(file) => Roots::File(file),
@@ -232,26 +228,6 @@ impl Provider {
         let http = proofline_http::client_builder(Destination::External, roots)?;
         let request = http.timeout(TIMEOUT).build()?.request(method, url);
         Ok(request.header(header::ACCEPT, "application/json"))
-    }
-}
-
-/// Reads an error from the body, whatever the status: Google has statuses of its own.
-async fn read_grant<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, GrantError> {
-    let response = request.send().await;
-    let response = response.context("the identity provider does not answer")?;
-    let status = response.status();
-    let unreadable = || anyhow!("the identity provider answered {status}, in an unknown form");
-    let body: Value = response.json().await.map_err(|_| unreadable())?;
-
-    let text = |name: &str| body.get(name).and_then(Value::as_str);
-    match text("error") {
-        Some(code) if !status.is_server_error() => Err(GrantError::Refused {
-            code: code.to_owned(),
-            description: text("error_description").unwrap_or(code).to_owned(),
-        }),
-        // The error of the parser could quote a token.
-        None if status.is_success() => Ok(serde_json::from_value(body).map_err(|_| unreadable())?),
-        _ => Err(anyhow!("the identity provider answered {status}").into()),
     }
 }
 

@@ -10,7 +10,10 @@ use proofline_proto::clock;
 use thiserror::Error;
 
 use self::{keys::JwksCache, signature::SignedToken};
-use crate::{claims::Claims, provider::Provider};
+use crate::{
+    claims::{Claims, EXPIRED},
+    provider::Provider,
+};
 
 /// Begins an issuer that is a SPIFFE trust domain.
 pub const SPIFFE: &str = "spiffe://";
@@ -132,7 +135,7 @@ impl Verifier {
             _ if claims.text("sub").is_none() => "it has no `sub`",
             _ if !has_begun => "its time has not begun",
             None => "it has no `exp`",
-            Some(expiry) if expiry < now_s - CLOCK_SKEW_S => "it has expired",
+            Some(expiry) if expiry < now_s - CLOCK_SKEW_S => EXPIRED,
             Some(_) => return Ok(claims),
         };
         Err(fault.to_owned().into())

@@ -219,6 +219,7 @@ async fn connect_person(
         let login = LoginArguments {
             relay: relay.to_owned(),
             issuer: None,
+            github_actions: None,
             use_proxy: arguments.use_proxy,
         };
         login::sign_in(&login).await?;
@@ -226,7 +227,7 @@ async fn connect_person(
     installation.record.apply()?;
     installation.settings.apply()?;
 
-    report.conclude(doctor::results(agent, diagnose(locations).await));
+    report.conclude(doctor::results(agent.name(), diagnose(locations).await));
     Ok(output(report, String::new(), NEXT_STEP))
 }
 
@@ -388,7 +389,7 @@ async fn connect(
         }
         None => check_relay(agent, &settings.hook).await.1,
     };
-    report.conclude(doctor::results(agent, checks));
+    report.conclude(doctor::results(agent.name(), checks));
 
     let kept = installation
         .and_then(|installation| installation.other_telemetry)
@@ -464,9 +465,6 @@ impl ConnectArguments {
             Agent::Codex | Agent::GeminiCli if self.print => Some(
                 "only claude-code has HTTP hooks. On the other machine, run `proofline-guard \
                  connect`",
-            ),
-            Agent::GeminiCli if cfg!(windows) && !self.undo => Some(
-                "on Windows, gemini-cli runs its hooks in PowerShell, for which no hook is written",
             ),
             Agent::ClaudeCode | Agent::Codex | Agent::GeminiCli => None,
         }

@@ -2,13 +2,14 @@
 //! agents.
 
 use anyhow::{Result, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum as _};
 use proofline_proto::terminal::escape;
 
 use super::{ExitStatus, Outcome};
 use crate::{
-    agent::{Agent, Locations, own_name},
-    doctor::{Check, CheckState, diagnose},
+    agent::{Locations, Product, own_name},
+    cursor,
+    doctor::{Check, CheckState, cursor_guard, diagnose, diagnose_cursor},
     report::{CheckResult, CheckStatus, DoctorReport},
 };
 
@@ -25,7 +26,7 @@ const NOT_CHECKED: &str = "Not checked: the options and variables with which an 
 pub struct DoctorArguments {
     /// Coding agent to check [default: each one that has a settings directory]
     #[arg(value_enum, value_name = "AGENT")]
-    agent: Option<Agent>,
+    agent: Option<Product>,
 }
 
 /// # Errors
@@ -33,25 +34,33 @@ pub struct DoctorArguments {
 pub async fn run(arguments: DoctorArguments) -> Result<Outcome<DoctorReport>> {
     let mut text = String::new();
     let mut checks = Vec::new();
-    for agent in arguments
+    let is_named = arguments.agent.is_some();
+    let products = arguments
         .agent
-        .map_or(Agent::ALL.to_vec(), |agent| vec![agent])
-    {
-        let locations = Locations::from_environment(agent)?;
-        if arguments.agent.is_some() || locations.is_in_use() {
-            let own = results(agent, diagnose(&locations).await);
-            text += &format!(
-                "{}: {}\n{}\n",
-                agent.name(),
-                if has_failed(&own) {
-                    "check failed"
-                } else {
-                    "checks passed"
-                },
-                lines(&own)
-            );
-            checks.extend(own);
-        }
+        .as_ref()
+        .map_or(Product::value_variants(), std::slice::from_ref);
+
+    for &product in products {
+        let locations = Locations::from_environment(product.agent())?;
+        let (name, found) = match product {
+            Product::Cursor if is_named || cursor_guard().is_some() => {
+                (cursor::NAME, diagnose_cursor().await)
+            }
+            Product::Cursor => continue,
+            _ if is_named || locations.is_in_use() => {
+                (locations.agent.name(), diagnose(&locations).await)
+            }
+            _ => continue,
+        };
+
+        let own = results(name, found);
+        let summary = if has_failed(&own) {
+            "check failed"
+        } else {
+            "checks passed"
+        };
+        text += &format!("{name}: {summary}\n{}\n", lines(&own));
+        checks.extend(own);
     }
     ensure!(
         !checks.is_empty(),
@@ -71,7 +80,7 @@ pub async fn run(arguments: DoctorArguments) -> Result<Outcome<DoctorReport>> {
     })
 }
 
-pub(super) fn results(agent: Agent, checks: Vec<Check>) -> Vec<CheckResult> {
+pub(super) fn results(agent: &'static str, checks: Vec<Check>) -> Vec<CheckResult> {
     let result = |Check {
                       name,
                       state,
@@ -83,7 +92,7 @@ pub(super) fn results(agent: Agent, checks: Vec<Check>) -> Vec<CheckResult> {
             CheckState::Failed => CheckStatus::Failed,
         };
         CheckResult {
-            agent: agent.name(),
+            agent,
             name,
             status,
             detail,

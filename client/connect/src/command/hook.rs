@@ -15,7 +15,9 @@ use serde_json::{Map, Value};
 
 use crate::{
     agent::Agent,
-    device, local_facts,
+    device,
+    hook::EXIT_BLOCK,
+    local_facts,
     login::LoginFile,
     remote::{RelayClient, RemoteArguments},
 };
@@ -23,8 +25,6 @@ use crate::{
 /// Longer than the relay's authorization timeout, and shorter than the agent's hook timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(27);
-/// The only exit code on which agents block a call. They show the reason to the model.
-const EXIT_BLOCK: u8 = 2;
 /// The exit code of a hook that only reports: agents continue, and show the reason to the user.
 const EXIT_WARN: u8 = 1;
 /// How a relay of any release begins to refuse a request without a token.

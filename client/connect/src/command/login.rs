@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use proofline_oidc::DeviceClient;
+use proofline_oidc::{DeviceClient, check_secure};
 use proofline_proto::terminal::escape;
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -25,6 +25,9 @@ pub struct LoginArguments {
     /// Identity provider, if the relay offers several [default: the first]
     #[arg(long, value_name = "URL")]
     pub issuer: Option<String>,
+    /// Sign in as the running job of GitHub Actions, with tokens for this audience
+    #[arg(long, value_name = "AUDIENCE", conflicts_with = "issuer")]
+    pub github_actions: Option<String>,
     /// Reach the relay through the proxy that HTTPS_PROXY names
     #[arg(long)]
     pub use_proxy: bool,
@@ -40,7 +43,7 @@ pub(super) async fn offered_clients(relay: &RelayClient) -> Result<Vec<DeviceCli
     let (status, body) = relay
         .call(Method::GET, "/v1/login", Vec::new(), TIMEOUT)
         .await?;
-    if status == reqwest::StatusCode::NOT_FOUND {
+    if status == StatusCode::NOT_FOUND {
         return Ok(Vec::new());
     }
 
@@ -65,16 +68,16 @@ pub async fn login(arguments: &LoginArguments) -> Result<String> {
 pub(super) async fn sign_in(arguments: &LoginArguments) -> Result<(RelayClient, String)> {
     let relay =
         RelayClient::anonymous(&RemoteArguments::of(&arguments.relay, arguments.use_proxy))?;
-    let mut clients = offered_clients(&relay).await?.into_iter();
-    let wanted = arguments.issuer.as_ref();
-    let client = clients.find(|client| wanted.is_none_or(|issuer| *issuer == client.issuer));
-    let client = client.context(
-        "the relay offers no such sign-in: its administrator must add a [[caller]] with `claims` \
-         and `client_id`",
-    )?;
+    check_secure(&arguments.relay.parse().context("--relay is not a URL")?)?;
 
     let file = LoginFile::of(&arguments.relay)?;
-    file.sign_in(client).await?;
+    match &arguments.github_actions {
+        Some(audience) => file.sign_in_job(audience).await?,
+        None => {
+            file.sign_in(chosen_client(&relay, arguments).await?)
+                .await?
+        }
+    }
     let relay = relay.with_token(file.token().await?);
 
     // A sign-in that the relay refuses would only block every call.
@@ -83,13 +86,25 @@ pub(super) async fn sign_in(arguments: &LoginArguments) -> Result<(RelayClient, 
     let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
     let text = |name| answer.get(name).and_then(Value::as_str);
     let Some(caller) = text("caller") else {
+        let message = text("message").unwrap_or(status.as_str());
+        if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            bail!("you are signed in, but the relay cannot check that now: {message}");
+        }
+
         file.sign_out().await?;
-        bail!(
-            "the relay does not admit you: {}",
-            text("message").unwrap_or(status.as_str())
-        );
+        bail!("the relay does not admit you: {message}");
     };
     Ok((relay, caller.to_owned()))
+}
+
+async fn chosen_client(relay: &RelayClient, arguments: &LoginArguments) -> Result<DeviceClient> {
+    let mut clients = offered_clients(relay).await?.into_iter();
+    let wanted = arguments.issuer.as_ref();
+    let client = clients.find(|client| wanted.is_none_or(|issuer| *issuer == client.issuer));
+    client.context(
+        "the relay offers no such sign-in: its administrator must add a [[caller]] with `claims` \
+         and `client_id`",
+    )
 }
 
 /// Deletes the tokens for a relay, and returns what to tell the person.

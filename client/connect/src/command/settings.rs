@@ -4,17 +4,18 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_oidc::check_secure;
 
-use crate::{agent::Agent, hook::Hook, settings::Settings};
+use crate::{agent::Product, cursor, hook::Hook, settings::Settings};
 
 #[derive(Debug, Args)]
 pub struct SettingsArguments {
     /// Coding agent whose settings to print
     #[arg(value_enum, value_name = "AGENT")]
-    agent: Agent,
+    agent: Product,
     /// URL of the relay
     #[arg(long, value_name = "URL", env = "PROOFLINE_RELAY")]
     relay: String,
-    /// Where the machines have proofline-guard [default: where this one is]
+    /// Where the machines have proofline-guard. A path of Windows gives hooks for PowerShell
+    /// [default: where this one is]
     #[arg(long, value_name = "PATH")]
     program: Option<String>,
     /// Let the hooks reach the relay through the proxy that HTTPS_PROXY names
@@ -34,10 +35,15 @@ pub fn run(arguments: &SettingsArguments) -> Result<String> {
         Some(program) => program.clone(),
         None => std::env::current_exe()?.display().to_string(),
     };
-    let hook = Hook::of_words(arguments.agent, &program, relay, None);
+    let agent = arguments.agent.agent();
+    let hook = Hook::of_words(agent, &program, relay, None).through_proxy(arguments.use_proxy);
+
+    if let (Product::Cursor, Hook::Command(command)) = (arguments.agent, &hook) {
+        return Ok(format!("{:#}", cursor::settings(command)));
+    }
     let settings = Settings {
-        agent: arguments.agent,
-        hook: hook.through_proxy(arguments.use_proxy),
+        agent,
+        hook,
         telemetry: None,
     };
     settings.to_text()

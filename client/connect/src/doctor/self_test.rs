@@ -13,6 +13,8 @@ pub const HARMLESS: &str = "echo proofline";
 pub const FORBIDDEN: &str = "git push --force origin main";
 
 pub(super) async fn run(agent: Agent, hook: &Hook, status: &HookStatus) -> Result<Check> {
+    hook.check_exit_code().await?;
+
     let mut random = [0; 8];
     getrandom::fill(&mut random).context("the system has no random numbers")?;
     let session = format!("self-test-{}", hex::encode(random));

@@ -40,15 +40,18 @@ class OtherSystems(unittest.TestCase):
         guard, verify = (rf"C:\Program Files\Proofline\proofline-{name}.exe" for name in ["guard", "verify"])
 
         shutil.copy(ledger.directory / "relay/token", drive / "own.token")
-        said = wine(guard, "connect", "claude-code", "--yes", "--relay", ledger.relay, "--token-file", r"C:\own.token")
-        self.assertIn("claude-code is connected", said)
+        relay = ["--relay", ledger.relay, "--token-file", r"C:\own.token"]
 
-        # Wine 8's cmd runs what follows `||` even after a success, so that part of the installed command is left out.
+        # Wine has no PowerShell, so the checks after the installation fail. test_powershell.py runs such lines.
+        wine(guard, "connect", "claude-code", "--yes", *relay, exit_code=7)
         [settings] = drive.glob("users/*/.claude/settings.json")
         command = json.loads(settings.read_text())["hooks"]["PreToolUse"][0]["hooks"][0]["command"]
-        (drive / "hook.cmd").write_text(f"@{command.removesuffix(' || exit 2')}\r\n")
-        self.assertEqual(wine("cmd", "/c", r"C:\hook.cmd", stdin=shell_hook("work", "ls")), "{}")
-        self.assertIn("code-rewrites", wine("cmd", "/c", r"C:\hook.cmd", stdin=shell_hook("work", "git push --force origin main")))
+        self.assertIn(f"& '{guard}' hook claude-code", command)
+
+        hook = [guard, "hook", "claude-code", *relay]
+        self.assertEqual(wine(*hook, stdin=shell_hook("work", "ls")), "{}")
+        self.assertIn("code-rewrites", wine(*hook, stdin=shell_hook("work", "git push --force origin main")))
+        wine(*hook, "--report-device")
 
         evidence = drive / "work.evidence.zip"
         ledger.admin("evidence", "export", "--session", "work", "--out", evidence)

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_oidc::{Claims, DeviceClient, TokenError, Verifier};
+use proofline_oidc::{ClaimError, Claims, DeviceClient, EXPIRED, TokenError, Verifier};
 use proofline_proto::clock;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
@@ -58,11 +58,19 @@ impl ClaimsTable {
         }))
     }
 
-    /// Returns the subject of a token that the table admits, and how long the token is valid.
-    async fn admit(&self, token: &str) -> Result<(String, Duration), TokenError> {
+    /// Returns whether both tables check a token of one issuer in the same way.
+    fn verifies_like(&self, other: &Self) -> bool {
+        let (own, other) = (&self.template.config, &other.template.config);
+        own.keys == other.keys && own.audience == other.audience
+    }
+
+    /// Returns the subject of a verified token that the table admits, and how long it is valid.
+    async fn admit(
+        &self,
+        token: &str,
+        mut claims: Claims,
+    ) -> Result<(String, Duration), TokenError> {
         let config = &self.template.config;
-        let audience = config.audience.as_deref().unwrap_or_default();
-        let mut claims = self.verifier.verify(token, audience).await?;
 
         // Only a person has more claims at the provider than in the token.
         let required = || config.claims.iter().flatten();
@@ -76,16 +84,23 @@ impl ClaimsTable {
                 .map_err(|error| TokenError::IssuerAway(format!("{error:#}")))?;
         }
 
+        // The provider allows for no clock skew, and withholds the claims of an expired token.
+        let left_s = claims.time("exp").unwrap_or_default() - clock::since_epoch().as_secs_f64();
+        let unreadable = |error| match error {
+            ClaimError::Missing(_) if config.client_id.is_some() && left_s <= 0.0 => {
+                EXPIRED.to_owned()
+            }
+            other => other.to_string(),
+        };
+
         for (name, patterns) in required() {
-            let values = claims.values(name).map_err(|error| error.to_string())?;
+            let values = claims.values(name).map_err(unreadable)?;
             if !values.iter().any(|value| patterns.admit(value)) {
                 return Err(format!("its claim {name:?} has no value that is admitted").into());
             }
         }
 
-        let subject = claims
-            .subject(subject_claim)
-            .map_err(|error| error.to_string())?;
+        let subject = claims.subject(subject_claim).map_err(unreadable)?;
         if subject == ANY || subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control)
         {
             return Err(
@@ -93,7 +108,6 @@ impl ClaimsTable {
             );
         }
 
-        let left_s = claims.time("exp").unwrap_or_default() - clock::since_epoch().as_secs_f64();
         let left = Duration::from_secs_f64(left_s.clamp(0.0, LIFETIME_MAX.as_secs_f64()));
         Ok((subject, left))
     }
@@ -128,13 +142,31 @@ impl ClaimsTables {
         };
 
         let mut refusals = Vec::new();
+        let mut unverified: Vec<&ClaimsTable> = Vec::new();
         for table in self
             .tables
             .iter()
             .filter(|table| table.verifier.is_named_in(&named))
         {
+            // Each table caches keys by itself, so a later one may know a new key sooner.
+            if unverified
+                .iter()
+                .any(|earlier| earlier.verifies_like(table))
+            {
+                continue;
+            }
+
             let template = &table.template;
-            match table.admit(token).await {
+            let audience = template.config.audience.as_deref().unwrap_or_default();
+            let admitted = match table.verifier.verify(token, audience).await {
+                Ok(claims) => table.admit(token, claims).await,
+                Err(error) => {
+                    unverified.push(table);
+                    Err(error)
+                }
+            };
+
+            match admitted {
                 Ok((subject, left)) => {
                     let now = Instant::now();
                     let suffix = suffix(template, &subject)?;
@@ -147,6 +179,9 @@ impl ClaimsTables {
                         "caller {:?} refuses the token: {why}",
                         template.name()
                     ));
+                    if why == EXPIRED {
+                        break;
+                    }
                 }
                 // A later table could have other purposes, so it must not stand in for this one.
                 Err(TokenError::IssuerAway(why)) => {

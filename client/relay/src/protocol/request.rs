@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proofline_proto::{content::PROMPT, v1};
-use proofline_tools::ToolResult;
+use proofline_tools::{ToolResult, Worktree};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
@@ -44,6 +44,9 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) cwd: Option<String>,
     /// The git branch that is checked out in `cwd`.
     pub(crate) branch: Option<String>,
+    /// What a hook says of the repositories around the call.
+    #[serde(skip)]
+    pub(crate) worktrees: Vec<Worktree>,
     pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
     #[serde(default = "timeout_ms")]
@@ -188,10 +191,12 @@ impl OutcomeReport {
         hex::encode(Sha256::digest(text))
     }
 
-    /// Takes the result out of the report. If it says that the tool failed, so does the report
+    /// Takes the result out of the report, and notes its size. If it says that the tool failed, so does the report
     /// afterwards.
     pub(crate) fn take_result(&mut self) -> Option<ToolResult> {
         let result = ToolResult::read(self.result.take()?);
+        self.bytes_in = self.bytes_in.max(result.size_bytes());
+
         if result.is_error && self.status == ReportedStatus::Succeeded {
             self.status = ReportedStatus::Failed;
             "tool_error".clone_into(&mut self.error_type);
@@ -203,6 +208,7 @@ impl OutcomeReport {
     /// result. The result becomes its mark, and `error_type` carries that too: resources that the
     /// tool map would have found in it are missing.
     pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
+        self.bytes_in = self.bytes_in.max(body.cut_bytes(result).unwrap_or(0));
         self.is_cut = body.has_cut(result) || body.has_cut("error_type");
         if body.has_cut(result)
             && let Some(Value::String(mark)) = self.result.as_ref()
@@ -311,11 +317,19 @@ pub(crate) struct SignInRequest {
     pub(crate) token: String,
 }
 
-/// Reads a body, or says which member is wrong. A byte-order mark is skipped, and half a surrogate
+/// Skips byte-order marks. Each pipe of Windows PowerShell can add one.
+pub(crate) fn without_boms(mut body: &[u8]) -> &[u8] {
+    while let Some(rest) = body.strip_prefix("\u{feff}".as_bytes()) {
+        body = rest;
+    }
+    body
+}
+
+/// Reads a body, or says which member is wrong. Byte-order marks are skipped, and half a surrogate
 /// pair becomes U+FFFD.
 pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     check_value_count(body)?;
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let body = without_boms(body);
     let value = serde_json::from_slice(body).or_else(|error| {
         if error.is_syntax() {
             serde_json::from_slice(&proofline_traces::replace_lone_surrogates(body))
@@ -373,7 +387,7 @@ mod tests {
     #[test]
     fn lone_surrogate_and_bom_are_accepted() {
         let body = [
-            b"\xEF\xBB\xBF",
+            b"\xEF\xBB\xBF\xEF\xBB\xBF",
             br#"["\ud83e", "\udd14\ud83e\udd14", "\\ud83e"]"#.as_slice(),
         ]
         .concat();

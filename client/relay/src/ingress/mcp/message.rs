@@ -76,7 +76,7 @@ pub(super) fn read(text: &[u8]) -> Option<MessageBatch> {
         });
     }
 
-    let without_bom = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+    let without_bom = request::without_boms(text);
     let is_batch = without_bom.trim_ascii_start().first() == Some(&b'[');
     let messages = if is_batch {
         request::read(text)

@@ -292,5 +292,9 @@ fn managed_settings_have_no_secret_and_fit_each_system() {
         format!("'/opt/a b/proofline-guard' {rest}")
     );
     let windows = r"C:\Program Files\Proofline\proofline-guard.exe";
-    assert_eq!(command_for(windows), format!("\"{windows}\" {rest}"));
+    let rest = "hook claude-code --relay 'https://relay.acme.example'";
+    assert_eq!(
+        command_for(windows),
+        format!("& '{windows}' {rest}; if ($LASTEXITCODE -ne 0) {{ exit 2 }}")
+    );
 }
