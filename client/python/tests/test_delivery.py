@@ -13,7 +13,7 @@ import pytest
 
 import proofline
 from proofline import NoAnswer, Relay, _outbox, guarded, session
-from proofline._transport import Endpoint
+from proofline._transport import Endpoint, Response
 from proofline.testing import Relay as Double
 
 TIMEOUT_S = 30
@@ -413,3 +413,18 @@ def test_token_file_is_read_for_each_request(relay, tmp_path, monkeypatch):
     file.write_text("second\n")
     record(client, "b")
     assert sent == ["Bearer first", "Bearer second"]
+
+
+def test_retry_gets_the_time_that_a_large_body_needs(monkeypatch):
+    def send_at_2_mbit(_endpoint, _path, body, timeout_s):
+        if timeout_s < len(body) / 250_000:
+            return Response.failure("relay_away", "timed out", retry=True)
+        return Response(202, {})
+
+    monkeypatch.setattr(Endpoint, "send", send_at_2_mbit)
+    endpoint, body = Endpoint("unix:unused", None), bytes(3_000_000)
+    message = _outbox.Message(endpoint, "event", "/", body, "", frozenset(), print)
+    outbox = _outbox.Outbox()
+
+    assert not outbox.submit(message)
+    assert outbox.flush(_outbox.everything, TIMEOUT_S)

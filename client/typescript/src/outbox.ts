@@ -12,10 +12,18 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { grouped } from "./limits.js";
-import { backoffMs, deadlineIn, Response, type Endpoint } from "./transport.js";
+import {
+  backoffMs,
+  deadlineIn,
+  Response,
+  TIMER_MAX_MS,
+  type Endpoint,
+} from "./transport.js";
 
 export const ATTEMPT_TIMEOUT_S = 5;
 export const FLUSH_TIMEOUT_S = 5;
+/** A retry also gets the time that its body takes over a link this slow. */
+const SLOW_LINK_BYTES_PER_S = 32_000;
 
 const LIMITS = {
   messages: 10_000,
@@ -155,8 +163,9 @@ export class Outbox {
   /** Concurrent callers share one attempt. */
   async #attempt(entry: Entry): Promise<Response> {
     const { endpoint, path, body } = entry.message;
+    const transfer_s = (entry.bytes ?? 0) / SLOW_LINK_BYTES_PER_S;
     entry.attempt ??= endpoint
-      .send(path, body, ATTEMPT_TIMEOUT_S)
+      .send(path, body, ATTEMPT_TIMEOUT_S + transfer_s)
       .then((response) => {
         if (response.isRetryable) entry.attempt = undefined;
         else if (this.#remove(entry)) settle(entry.message, response);
@@ -338,7 +347,7 @@ async function until<Result>(
   const left = deadline - performance.now();
   if (left <= 0) return undefined;
   // An attempt has a timeout of its own.
-  if (left > ATTEMPT_TIMEOUT_S * 1000) return work();
+  if (left > TIMER_MAX_MS) return work();
 
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<undefined>((resolve) => {

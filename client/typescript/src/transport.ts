@@ -17,7 +17,7 @@ export const GRACE_S = 2;
 /** The error code of a request that got no valid response. */
 const UNREACHABLE = "relay_away";
 const UNIX = "unix:";
-const TIMER_MAX_MS = 2 ** 31 - 1;
+export const TIMER_MAX_MS = 2 ** 31 - 1;
 
 /** A relay's response, or an error in the same form if there was none. */
 export class Response {

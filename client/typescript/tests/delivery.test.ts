@@ -14,7 +14,7 @@ import { test, type TestContext } from "node:test";
 import { guardTools } from "../src/ai.js";
 import { guarded, NoAnswer, Relay, session } from "../src/index.js";
 import { everything, Outbox, type Message } from "../src/outbox.js";
-import { Endpoint } from "../src/transport.js";
+import { Endpoint, Response } from "../src/transport.js";
 
 const ALLOW = { go: true, verdict: "allow" };
 const HOLD = { go: false, verdict: "require_approval" };
@@ -280,6 +280,22 @@ for (const limit of [{ messages: 2 }, { bytes: 24 }]) {
     assert.match(await warning, /retry queue is full/);
   });
 }
+
+test("a retry gets the time that a large body needs", async (context) => {
+  const body = "x".repeat(3_000_000);
+  const large = { ...message("unix:unused", "event", "a", []), body };
+  const sendAt2Mbit = (_path: string, _body: unknown, timeout_s: number) =>
+    Promise.resolve(
+      timeout_s < body.length / 250_000
+        ? Response.failure("relay_away", "timed out", { retry: true })
+        : new Response(202, {}),
+    );
+  context.mock.method(large.endpoint, "send", sendAt2Mbit);
+  const outbox = new Outbox();
+
+  assert.equal(await outbox.submit(large), false);
+  assert(await outbox.flush(everything, 30));
+});
 
 test("a message expires", async (context) => {
   const { address } = await scripted(context, { event: () => BUSY });

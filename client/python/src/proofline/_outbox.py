@@ -26,6 +26,8 @@ BYTES_MAX = 64 << 20
 # By default, a relay records the outcome UNKNOWN after this time.
 RETRY_FOR_S = 900.0
 ATTEMPT_TIMEOUT_S = 5.0
+# A retry also gets the time that its body takes over a link as slow as this.
+SLOW_LINK_BYTES_PER_S = 32_000
 FLUSH_TIMEOUT_S = 5.0
 
 _log = logging.getLogger("proofline")
@@ -148,7 +150,8 @@ class Outbox:
                     "backlog", "the retry queue is still being sent", retry=True
                 )
 
-            response = _send(message, min(left_s, ATTEMPT_TIMEOUT_S))
+            timeout_s = ATTEMPT_TIMEOUT_S + len(message.body) / SLOW_LINK_BYTES_PER_S
+            response = _send(message, min(left_s, timeout_s))
             if response.is_retryable:
                 problem = response
                 stalled.update({lane, (message.endpoint, "event")})

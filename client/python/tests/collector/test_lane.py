@@ -18,6 +18,7 @@ from proofline.collector import (
     SetAside,
     Unavailable,
 )
+from proofline.collector._nodes import Attempts, Deadline, Retryable
 from proofline.v1 import api_pb2, entry_pb2
 from proofline.v1 import event_pb2 as pb
 from proofline.v1 import payload_service_pb2 as payloads
@@ -265,3 +266,27 @@ def test_forked_child_cannot_sign(collector, monkeypatch):
     monkeypatch.setattr("os.getpid", lambda: -1)
     with pytest.raises(JournalError, match="fork"):
         collector.append(note("a"))
+
+
+def test_attempts_grow_to_the_deadline_only_after_timeouts(collector, monkeypatch):
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    attempts = Attempts(collector._nodes, "Ingest/Append", Deadline(70))
+
+    def timeout_after(reason):
+        for _ in range(6):
+            attempts.retry(Retryable("failed", reason))
+        return attempts.timeout_s
+
+    assert timeout_after("UNAVAILABLE") < 10
+    assert timeout_after("DEADLINE_EXCEEDED") > 70
+
+
+def test_receipt_with_a_token_grant_is_verified(ledger, collector):
+    def grant(request, handle):
+        response = handle(request)
+        response.events[0].token.SetInParent()
+        ledger.cores[-1].decision.token.SetInParent()
+        return response
+
+    ledger.hooks["Append"] = grant
+    assert collector.append(INTENT).proof.core.decision.HasField("token")

@@ -22,8 +22,9 @@ from ._profile import Endpoint, Profile, read_profile
 M = TypeVar("M", bound=Message)
 
 # The first attempts are short, so that a frozen node does not use up the deadline.
+# Each timeout doubles them, so that a slow link gets the time that it needs.
 _ATTEMPT_FIRST_S = 2.0
-_ATTEMPT_MAX_S = 10.0
+_BYTES_PER_S = 200_000
 _BACKOFF_FIRST_S = 0.05
 _BACKOFF_MAX_S = 1.0
 # Longer than the 5 s between heartbeats. It bounds how long a frozen node is heard.
@@ -94,9 +95,10 @@ class Nodes:
     ) -> M:
         """Retries until a node responds or finally refuses. `log` selects a log."""
         long_poll_s = getattr(request, "wait_ms", 0) / 1_000
+        expected_s = long_poll_s + request.ByteSize() / _BYTES_PER_S
         attempts = Attempts(self, method, deadline)
         while True:
-            timeout_s = min(long_poll_s + attempts.timeout_s, deadline.remaining_s())
+            timeout_s = min(expected_s + attempts.timeout_s, deadline.remaining_s())
             endpoint, channel = self._connect()
 
             try:
@@ -208,12 +210,14 @@ class Attempts:
         if self._last_refusal is None or refusal.reason not in _RETRYABLE_CODES:
             self._last_refusal = refusal
 
+        if refusal.reason == "DEADLINE_EXCEEDED":
+            self.timeout_s *= 2
+
         delay_s = refusal.delay_s
         self._failures += 1
         if self._failures % len(self._nodes) == 0:
             delay_s = max(delay_s, self._backoff_s)
             self._backoff_s = min(2 * self._backoff_s, _BACKOFF_MAX_S)
-            self.timeout_s = min(2 * self.timeout_s, _ATTEMPT_MAX_S)
             self._nodes.reload()
 
         if delay_s >= self._deadline.remaining_s():

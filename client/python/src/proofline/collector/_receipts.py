@@ -95,6 +95,7 @@ def check_entry(receipt: Receipt, core: EntryCore) -> None:
             session_position=core.session.position,
             findings=core.decision.findings,
             action_digest=core.decision.action_digest,
+            token=core.decision.token if core.decision.HasField("token") else None,
         )
 
     if entry != sent:
