@@ -9,7 +9,7 @@ export ROCKSDB_INCLUDE_DIR = $(ROCKSDB)/include
 export ROCKSDB_STATIC = 1
 
 # Packages and benchmarks link a fully optimised RocksDB, and jemalloc.
-package bench bench-compare bench-core bench-index: ROCKSDB = $(CACHE)/rocksdb/optimised
+package bench bench-compare bench-core bench-go bench-index: ROCKSDB = $(CACHE)/rocksdb/optimised
 JEMALLOC := --features proofline-node/jemalloc,proofline-relay/jemalloc
 
 # What `--version` and `status` say. Where there is no git, they name the version alone.
@@ -66,7 +66,7 @@ build-all: setup
 	cargo build $(PROGRAMS) --bin proofline-docs --examples --tests $(TIMINGS)
 	cargo build $(PROGRAMS) $(E2E) --test released $(TIMINGS)
 
-e2e: e2e-clusters e2e-slow python-relay python-collector browser ## run the tests with processes, disks and a browser
+e2e: e2e-clusters e2e-slow python-relay python-collector sign-in browser ## run the tests with processes, disks and a browser
 
 e2e-clusters: build-e2e
 	.ci/test.sh $(E2E) -- --test-threads 1 $(SERIAL) $(call skip,$(FAULTS))
@@ -128,9 +128,14 @@ object-storage: setup #+ back up to a real S3 server under load, lose all disks,
 	kit="$$(ls -t $$(find $(CARGO_TARGET_DIR)/debug/deps -name 'kit-*' -type f -executable) | head -1)" && \
 		PROOFLINE_CACHE=$(CACHE) .ci/object-storage.sh $(CARGO_TARGET_DIR)/debug "$$kit"
 
-go: build #+ build the Go collector, and kill it while it appends to three nodes; needs Go
-	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh go
-	client/go/test.sh $(CARGO_TARGET_DIR)/debug
+go: #- lint and test the Go package
+	@PROOFLINE_CACHE=$(CACHE) .ci/go.sh
+
+go-install: build #+ import the Go package from a git URL for a verified append, and run its example
+	PROOFLINE_CACHE=$(CACHE) client/go/test.sh $(CARGO_TARGET_DIR)/debug
+
+conformance: setup build #+ kill the Go and the Python collector at each step of their journals, fill their disks, and lie to them
+	for driver in go python; do PROOFLINE_CACHE=$(CACHE) client/conformance/run.sh $(CARGO_TARGET_DIR)/debug $$driver || exit 1; done
 
 fresh-seeds: #+ run every property with its full number of cases, and a new seed (SEED=N)
 	seed="$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '))" && echo "fresh-seeds: SEED=$$seed" && \
@@ -156,6 +161,14 @@ company: build #+ sign in through Keycloak, work through two relays behind HAPro
 	home="$$(PROOFLINE_CACHE=$(CACHE) .ci/keycloak.sh)" && \
 		KEYCLOAK_HOME="$$home" client/connect/tests/fleet/run.sh $(CARGO_TARGET_DIR)/debug test_company
 
+sign-in: build #- test that a sign-in outlasts its tokens, and the failures of its provider
+	client/connect/tests/fleet/run.sh $(CARGO_TARGET_DIR)/debug test_sign_in
+
+powershell: build #+ run the hooks for Windows in PowerShell; needs pwsh or micromamba
+	export PATH="$$PATH:$(CACHE)/powershell/bin" && \
+		{ command -v pwsh || micromamba create --quiet --yes --prefix $(CACHE)/powershell --channel conda-forge powershell; } && \
+		client/connect/tests/fleet/run.sh $(CARGO_TARGET_DIR)/debug test_powershell
+
 other-systems: build #+ build the programs for laptops for Windows and macOS, and run the former under Wine; needs micromamba
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh other-systems
 	PROOFLINE_CACHE=$(CACHE) client/connect/cross/build.sh $(CARGO_TARGET_DIR)/cross
@@ -172,10 +185,10 @@ frameworks: build-e2e #+ test the Python package, the relay and the import with 
 coding-agents: setup build #+ connect the real Claude Code, Codex and Gemini CLI, and drive them with a scripted model; needs root
 	PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug
 
-outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root and micromamba (SUITES=receivers)
+outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, the audit logs of Kubernetes and Vault, and as Kubernetes pods; needs root and micromamba (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	cargo build $(PROGRAMS) --bin proofline-node-planted
-	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \
+	for suite in $(or $(SUITES),receivers monitoring kubernetes targets); do \
 		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
 
 lint-outside: #- lint the code of those suites without running them
@@ -206,9 +219,6 @@ python-relay: setup build #- test the Python package against a real relay
 
 python-collector: setup build #- test the Python collector against real clusters
 	$(PYTEST) client/python/tests/cluster/test_collector.py
-
-python-kills: setup build #+ kill the Python collector at each write to its journal, and the leader with it
-	$(PYTEST) client/python/tests/cluster/test_kills.py
 
 typescript: #- lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
@@ -289,6 +299,11 @@ bench: ## measure beside etcd and PostgreSQL
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised
 	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench run
+
+bench-go: #- measure the Go collector beside the Rust client's
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
+	cargo build --release $(JEMALLOC) $(PROGRAMS) --bin proofline-bench
+	PROOFLINE_CACHE=$(CACHE) client/go/bench.sh $(CARGO_TARGET_DIR)/release
 
 bench-compare: #- measure in turns with etcd, or with what WITH names (docs/internals/performance.md)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench optimised

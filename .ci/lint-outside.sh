@@ -3,13 +3,16 @@
 set -euo pipefail
 cd "$(dirname "$0")/../cluster/deploy"
 ruff="$(../../.ci/python-tools.sh)/ruff"
-"$ruff" check --no-cache receivers monitoring kubernetes package
-"$ruff" format --no-cache --check receivers monitoring kubernetes package
+"$ruff" check --no-cache receivers monitoring kubernetes package targets
+"$ruff" format --no-cache --check receivers monitoring kubernetes package targets
 for suite in ../../client/connect/tests/{agents,fleet}; do
   "$ruff" check --no-cache "$suite"
   "$ruff" format --no-cache --check "$suite"
   "$(dirname "$ruff")/mypy" --cache-dir /dev/null --strict "$suite"
 done
+
+"$ruff" check --no-cache ../../client/conformance
+"$ruff" format --no-cache --check ../../client/conformance
 
 # Its types need its libraries, so its own script checks them.
 "$ruff" check --no-cache ../../client/relay/tests/tokens

@@ -2,7 +2,9 @@
 //! same run.
 
 mod audit;
+mod audit_import;
 mod batches;
+mod collector;
 mod compare;
 mod conditions;
 mod content;
@@ -155,6 +157,8 @@ enum Command {
     /// Measure verdicts with and without stored content, a sustained load of payloads, and
     /// `session show`
     Content(content::ContentBench),
+    /// Measure how many events the Rust client's collector appends to a running cluster
+    Collector(collector::CollectorBench),
     /// Measure how long tool maps and rules take for a coding agent's calls, what they stop, and
     /// how often they interrupt
     Guard(guard::GuardBench),
@@ -172,6 +176,14 @@ enum Command {
         /// Number of calls
         #[arg(long, default_value_t = 500)]
         calls: u64,
+    },
+    /// Import a Kubernetes audit log twice, and fail if that takes more than 256 MiB
+    AuditImport {
+        /// Directory for the log and the database
+        #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
+        data: PathBuf,
+        #[command(flatten)]
+        shape: audit_import::LogShape,
     },
     /// Measure the latency that an access token adds to a decision
     Tokens {
@@ -339,6 +351,7 @@ async fn main() -> Result<()> {
             Ok(())
         }
         Command::Content(bench) => bench.run().await,
+        Command::Collector(bench) => bench.run().await,
         Command::Guard(bench) => bench.run(),
         Command::Hijacks(bench) => bench.run().await,
         Command::Varied(load) => load.run().await,
@@ -363,6 +376,9 @@ async fn main() -> Result<()> {
                 &hooks::measure(&BenchOptions::new(data, Duration::from_secs(5))?, calls).await?,
             );
             Ok(())
+        }
+        Command::AuditImport { data, shape } => {
+            audit_import::run(&BenchOptions::new(data, Duration::from_secs(5))?, &shape).await
         }
         Command::Tokens { data, calls, rsa } => {
             let bench = BenchOptions::new(data, Duration::from_secs(5))?;

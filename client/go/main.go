@@ -1,9 +1,9 @@
-// Command collector appends the tool calls in a file to a Proofline ledger, each of them once.
+// This example appends the tool calls in a file to a Proofline ledger, each of them once.
 //
-// It keeps no state. Every event asks the ledger to deduplicate it, so after a crash the program
+// Every event asks the ledger to deduplicate it, so after a crash the program
 // simply reads its file again.
 //
-//	collector PROFILE FILE
+//	go run . PROFILE FILE
 //
 // FILE has one JSON object for each call:
 //
@@ -13,6 +13,7 @@
 package main
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -21,9 +22,9 @@ import (
 	"log"
 	"os"
 	"slices"
-	"time"
 
-	pb "example.com/collector/proofline/v1"
+	"proofline.example/proofline.git/client/go/collector"
+	pb "proofline.example/proofline.git/client/go/proofline/v1"
 )
 
 const batchEvents = 100
@@ -38,33 +39,43 @@ func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("usage: collector PROFILE FILE")
 	}
-	if err := run(os.Args[1], os.Args[2]); err != nil {
+	if err := run(context.Background(), os.Args[1], os.Args[2]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(profilePath, inputPath string) error {
-	ledger, err := connect(profilePath)
+func run(ctx context.Context, profilePath, inputPath string) (err error) {
+	events, err := readEvents(inputPath)
 	if err != nil {
 		return err
 	}
-	events, err := readEvents(inputPath, ledger.tenant)
+	ledger, err := collector.Open(profilePath, nil)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, ledger.Close(ctx)) }()
 
-	lane := &lane{ledger: ledger}
+	// What a crash left in the journal is not missing.
+	if err := ledger.Flush(ctx); err != nil {
+		return err
+	}
 	for batch := range slices.Chunk(events, batchEvents) {
-		added, err := lane.appendOnce(batch)
+		missing, err := ledger.Missing(ctx, batch)
 		if err != nil {
 			return err
 		}
+		receipts, err := ledger.AppendBatch(ctx, missing)
+		if err != nil {
+			return err
+		}
+
+		added := len(slices.DeleteFunc(receipts, (*collector.Receipt).Duplicate))
 		fmt.Printf("%d appended, %d known before\n", added, len(batch)-added)
 	}
-	return lane.close()
+	return nil
 }
 
-func readEvents(path, tenant string) ([]*pb.Event, error) {
+func readEvents(path string) ([]*pb.Event, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -82,28 +93,19 @@ func readEvents(path, tenant string) ([]*pb.Event, error) {
 		if slices.Contains([]string{next.ID, next.Session, next.Agent, next.Subject, next.Tool}, "") {
 			return nil, fmt.Errorf("%s, call %d: give id, session, agent, subject and tool", path, len(events)+1)
 		}
-		events = append(events, next.event(tenant))
+		events = append(events, next.event())
 	}
 }
 
-func (c call) event(tenant string) *pb.Event {
+func (c call) event() *pb.Event {
+	session := collector.Session{ID: c.Session, Agent: c.Agent, Subject: c.Subject}
+	event := session.Event(&pb.ActionIntent{
+		Verb: pb.ActionVerb_ACTION_VERB_TOOL_CALL,
+		Tool: &pb.Tool{Name: c.Tool, CallId: c.ID},
+	})
+
 	// The id derives from the source, so it is the same in every run.
 	id := sha256.Sum256([]byte(c.ID))
-
-	return &pb.Event{
-		EventId:        id[:16],
-		Deduplicate:    true,
-		TenantId:       tenant,
-		ObservedUnixNs: uint64(time.Now().UnixNano()),
-		Vantage:        pb.Vantage_VANTAGE_GATEWAY_OBSERVED,
-		Session:        &pb.SessionRef{SessionId: c.Session},
-		Attribution: &pb.Attribution{
-			Initiator: &pb.Principal{Kind: pb.PrincipalKind_PRINCIPAL_KIND_HUMAN, Subject: c.Subject},
-			Agent:     &pb.Agent{AgentId: c.Agent},
-		},
-		Body: &pb.Event_ActionIntent{ActionIntent: &pb.ActionIntent{
-			Verb: pb.ActionVerb_ACTION_VERB_TOOL_CALL,
-			Tool: &pb.Tool{Name: c.Tool, CallId: c.ID},
-		}},
-	}
+	event.EventId, event.Deduplicate = id[:16], true
+	return event
 }

@@ -49,7 +49,8 @@ install -D -m 644 -t "$root/usr/share/proofline/proto/proofline/v1" "$sources"/p
 # Pages link to each other and to a few other files, so all of them keep their places.
 for document in "$sources"/*.md "$sources"/{docs,docs/{start,guides,operating,reference,internals},jepsen}/*.md "$sources"/docs/images/*.png "$sources"/client/*/*.md \
   "$sources"/cluster/deploy/console.toml "$sources"/cluster/deploy/receivers/{revoke-tokens.js,rsyslog.conf} \
-  "$sources"/client/go/{*.go,go.mod,go.sum,generate.sh} "$sources"/client/python/examples/collector.py \
+  "$sources"/client/go/{{.,collector,internal/*,proofline/v1}/*.go,go.mod,go.sum,generate.sh} \
+  "$sources"/client/python/{examples/collector,tests/cluster/conformance_driver}.py \
   "$sources"/client/lib/examples/gateway.rs "$sources"/client/relay/openapi.yaml "$sources"/verifier/src/control/{frameworks,table}.tsv; do
   install -D -m 644 "$document" "$root/usr/share/doc/proofline/${document#"$sources"/}"
 done

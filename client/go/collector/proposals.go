@@ -1,0 +1,172 @@
+package collector
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
+
+	"proofline.example/proofline.git/client/go/internal/journal"
+	pb "proofline.example/proofline.git/client/go/proofline/v1"
+)
+
+const approvalPollMs = 10_000
+
+// A Decision is the ledger's answer to a proposal.
+type Decision struct {
+	*Receipt
+	// Approval says how [Collector.AwaitApproval] ended.
+	Approval pb.ApprovalState
+
+	collector  *Collector
+	draft      *draft
+	recordID   uint64
+	isReported *atomic.Bool
+}
+
+// Allowed reports whether the action may run, once. It is false for nil, and for a duplicate.
+func (d *Decision) Allowed() bool {
+	return d != nil && d.hasVerdict(pb.Verdict_VERDICT_ALLOW)
+}
+
+// NeedsApproval reports whether the ledger has asked a person to approve the action.
+func (d *Decision) NeedsApproval() bool {
+	return d != nil && d.hasVerdict(pb.Verdict_VERDICT_REQUIRE_APPROVAL)
+}
+
+// Propose asks whether the action of an ActionIntent may run. If it is allowed, run it and call
+// [Collector.Report]. After an error it must not run, and may be proposed again.
+//
+// Pass [Arguments]: without them, an action cannot be approved.
+func (c *Collector) Propose(ctx context.Context, intent *pb.Event, content ...Content) (*Decision, error) {
+	if intent.GetActionIntent() == nil {
+		return nil, fmt.Errorf("%w: the body of a proposal must be an ActionIntent", ErrInvalidEvent)
+	}
+	d, err := c.draft(intent, content)
+	if err != nil {
+		return nil, err
+	}
+
+	// If it is abandoned, its outcome must fit into an event too.
+	if _, err := c.draftOutcome(d.event, &pb.ActionOutcome{Status: pb.OutcomeStatus_OUTCOME_STATUS_UNKNOWN}); err != nil {
+		return nil, err
+	}
+	return c.propose(ctx, d)
+}
+
+// AwaitApproval waits for a person's answer for as long as ctx lasts. If they approve, it proposes
+// the action again, and returns that decision. A decision that needs no approval is returned as it is.
+func (c *Collector) AwaitApproval(ctx context.Context, held *Decision) (*Decision, error) {
+	if !held.NeedsApproval() {
+		return held, nil
+	}
+
+	request := &pb.AwaitApprovalsRequest{
+		CollectorId: c.signer.collectorID, IntentIndexes: []uint64{held.Index}, WaitMs: approvalPollMs,
+	}
+	state := pb.ApprovalState_APPROVAL_STATE_WAITING
+	for state == pb.ApprovalState_APPROVAL_STATE_WAITING {
+		poll, leave := c.enter(ctx)
+		response, err := inNewestLog(poll, c.logs, func() (*pb.AwaitApprovalsResponse, error) {
+			return c.ingest.AwaitApprovals(poll, request)
+		})
+		leave()
+
+		switch {
+		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil: // An outage does not end the wait.
+		case err != nil:
+			return nil, err
+		case len(response.States) != 1:
+			return nil, errors.New("a node did not report on the approval")
+		default:
+			state = response.States[0]
+		}
+	}
+	if state != pb.ApprovalState_APPROVAL_STATE_GRANTED {
+		refused := *held
+		refused.Approval = state
+		return &refused, nil
+	}
+
+	event := proto.CloneOf(held.draft.event)
+	event.EventId, event.ObservedUnixNs, event.Deduplicate = nil, 0, false
+	repeat, err := c.draft(event, nil)
+	if err != nil {
+		return nil, err
+	}
+	repeat.payloads = held.draft.payloads
+
+	decision, err := c.propose(ctx, repeat)
+	if err == nil {
+		decision.Approval = state
+	}
+	return decision, err
+}
+
+// Report appends the outcome of an action, also of one that ran although it was denied. Its errors
+// are those of [Collector.Append].
+func (c *Collector) Report(
+	ctx context.Context, decision *Decision, outcome *pb.ActionOutcome, content ...Content,
+) (*Receipt, error) {
+	if decision == nil || decision.collector != c {
+		return nil, fmt.Errorf("%w: the decision is not one of this collector", ErrInvalidEvent)
+	}
+	d, err := c.draftOutcome(decision.draft.event, outcome, content...)
+	if err != nil {
+		return nil, err
+	}
+	if decision.isReported.Swap(true) {
+		return nil, fmt.Errorf("%w: the intent in entry %d has an outcome", ErrInvalidEvent, decision.Index)
+	}
+
+	// One write queues the outcome and closes the intent, so that it gets exactly one.
+	ctx, leave := c.enter(ctx)
+	defer leave()
+	receipt, err := first(c.submit(ctx, c.newRecord(d), d.payloads, journal.Delete(journal.Intents, decision.recordID)))
+
+	decision.isReported.Store(errors.Is(err, ErrPending) || receipt != nil && receipt.rejection() == nil)
+	return receipt, err
+}
+
+func (c *Collector) propose(ctx context.Context, d *draft) (*Decision, error) {
+	ctx, leave := c.enter(ctx)
+	defer leave()
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+
+	record := c.newRecord(d)
+	record.IsProposal = true
+	receipt, err := first(c.submit(ctx, record, d.payloads))
+
+	if receipt != nil && receipt.hasVerdict(pb.Verdict_VERDICT_ALLOW) {
+		// A crash before this write leaves CANCELLED, and one after it UNKNOWN.
+		if err == nil {
+			permitted := journal.Record{ID: record.ID, Events: record.Events, IsPermitted: true}
+			err = c.journal.Write("permit", journal.Put(journal.Intents, permitted))
+		}
+		if err != nil {
+			err = errors.Join(err, c.abandonAll(record))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &Decision{Receipt: receipt, collector: c, draft: d, recordID: record.ID, isReported: new(atomic.Bool)}, nil
+}
+
+func (c *Collector) abandonIntents() error {
+	intents, err := c.journal.List(journal.Intents)
+	return errors.Join(err, c.abandonAll(intents...))
+}
+
+func (c *Collector) abandonAll(intents ...journal.Record) error {
+	s := &settlement{Collector: c}
+	for _, intent := range intents {
+		s.abandon(intent)
+	}
+	defer c.sender.wake()
+	return s.commit("abandon")
+}
