@@ -6,6 +6,7 @@ mod console;
 mod gateway;
 mod incident;
 mod replay;
+mod target_log;
 
 use std::{
     collections::BTreeSet,
@@ -538,6 +539,12 @@ impl Demo {
             "{} calls: {denied} denied, {answered} answered by a responder, {pending} waiting for \
              you",
             thousands(calls)
+        ));
+
+        target_log::import(&self.admin, &self.work).await?;
+        print_indented(&format!(
+            "a cluster's own log shows one access that no agent reported, by {}",
+            target_log::ACCOUNT
         ));
 
         audit::open_incident(&self.admin, self.contained.iter().copied().collect()).await?;

@@ -162,6 +162,13 @@ features! {
         Products,
         /// The ledger recognizes a caller's request through any relay, and knows how its call ended.
         SharedCalls,
+        /// A target's report adds nothing to a baseline, ties no credential to its session, and
+        /// need not name an agent.
+        TargetReports,
+        /// A provenance can say that its untrusted targets are local, and came from nowhere.
+        UnsourcedTargets,
+        /// A person's prompt ends a turn, and a session counts its repeated calls.
+        VolumeFacts,
     }
 }
 

@@ -30,6 +30,7 @@ def table_members(scope: Message) -> set[str]:
     if scope["layout"] == RELATIONS_LAYOUT:
         for name, topic in added_tables():
             tables[topic].append(name)
+        tables["pack"] = ["target-sources", "target-accesses"]
     topics = tables if scope["pack"] else topics_of(scope["controls"])
     names = {name for topic in topics for name in tables[topic]} | ({"sample"} if scope["sample"] else set())
     return {f"tables/{name}.csv" for name in names}

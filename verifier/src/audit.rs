@@ -14,6 +14,7 @@ mod relations;
 mod report;
 mod sample;
 mod tables;
+mod targets;
 
 use proofline_proofs::{EntryIndex, EventRun, LogSegment, RecordProof, TreeSize};
 use proofline_proto::v1;
@@ -55,6 +56,8 @@ pub struct Audit {
     reach: ReachTally,
     /// Only in layout 3.
     relations: relations::Relations,
+    /// Only in a pack of layout 3.
+    targets: targets::TargetLogs,
     gaps: Vec<Gap>,
     calls: CallRows,
     changes: ChangeRows,

@@ -27,6 +27,8 @@ mod money;
 mod quantity;
 mod reach;
 mod rules;
+#[doc(hidden)]
+pub mod targets;
 mod watch;
 
 pub use self::access::{AccessFinding, AgentAccess, Uses};

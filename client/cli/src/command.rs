@@ -29,6 +29,7 @@ mod search;
 mod session;
 mod signing;
 mod suggestion;
+mod targets;
 
 use std::{cell::OnceCell, ffi::OsString};
 

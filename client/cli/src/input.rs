@@ -16,7 +16,11 @@ use proofline_traces::InputPosition;
 use tokio::sync::mpsc;
 
 use self::documents::Documents;
-pub(crate) use self::{documents::DocumentContent, values::JsonValues};
+pub(crate) use self::{
+    documents::{DocumentContent, Layout},
+    files::expand,
+    values::JsonValues,
+};
 
 /// Documents that are read ahead. They may be long.
 const READ_AHEAD: usize = 4;
@@ -75,6 +79,7 @@ pub(crate) fn name(files: &[PathBuf], file: usize) -> String {
 /// Begins to read and parse the documents of files.
 pub(crate) fn read<D: Send + 'static>(
     files: &[PathBuf],
+    layout: Layout,
     parse: Parse<D>,
 ) -> Result<mpsc::Receiver<InputItem<D>>> {
     let (sender, input) = mpsc::channel(READ_AHEAD);
@@ -86,7 +91,7 @@ pub(crate) fn read<D: Send + 'static>(
         .spawn(move || {
             let mut number = 0;
             for (file, path) in files.iter().enumerate() {
-                let ended = read_file(path, file, &mut number, parse, &sender);
+                let ended = read_file(path, file, &mut number, layout, parse, &sender);
                 if sender
                     .blocking_send(InputItem::End { file, ended })
                     .is_err()
@@ -102,10 +107,11 @@ fn read_file<D>(
     path: &Path,
     file: usize,
     number: &mut u64,
+    layout: Layout,
     parse: Parse<D>,
     sender: &mpsc::Sender<InputItem<D>>,
 ) -> Result<()> {
-    let mut documents = Documents::of(files::open(path)?);
+    let mut documents = Documents::of(files::open(path)?, layout);
     while let Some(document) = documents.next()? {
         *number += 1;
         let place = InputPosition {

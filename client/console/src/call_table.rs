@@ -12,6 +12,7 @@ use crate::{
     context::{PURPOSE, RequestContext},
     html::{self, Tone, badge, text},
     params::QueryParams,
+    targets,
 };
 
 const HEADINGS: [&str; 8] = [
@@ -67,6 +68,8 @@ pub(crate) async fn csv(at: &RequestContext, params: &QueryParams) -> Result<(St
         RuleCatalog::load(&rows, at.connection())
             .await
             .narrow_all(&mut rows);
+        calls::check_targets(&mut rows, &at.tenant, PURPOSE, at.connection()).await?;
+
         let name = if found.coverage.is_complete() {
             "calls-from-index.csv"
         } else {
@@ -125,6 +128,13 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
                     CallOutcome::None => span.muted { "none reported" },
                     CallOutcome::RanDespiteBlock => (badge(Tone::Bad, "ran despite the block")),
                     other => (html::words(other)),
+                }
+                @if let Some(class) = call.target {
+                    div {
+                        span.muted { "target: " }
+                        (targets::class(class))
+                        @if let Some(index) = call.target_index { " " (at.entry(index.0)) }
+                    }
                 }
             }
         }

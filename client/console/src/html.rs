@@ -353,8 +353,14 @@ impl RequestContext {
             return html! {};
         };
 
+        let is_report = entry
+            .event
+            .as_ref()
+            .is_some_and(proofline_views::targets::is_report);
+
         html! {
             @match decision.verdict() {
+                _ if is_report => span.muted { "seen by target" },
                 Verdict::Allow => span.muted { "allowed" },
                 Verdict::Unspecified => span.muted { "history" },
                 Verdict::Deny => (badge(Tone::Bad, "denied")),

@@ -40,6 +40,7 @@ mod server;
 mod session;
 mod shell;
 mod sign;
+mod targets;
 mod tls;
 mod trace;
 mod view;

@@ -364,7 +364,9 @@ impl TenantBatch {
 
 impl SessionChange {
     fn add_event(&mut self, event: &v1::Event, decision: &v1::Decision) {
-        self.verdicts |= 1 << i32::from(decision.verdict());
+        if !proofline_views::targets::is_report(event) {
+            self.verdicts |= 1 << i32::from(decision.verdict());
+        }
         self.vantages |= 1 << i32::from(event.vantage());
 
         match &event.body {

@@ -1,7 +1,7 @@
 //! Issues access tokens: requests one with an intent, and signs what the ledger grants.
 //!
-//! Invariants: a token says only what its call's entry says. It is signed for one response, and
-//! never stored.
+//! Invariants: a token says only what its call's entry and the signed tool map say. It is signed
+//! for one response, and never stored.
 
 mod claims;
 mod keyring;

@@ -3,6 +3,7 @@
 mod deciding;
 mod filter;
 mod row;
+mod targets;
 
 use std::{
     cmp::Reverse,
@@ -20,6 +21,7 @@ pub use self::{
     deciding::RuleCatalog,
     filter::CallFilter,
     row::{CallEnd, CallEvent, CallOutcome, CallReport, CallRow, CallVerdict},
+    targets::{NOT_SEEN, check_targets},
 };
 use crate::{
     connection::Connection,
@@ -28,6 +30,7 @@ use crate::{
     error,
     json::Decimal,
     lineage::{self, QueryResult, Window, WindowBound},
+    targets::TargetReport,
 };
 
 /// A query starts at the first of these that its filter has. They usually have the fewest entries.
@@ -40,7 +43,7 @@ const START_ORDER: [Dimension; 6] = [
     Dimension::Agent,
 ];
 
-const CSV_COLUMNS: [&str; 15] = [
+const CSV_COLUMNS: [&str; 16] = [
     "time",
     "person",
     "issuer",
@@ -56,6 +59,7 @@ const CSV_COLUMNS: [&str; 15] = [
     "index",
     "outcome_index",
     "committed",
+    "target",
 ];
 
 /// What a table without a proof must say.
@@ -70,6 +74,9 @@ pub struct CallTable {
     pub total: Decimal,
     /// The proof that none is missing. Null if one node reported them, without a proof.
     pub summary: Option<QueryResult>,
+    /// What targets recorded for them. Absent if no collector reports for a target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub targets: Option<TargetReport>,
 }
 
 /// Lists a tenant's calls. Without a key in the filter that reads every entry, and only a reader
@@ -166,6 +173,7 @@ pub async fn query(
         .narrow_all(&mut calls);
 
     Ok(CallTable {
+        targets: check_targets(&mut calls, tenant, purpose, connection).await?,
         total: calls.len().into(),
         calls,
         summary,
@@ -244,6 +252,7 @@ pub fn csv(rows: &[CallRow]) -> String {
             row.outcome_index
                 .map_or_else(String::new, |it| it.to_string()),
             describe::time(row.committed_unix_ns.0),
+            row.target.unwrap_or("").to_owned(),
         ])
     };
     std::iter::once(csv_record(CSV_COLUMNS))

@@ -7,6 +7,7 @@ mod index;
 mod list;
 mod state;
 
+pub(crate) use self::list::history;
 pub use self::{
     continuing::continuing_sessions,
     effect::{

@@ -117,6 +117,22 @@ impl DecodedEntry {
         self.core.decision.as_ref().map(v1::Decision::verdict)
     }
 
+    /// Returns whether it is a target's report, on which a verdict decides nothing.
+    pub fn is_target_report(&self) -> bool {
+        self.event
+            .as_ref()
+            .is_some_and(proofline_verifier::model::targets::is_report)
+    }
+
+    /// Names the verdict.
+    pub fn verdict_label(&self) -> Option<&'static str> {
+        if self.is_target_report() {
+            Some("SEEN BY TARGET")
+        } else {
+            self.verdict().map(describe::decision)
+        }
+    }
+
     pub fn findings(&self) -> &[v1::Finding] {
         self.core
             .decision
@@ -172,7 +188,7 @@ impl DecodedEntry {
 
     /// Formats the verdict, all findings and the access token.
     pub fn decision(&self) -> String {
-        let verdict = self.verdict().map(describe::decision).into_iter();
+        let verdict = self.verdict_label().into_iter();
         let text = verdict
             .chain(
                 self.findings()
@@ -214,6 +230,9 @@ impl DecodedEntry {
             .initiator
             .as_ref()
             .map_or("?", |initiator| initiator.subject.as_str());
+        if self.is_target_report() && attribution.agent.is_none() {
+            return initiator.to_owned();
+        }
         format!("{agent} for {initiator}")
     }
 

@@ -1,5 +1,7 @@
 //! Incidents: their stages, deadlines and scope.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use proofline_client::Link;
 use proofline_proto::v1::{self, IncidentStage, command::Action};
@@ -12,9 +14,10 @@ use crate::{
     clock::now_ns,
     connection::{Connection, Listing},
     containment::{self, Containment},
-    entry::command_of,
+    entry::{command_of, happened},
     json::{Proto, deref_to_message, nonzero},
     lineage::{self, BlastRadius, Window},
+    targets::{TargetQuery, TargetReport},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -54,8 +57,19 @@ pub struct IncidentList {
 pub struct IncidentScope {
     #[serde(flatten)]
     pub radius: BlastRadius,
+    /// What targets recorded of it. Absent if no collector reports for a target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub targets: Option<TargetReport>,
     /// The inputs that one node reported without a proof.
     pub not_proven: Vec<&'static str>,
+}
+
+/// The containments of an incident, and the entries that their subjects lead to.
+#[derive(Clone, Debug)]
+pub struct IncidentReach {
+    containments: BTreeSet<u64>,
+    entries: BTreeSet<u64>,
+    since_ns: u64,
 }
 
 /// Lists a tenant's incidents. The active ones are those that are not closed.
@@ -105,14 +119,25 @@ pub async fn scope(
     query.question = query
         .question
         .map(|it| window.query(it.starts.clone(), it.direction(), it.depth));
-    let radius = lineage::blast_radius_of(query, &window.purpose, connection)
-        .await?
-        .value;
+    let mut reach = IncidentReach::of(incidents.containments_of(id, &all.containments));
+    let radius = lineage::blast_radius_of(query.clone(), &window.purpose, connection, |entry| {
+        reach.add(entry)
+    })
+    .await?
+    .value;
+    let targets = reach
+        .at_targets(Some(query), tenant, window, connection)
+        .await?;
+
     let not_proven = vec![
         "the incident's list of containments, which the node reported. The lineage below them is \
          verified as far as the summary says",
     ];
-    Ok(all.map(|_| IncidentScope { radius, not_proven }))
+    Ok(all.map(|_| IncidentScope {
+        radius,
+        targets,
+        not_proven,
+    }))
 }
 
 /// Returns whether an entry requires the incident list to be refetched: only the node computes
@@ -122,6 +147,61 @@ pub fn is_changed_by(entry: &LogEntry) -> bool {
         command_of(entry),
         Some(Action::OpenIncident(_) | Action::AdvanceIncident(_) | Action::Contain(_))
     )
+}
+
+impl IncidentReach {
+    pub fn of<'a>(containments: impl IntoIterator<Item = &'a Containment>) -> Self {
+        let (ids, beginnings): (_, Vec<_>) = containments
+            .into_iter()
+            .map(|it| (it.containment_id, it.began_unix_ns))
+            .unzip();
+        Self {
+            containments: ids,
+            entries: BTreeSet::new(),
+            since_ns: beginnings.into_iter().fold(now_ns(), u64::min),
+        }
+    }
+
+    pub fn add(&mut self, entry: &LogEntry) {
+        self.entries.insert(entry.index.0);
+        self.since_ns = self.since_ns.min(happened(entry));
+    }
+
+    /// Returns what targets recorded of it, and the credentials that it created there. `walk` is
+    /// the one that gave the entries.
+    pub async fn at_targets(
+        &self,
+        walk: Option<v1::WalkQuery>,
+        tenant: &str,
+        window: &Window,
+        connection: &Connection,
+    ) -> Result<Option<TargetReport>> {
+        let mut query = TargetQuery::since(self.since_ns, tenant, &window.purpose, connection);
+        query.window.to = window.to;
+        query.fallback = walk;
+        let Some(mut report) = query
+            .run_if_any(containment::history(tenant, connection))
+            .await?
+        else {
+            return Ok(None);
+        };
+
+        let is_reached = |index: crate::json::Decimal| self.entries.contains(&index.0);
+        report
+            .created_credentials
+            .retain(|it| is_reached(it.index) || it.call_index.is_some_and(is_reached));
+        report.accesses.retain(|access| {
+            let is_contained = access
+                .containments
+                .iter()
+                .any(|id| self.containments.contains(&id.0));
+            is_contained || is_reached(access.index) || access.calls().any(is_reached)
+        });
+        report
+            .accesses
+            .sort_by_key(|it| (std::cmp::Reverse(it.class.severity()), it.happened_unix_ns));
+        Ok(Some(report))
+    }
 }
 
 impl Incident {

@@ -42,6 +42,18 @@ pub struct ResultPage<'a> {
     pub origins: &'a BTreeMap<u32, String>,
 }
 
+/// Passes every verified entry that a walk reads to `each`, also the links outside its window. An
+/// entry may come more than once. The starts must be spelled as the log has them.
+pub(crate) async fn each_read(
+    query: v1::LineageQuestion,
+    purpose: &str,
+    connection: &Connection,
+    each: impl FnMut(&LogEntry),
+) -> Result<QueryResult> {
+    let purpose = names::query_purpose(&query, purpose, connection)?;
+    read_pages(walk_of(query), purpose, connection, each, |_| Ok(())).await
+}
+
 /// Passes the verified entries of any number of keys to `each`, with the outcomes of their calls.
 pub(crate) async fn each_entry(
     keys: &[v1::Key],
@@ -117,16 +129,28 @@ pub async fn trace(
     };
 
     walk.question = Some(query);
-    let result = read_pages(walk, purpose.clone(), connection, |traced| {
-        count(traced);
-        each(traced)
-    })
+    let result = read_pages(
+        walk,
+        purpose.clone(),
+        connection,
+        |_| (),
+        |traced| {
+            count(traced);
+            each(traced)
+        },
+    )
     .await?;
     if !cut_query.starts.is_empty() {
-        read_pages(walk_of(cut_query), purpose, connection, |traced| {
-            count(traced);
-            Ok(())
-        })
+        read_pages(
+            walk_of(cut_query),
+            purpose,
+            connection,
+            |_| (),
+            |traced| {
+                count(traced);
+                Ok(())
+            },
+        )
         .await?;
     }
 
@@ -186,6 +210,7 @@ async fn read_pages(
     query: v1::WalkQuery,
     purpose: String,
     connection: &Connection,
+    mut read: impl FnMut(&LogEntry),
     mut each: impl FnMut(&ResultPage<'_>) -> Result<()>,
 ) -> Result<QueryResult> {
     let access = v1::TraceLineageRequest {
@@ -204,7 +229,14 @@ async fn read_pages(
     let mut compared = Vec::new();
     while let Some(page) = walk.next().await? {
         let note = match page {
-            WalkPage::Opening(traced) | WalkPage::Lists(traced) => traced.page.checkpoint,
+            WalkPage::Opening(traced) | WalkPage::Lists(traced) => {
+                traced
+                    .verified
+                    .found
+                    .iter()
+                    .for_each(|found| read(&found.entry));
+                traced.page.checkpoint
+            }
             WalkPage::Result(verified, exact) => {
                 each(&ResultPage {
                     verified: &verified,
@@ -344,17 +376,22 @@ pub async fn blast_radius(
     connection: &Connection,
 ) -> Result<WithBasis<BlastRadius>> {
     let query = walk_of(window.query(starts, direction, DEPTH_MAX));
-    blast_radius_of(query, &window.purpose, connection).await
+    blast_radius_of(query, &window.purpose, connection, |_| ()).await
 }
 
 pub(crate) async fn blast_radius_of(
     query: v1::WalkQuery,
     purpose: &str,
     connection: &Connection,
+    mut each: impl FnMut(&LogEntry),
 ) -> Result<WithBasis<BlastRadius>> {
     let mut builder = BlastRadiusBuilder::default();
     let summary = trace(query, purpose.to_owned(), connection, |page| {
         builder.add_page(page.verified);
+        page.verified
+            .found
+            .iter()
+            .for_each(|found| each(&found.entry));
         Ok(())
     })
     .await?;

@@ -23,9 +23,7 @@ pub use self::{
     devices::{Device, SILENT_AFTER_DAYS, devices},
     grants::{TenantGrants, WITHOUT_HISTORY},
     purpose::{PurposeProposal, StoppedCall, propose as propose_purpose},
-    unexplained::{
-        ActorKind, INTENT_WINDOW_S, TenantCollectors, UnexplainedAccess, UnexplainedAccesses,
-    },
+    unexplained::{ActorKind, SilentIdentity, UnexplainedAccess, UnexplainedAccesses},
 };
 use crate::{
     basis::WithBasis,

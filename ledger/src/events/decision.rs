@@ -26,7 +26,7 @@ use crate::events::loss_reports;
 use crate::ids::EntryIndex;
 use crate::index::entry_kinds::{RAN_DESPITE_BLOCK, is_ran_despite_block};
 use crate::limits::{APPROVAL_WAITS_NS, FACTS_KEPT_BYTES_MAX, FINDINGS_MAX, OBSERVED_GAP_MAX_NS};
-use crate::model::event::{age_ns, is_self_test, is_unasked};
+use crate::model::event::{age_ns, is_self_test, is_target_report, is_unasked};
 use crate::model::target;
 use crate::rules::{Approver, Consequence, FireReason, FiredRule, Mode, Rule, RuleSet};
 use crate::state::Ledger;
@@ -229,7 +229,7 @@ impl DecisionBuilder<'_> {
         if loss_reports::of(self.event).is_some() {
             self.findings
                 .push(built_in(loss_reports::RULE, v1::Severity::High));
-        } else if observed.facts.unattributed {
+        } else if observed.facts.unattributed && !is_target_report(self.event, ledger.log.version) {
             self.findings
                 .push(built_in("built-in/unattributed", v1::Severity::Medium));
         }

@@ -4,7 +4,7 @@ mod lists;
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{
@@ -18,6 +18,20 @@ pub(crate) fn age_ns(event: &v1::Event, now: UnixNanos) -> u64 {
     } else {
         now.0.saturating_sub(event.observed_unix_ns)
     }
+}
+
+/// Returns whether an event is a target's report of what has happened there. Earlier apply versions
+/// treat that like a gateway's event.
+pub(crate) fn is_target_report(event: &v1::Event, version: u32) -> bool {
+    Feature::TargetReports.is_in(version)
+        && event.vantage() == v1::Vantage::TargetObserved
+        && !matches!(event.body, Some(v1::event::Body::ActionIntent(_)) if !is_unasked(event))
+}
+
+/// Returns whether an event may define what is usual. An agent could claim anything, and a target
+/// also reports what nobody allowed.
+pub(crate) fn is_vouched_for(event: &v1::Event, version: u32) -> bool {
+    event.vantage() != v1::Vantage::SelfReported && !is_target_report(event, version)
 }
 
 /// Returns the name under which the rows for an event's facts are stored. History has rows of its

@@ -227,7 +227,10 @@ impl<'a> AuditBuilder<'a> {
         };
 
         let audit = &mut self.audit;
-        audit.has_collector |= matches!(action, Action::RegisterCollector(_));
+        if let Action::RegisterCollector(registration) = &action {
+            audit.has_collector = true;
+            audit.targets.add_collector(registration);
+        }
         audit.agents.add_change(&action);
         audit.grants.add(entry);
         let rule_change = audit.rules.add(entry);

@@ -10,6 +10,7 @@ use super::tables::{gap_label, target, words};
 use crate::control::Topic;
 use crate::describe::{duration, grouped};
 use crate::markup::count;
+use crate::model::targets::AccessClass;
 use crate::model::{Agent, GapKind, Incident, Reach, stages, uncontained_ns};
 use crate::rfc3339::day_in_words;
 
@@ -28,6 +29,7 @@ impl Audit {
         };
 
         of(Topic::Refusals, self.blocked_calls_that_ran())
+            .chain(self.target_concerns())
             .chain(of(Topic::Refusals, self.denied_after_they_ran()))
             .chain(of(Topic::Findings, self.overpayments()))
             .chain(of(Topic::Refusals, self.outcomes_without_call()))
@@ -61,6 +63,34 @@ impl Audit {
             "denied or held calls",
         );
         Vec::from_iter(listed(&format!("{number} ran anyway"), calls))
+    }
+
+    fn target_concerns(&self) -> Vec<String> {
+        let classes = [
+            (
+                AccessClass::UnknownToken,
+                "with a token that the ledger never granted",
+            ),
+            (AccessClass::AfterContainment, "after a containment"),
+            (AccessClass::AfterDenial, "after a denial"),
+            (AccessClass::NeverAsked, "that nobody asked for"),
+            (AccessClass::BeyondCall, "beyond what a call named"),
+        ];
+        let lines = classes.into_iter().filter_map(|(class, label)| {
+            let accesses = self.targets.accesses.iter().filter(|it| it.class == class);
+            let number = count(accesses.clone().count() as u64, "access", "accesses");
+            let resources: BTreeSet<_> = accesses.map(|it| it.record.resource.clone()).collect();
+            listed(&format!("Targets recorded {number} {label}"), resources)
+        });
+
+        let gap =
+            "The reconciliation with the targets' logs is incomplete, so its classes may be wrong";
+        self.targets
+            .has_gap
+            .then(|| gap.to_owned())
+            .into_iter()
+            .chain(lines)
+            .collect()
     }
 
     fn overpayments(&self) -> Vec<String> {

@@ -73,11 +73,23 @@ impl Audit {
     }
 
     fn ran_despite_block(&self) -> Figure {
+        let mut by_targets = self.targets.blocked_calls_that_ran();
+        for call in self.calls.ran.iter().flat_map(|ran| &ran.call) {
+            by_targets.remove(&call.first_report);
+        }
+
+        let mut details = self.calls.ran_totals().phrases();
+        if !by_targets.is_empty() {
+            details.push(format!("{} only in the logs of targets", by_targets.len()));
+        }
+
         Figure {
             name: "Ran despite the block",
-            value: self.calls.ran.len() as u64,
-            detail: self.calls.ran_totals().phrases().join(", "),
-            is_proven: self.is_proven(Topic::Refusals) && self.has_blocked_calls_that_ran(),
+            value: (self.calls.ran.len() + by_targets.len()) as u64,
+            detail: details.join(", "),
+            is_proven: self.is_proven(Topic::Refusals)
+                && self.has_blocked_calls_that_ran()
+                && !self.targets.has_gap,
         }
     }
 

@@ -18,10 +18,14 @@ impl Audit {
             Topic::Approvals => Some(self.scope_uses()),
             _ => None,
         };
+        let has_targets = topic == Topic::Access && self.scope.pack && !self.has_released_layout();
+        let of_targets = has_targets.then(|| self.targets.tables());
+
         self.shared_tables_of(topic)
             .into_iter()
             .map(|table| self.amended(table))
             .chain(own)
+            .chain(of_targets.into_iter().flatten())
             .collect()
     }
 

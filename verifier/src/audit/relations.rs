@@ -106,7 +106,7 @@ impl Audit {
     /// Returns the lists that its tables need beyond `lists`, the most important group first.
     #[doc(hidden)]
     #[must_use]
-    pub fn missing_lists(&self, lists: &ProvenLists) -> [Vec<MissingList>; 2] {
+    pub fn missing_lists(&self, lists: &ProvenLists) -> Vec<Vec<MissingList>> {
         let mut of_calls = self.missing_for_late_outcomes(lists);
         of_calls.extend(self.missing_for_judgements(lists));
         of_calls.extend(self.missing_for_chains(lists));
@@ -115,7 +115,9 @@ impl Audit {
             .subject_groups()
             .into_iter()
             .filter_map(|group| self.walk_from(&group, lists));
-        [of_calls, walks.flat_map(|walk| walk.missing).collect()]
+        let mut groups = vec![of_calls, walks.flat_map(|walk| walk.missing).collect()];
+        groups.extend(self.missing_for_targets(lists));
+        groups
     }
 
     /// Returns whether the file shows every blocked call that ran in the period.
@@ -272,6 +274,7 @@ impl Audit {
             Some((subject_set(group), reach))
         });
         self.relations.reaches = walked.collect();
+        self.reconcile_targets(&lists);
         self.relations.lists = lists;
     }
 
@@ -424,11 +427,11 @@ impl Audit {
     }
 
     /// Returns the number of entries that the record's commitment has lists of.
-    fn listed_size(&self) -> u64 {
+    pub(super) fn listed_size(&self) -> u64 {
         self.proof.commitment.map_or(0, |(_, size)| size.0)
     }
 
-    fn listed_period(&self) -> Range<u64> {
+    pub(super) fn listed_period(&self) -> Range<u64> {
         let context = &self.proof.context;
         context.start.index..context.end.index.min(self.listed_size())
     }

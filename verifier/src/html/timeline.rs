@@ -11,6 +11,7 @@ use v1::entry_core::Body;
 use super::content::ContentRef;
 use crate::describe;
 use crate::markup::{safe, short};
+use crate::model::targets::is_report;
 use crate::rfc3339::{day_and_time, day_in_words, time_of_day};
 
 /// Longer ids are truncated here, and appear in full in the table of rules.
@@ -41,6 +42,7 @@ pub(super) struct TimelineRow {
     pub(super) rule_set: Vec<u8>,
     pub(super) is_event: bool,
     pub(super) is_containment: bool,
+    is_target_report: bool,
     vantage: &'static str,
     records: u64,
     /// That of each report of the call.
@@ -115,7 +117,9 @@ impl TimelineRow {
             verdict: entry
                 .decision
                 .as_ref()
+                .filter(|_| !event.is_some_and(is_report))
                 .map_or(Verdict::Unspecified, v1::Decision::verdict),
+            is_target_report: event.is_some_and(is_report),
             findings,
             rule_set: entry
                 .decision
@@ -165,6 +169,10 @@ impl TimelineRow {
     }
 
     pub(super) fn verdict_html(&self) -> String {
+        if self.is_target_report {
+            return "<span class=\"note\">seen by target</span>".to_owned();
+        }
+
         let class = match self.verdict {
             Verdict::Deny => "deny",
             Verdict::RequireApproval | Verdict::StepUp => "wait",

@@ -94,6 +94,13 @@ pub fn token(entry: &LogEntry) -> Option<(&v1::TokenGrant, &v1::TokenRequest)> {
     Some((grant, entry.event.as_ref()?.token_request.as_ref()?))
 }
 
+/// Returns the ids of a call's credentials: its own or its session's, and its access token.
+#[doc(hidden)]
+pub fn credentials(entry: &LogEntry) -> impl Iterator<Item = &str> {
+    let granted = token(entry).map(|(grant, _)| grant.token_id.as_str());
+    entry.credential_id().into_iter().chain(granted)
+}
+
 /// Returns whether an entry only tested the rules. It is no call.
 #[must_use]
 pub fn is_self_test(entry: &LogEntry) -> bool {

@@ -9,7 +9,7 @@ use proofline_views::{
     lineage::{Window, WindowBound},
 };
 
-use super::{query_result, signing::submit};
+use super::{query_result, signing::submit, targets};
 use crate::{
     arguments::{SeverityName, SigningArguments},
     output::{CommandOutput, not_proven, table},
@@ -218,7 +218,12 @@ async fn scope(
         .await?
         .value;
 
-    let text = query_result::blast_radius(&scope.radius) + &not_proven(&scope.not_proven);
+    let at_targets = scope
+        .targets
+        .as_ref()
+        .map_or_else(String::new, targets::report);
+    let text =
+        query_result::blast_radius(&scope.radius) + &at_targets + &not_proven(&scope.not_proven);
     let exit = query_result::exit_of(scope.radius.summary.completeness());
     Ok(CommandOutput::new(text, scope).with_exit(exit))
 }

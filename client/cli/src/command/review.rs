@@ -19,7 +19,7 @@ use proofline_views::{
     period::Period,
     review::{
         AccessReport, ActionExplanation, AuthorityReport, CollectorReport, CoverageReport, Device,
-        INTENT_WINDOW_S, link_label,
+        link_label,
     },
 };
 
@@ -91,23 +91,8 @@ Examples:
         #[command(flatten)]
         window: WindowArguments,
     },
-    /// List accesses that a target reported and that no allowed intent explains
-    #[command(after_help = "\
-An intent explains an access if it has the same credential or session, names the same resource, and came shortly before it. \
-`proofline event import ocsf` brings in the reports of targets.
-
-Example:
-  proofline review unasked --tenant acme --from 2026-11-01T00:00:00Z")]
-    Unasked {
-        /// Tenant of the accesses
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-        /// How long after an intent its access may happen
-        #[arg(long, value_name = "SECONDS", default_value_t = INTENT_WINDOW_S)]
-        within: u64,
-        #[command(flatten)]
-        window: WindowArguments,
-    },
+    /// Compare the targets' own logs with the agents' calls, and list what no call explains
+    Unasked(unasked::UnaskedArguments),
     /// Find gaps in the reports of a collector: epochs without an end, dropped events, late
     /// heartbeats
     #[command(after_help = "Example:\n  proofline review collector gateway --silence 60")]
@@ -203,11 +188,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
                 report,
             ))
         }
-        ReviewCommand::Unasked {
-            tenant,
-            within,
-            window,
-        } => unasked::run(&tenant, within, &window.into(), connection).await,
+        ReviewCommand::Unasked(arguments) => unasked::run(arguments, connection).await,
         ReviewCommand::Collector {
             collector,
             silence,
@@ -498,6 +479,14 @@ fn coverage(report: &CoverageReport) -> String {
         report.rejected.to_string(),
         String::new(),
     ]);
+
+    if report.target_reports.0 > 0 {
+        rows.push([
+            "reports of targets (counted apart)".to_owned(),
+            report.target_reports.to_string(),
+            String::new(),
+        ]);
+    }
 
     table(["WHAT", "EVENTS", "SHARE"], rows) + &devices(&report.devices)
 }

@@ -8,10 +8,20 @@ use super::files::{FileContents, decompress};
 
 /// Longest document that is read.
 const DOCUMENT_BYTES_MAX: usize = 1 << 30;
+/// Longest record of a log. A parsed one takes many times its size.
+const RECORD_BYTES_MAX: usize = 16 << 20;
 /// A longer line is read in pieces, so that a file without line ends cannot fill the memory.
 const PIECE_BYTES: u64 = 1 << 20;
 /// How much of the first line of a document is compared with later lines.
 const ALIKE: usize = 12;
+
+/// How a text holds its documents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Layout {
+    Json,
+    /// A line may begin with a time or a host, and an envelope's list is read record by record.
+    AuditLog,
+}
 
 /// A document, or the error at its position.
 pub(super) struct Document {
@@ -37,8 +47,17 @@ pub(super) enum Documents {
 }
 
 impl Documents {
-    pub(super) fn of(contents: FileContents) -> Self {
+    pub(super) fn of(contents: FileContents, layout: Layout) -> Self {
         match contents {
+            // A log that begins with an empty line looks like a message.
+            FileContents::Text(input) | FileContents::Message(input)
+                if layout == Layout::AuditLog =>
+            {
+                Self::Texts(JsonSplitter {
+                    layout,
+                    ..JsonSplitter::new(input, RECORD_BYTES_MAX)
+                })
+            }
             FileContents::Text(input) => Self::Texts(JsonSplitter::new(input, DOCUMENT_BYTES_MAX)),
             FileContents::Message(input) => Self::Message(Some(input)),
             FileContents::Messages(input) => Self::Messages { input, number: 0 },
@@ -124,6 +143,12 @@ pub(super) struct JsonSplitter<R> {
     /// Whether the rest of a broken document is still to be skipped. That waits for input, so its
     /// error is returned first.
     must_skip: bool,
+
+    layout: Layout,
+    /// The line of the envelope whose list is being read.
+    envelope: Option<u64>,
+    /// The indentation of the line in which the current record began.
+    indent: usize,
 }
 
 impl<R: BufRead> JsonSplitter<R> {
@@ -136,6 +161,9 @@ impl<R: BufRead> JsonSplitter<R> {
             at: 0,
             number: 0,
             must_skip: false,
+            layout: Layout::Json,
+            envelope: None,
+            indent: 0,
         }
     }
 
@@ -157,7 +185,27 @@ impl<R: BufRead> JsonSplitter<R> {
     }
 
     fn line_begins_object(&self) -> bool {
-        !self.is_continuation && self.line.first() == Some(&b'{')
+        let is_as_indented = self
+            .line
+            .get(..=self.indent)
+            .is_some_and(|it| it.trim_ascii_start() == b"{");
+        !self.is_continuation
+            && (self.line.first() == Some(&b'{')
+                || is_as_indented
+                || self.prefix_length().is_some())
+    }
+
+    /// Returns the length of the text that a logger has put before the line's record. One with a
+    /// quotation mark is the rest of a cut record, unless that is in syslog's brackets.
+    fn prefix_length(&self) -> Option<usize> {
+        if self.layout == Layout::Json || self.is_continuation {
+            return None;
+        }
+
+        let length = self.line.windows(2).position(|pair| pair == b"{\"")?;
+        let prefix = self.line.get(..length)?;
+        let is_json = prefix.contains(&b'"') && !prefix.starts_with(b"<");
+        (!is_json && prefix.iter().any(u8::is_ascii_alphanumeric)).then_some(length)
     }
 
     fn rest(&self) -> &[u8] {
@@ -169,10 +217,18 @@ impl<R: BufRead> JsonSplitter<R> {
             self.skip()?;
         }
         loop {
-            let between = |byte: &u8| byte.is_ascii_whitespace() || b",[]\x1e".contains(byte);
+            let between = |byte: &u8| byte.is_ascii_whitespace() || b",[\x1e".contains(byte);
             self.at += self.rest().iter().take_while(|byte| between(byte)).count();
             match self.rest().first().copied() {
-                Some(b'{') => return self.object().map(Some),
+                Some(b']') if self.envelope.is_none() => self.at += 1,
+                Some(b'{' | b']') => {
+                    if let Some(document) = self.object()? {
+                        return Ok(Some(document));
+                    }
+                }
+                Some(_) if self.prefix_length() > Some(self.at) => {
+                    self.at = self.prefix_length().unwrap_or(self.at)
+                }
                 Some(_) => {
                     let begins: String = String::from_utf8_lossy(self.rest())
                         .trim_end()
@@ -180,40 +236,81 @@ impl<R: BufRead> JsonSplitter<R> {
                         .take(40)
                         .collect();
                     let line = self.number;
-                    self.must_skip = true;
+                    self.pass_over_text();
                     return Ok(Some(Document {
                         line,
                         content: Err(anyhow!("it is no JSON object: {begins:?}")),
                     }));
                 }
                 None if self.next_line()? => (),
-                None => return Ok(None),
+                None => {
+                    let cut = |line| Document {
+                        line,
+                        content: Err(anyhow!("its list of records has no end")),
+                    };
+                    return Ok(self.envelope.take().map(cut));
+                }
             }
+        }
+    }
+
+    /// Leaves text that is no object. In a log, each such line or element is a problem of its own.
+    fn pass_over_text(&mut self) {
+        let next_element = self.rest().iter().position(|byte| b"{]".contains(byte));
+        match next_element {
+            Some(distance) if self.envelope.is_some() => self.at += distance,
+            _ if self.layout == Layout::AuditLog && self.line.ends_with(b"\n") => {
+                self.at = self.line.len()
+            }
+            _ => self.must_skip = true,
         }
     }
 
     /// Skips a broken document, up to the next line that begins an object.
     fn skip(&mut self) -> Result<()> {
         while self.next_line()? && !self.line_begins_object() {}
+
+        // The end of a list may have been among those lines.
+        self.envelope = self.envelope.filter(|_| !self.line.is_empty());
         Ok(())
     }
 
-    fn object(&mut self) -> Result<Document> {
+    /// Reads an object. Returns `None` for the parts of an envelope before and after its list.
+    fn object(&mut self) -> Result<Option<Document>> {
         let line = self.number;
         let mut object = Vec::new();
         let mut scan = ObjectScanner::default();
+
+        let ends_list = self.rest().starts_with(b"]");
+        if ends_list {
+            self.envelope = None;
+            scan.depth = 2;
+        }
+        if self.layout == Layout::AuditLog {
+            self.indent = self
+                .line
+                .iter()
+                .take_while(|it| it.is_ascii_whitespace())
+                .count();
+        }
         loop {
             let taken = scan.take(self.rest());
             object.extend_from_slice(self.rest().get(..taken).unwrap_or_default());
             self.at += taken;
             if scan.is_whole() {
-                return Ok(Document {
-                    line,
-                    content: String::from_utf8(object)
-                        .map(DocumentContent::Json)
-                        .map_err(Into::into),
-                });
+                let content = String::from_utf8(object)
+                    .map(DocumentContent::Json)
+                    .map_err(Into::into);
+                return Ok((!ends_list).then_some(Document { line, content }));
             }
+            if self.layout == Layout::AuditLog && scan.has_opened_list && is_envelope(&object) {
+                self.envelope = Some(line);
+                return Ok(None);
+            }
+            if !self.rest().is_empty() {
+                continue;
+            }
+
             let is_cut = scan.is_in_text;
             let has_next = self.next_line()?;
             let broken = match () {
@@ -228,10 +325,11 @@ impl<R: BufRead> JsonSplitter<R> {
                 () => continue,
             };
             self.must_skip = has_next && !self.line_begins_object();
-            return Ok(Document {
+            self.envelope = self.envelope.filter(|_| has_next);
+            return Ok(Some(Document {
                 line,
                 content: Err(broken),
-            });
+            }));
         }
     }
 
@@ -241,8 +339,25 @@ impl<R: BufRead> JsonSplitter<R> {
         let is_alike = object
             .get(..ALIKE)
             .is_some_and(|begins| !begins.contains(&b'\n') && self.line.starts_with(begins));
-        self.line_begins_object() && (is_alike || before.is_none_or(|byte| !b"[,:".contains(byte)))
+        // The records of a log begin in many ways, and each has one line.
+        let is_one_line = before != Some(&b'[') && !object.trim_ascii_end().contains(&b'\n');
+        let is_record =
+            self.layout == Layout::AuditLog && (is_one_line || self.prefix_length().is_some());
+        self.line_begins_object()
+            && (is_alike || is_record || before.is_none_or(|byte| !b"[,:".contains(byte)))
     }
+}
+
+/// Returns whether the beginning of an object ends with the bracket of a list of records.
+fn is_envelope(beginning: &[u8]) -> bool {
+    let name = beginning.rsplit(|byte| *byte == b'"').nth(1);
+    let has = |member: &[u8]| beginning.windows(member.len()).any(|it| it == member);
+
+    // A pipeline may add any member to an OCSF event.
+    proofline_targets::LIST_MEMBERS
+        .iter()
+        .any(|it| Some(it.as_bytes()) == name)
+        && !has(b"\"class_uid\"")
 }
 
 /// Finds the end of an object.
@@ -251,6 +366,8 @@ struct ObjectScanner {
     depth: usize,
     is_in_text: bool,
     is_escaped: bool,
+    /// It has paused after the bracket of a list that is a member of the object.
+    has_opened_list: bool,
 }
 
 impl ObjectScanner {
@@ -260,12 +377,18 @@ impl ObjectScanner {
 
     /// Returns how many bytes belong to the object.
     fn take(&mut self, bytes: &[u8]) -> usize {
+        self.has_opened_list = false;
         for (at, byte) in bytes.iter().enumerate() {
             match byte {
                 _ if self.is_escaped => self.is_escaped = false,
                 b'\\' if self.is_in_text => self.is_escaped = true,
                 b'"' => self.is_in_text = !self.is_in_text,
                 _ if self.is_in_text => (),
+                b'[' if self.depth == 1 => {
+                    self.depth = 2;
+                    self.has_opened_list = true;
+                    return at + 1;
+                }
                 b'{' | b'[' => self.depth += 1,
                 b'}' | b']' => {
                     self.depth = self.depth.saturating_sub(1);

@@ -3,7 +3,7 @@
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, Cursor, Read},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, bail};
@@ -49,6 +49,31 @@ pub(super) enum FileContents {
     /// Messages, each after its length in four bytes: what the Collector writes unless it writes
     /// plain JSON.
     Messages(Box<dyn BufRead>),
+}
+
+/// Returns a file itself, or the files below a directory by name, without hidden ones.
+pub(crate) fn expand(path: &Path) -> Result<Vec<PathBuf>> {
+    let named = || path.display().to_string();
+    if path == Path::new("-") || !path.metadata().with_context(named)?.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+
+    let mut files = Vec::new();
+    for child in path.read_dir().with_context(named)? {
+        let child = child.with_context(named)?;
+        if child.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+
+        // A link to a directory could lead in a circle. It is reported as an unreadable file.
+        if child.file_type()?.is_dir() {
+            files.extend(expand(&child.path())?);
+        } else {
+            files.push(child.path());
+        }
+    }
+    files.sort();
+    Ok(files)
 }
 
 /// Opens a file, or standard input for `-`.

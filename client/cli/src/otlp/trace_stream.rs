@@ -18,7 +18,7 @@ use proofline_traces::{
 };
 use tokio::sync::mpsc;
 
-use crate::input::{DocumentContent, InputItem, InputProblem, read};
+use crate::input::{DocumentContent, InputItem, InputProblem, Layout, read};
 
 /// Idle time after which a trace counts as complete: exporters send every few seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ impl TraceStream {
 
         Ok(Self {
             files: files.to_owned(),
-            input: read(files, parse)?,
+            input: read(files, Layout::Json, parse)?,
             traces: TraceAssembler::default(),
             ready: VecDeque::new(),
             flush_policy,
@@ -266,7 +266,7 @@ fn has(signals: SignalCounts) -> String {
 /// Finds the last document of each trace.
 async fn ends(files: &[PathBuf], progress: &ProgressBar) -> Result<HashMap<u64, Vec<TraceId>>> {
     progress.set_message("looking where each trace ends");
-    let mut input = read(files, parse)?;
+    let mut input = read(files, Layout::Json, parse)?;
     let mut last: HashMap<TraceId, u64> = HashMap::new();
     while let Some(read) = input.recv().await {
         let InputItem::Document {

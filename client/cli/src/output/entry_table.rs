@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use proofline_proto::units::HOUR_NS;
-use proofline_views::{describe, entry::DecodedEntry};
+use proofline_views::entry::DecodedEntry;
 
 use super::whole_lines;
 
@@ -43,7 +43,7 @@ impl From<&DecodedEntry> for EntryRow {
 /// Formats the verdict with its access token, the most severe finding, and the number of other
 /// findings.
 fn verdict_cell(entry: &DecodedEntry) -> String {
-    let Some(verdict) = entry.verdict().map(describe::decision) else {
+    let Some(verdict) = entry.verdict_label() else {
         return String::new();
     };
     let verdict = match entry.token() {

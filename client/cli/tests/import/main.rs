@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod acceptance;
+mod audit_logs;
 
 use std::{
     fs,

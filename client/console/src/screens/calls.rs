@@ -8,6 +8,7 @@ use proofline_verifier::{LogEntry, model::call};
 use proofline_views::{
     calls::{self, CallFilter, CallOutcome, CallRow, CallTable, RuleCatalog},
     lineage::Completeness,
+    targets::TargetReport,
 };
 
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
     layout::PageContent,
     loadable::PageError,
     params::QueryParams,
-    trace,
+    targets, trace,
     view::{Screen, View},
 };
 
@@ -36,6 +37,8 @@ pub(super) struct CallsScreen {
     notes: Vec<String>,
     choices: IndexPart<Choices>,
     calls: Calls,
+    /// For the calls from the index.
+    targets: Option<TargetReport>,
     /// The calls since the list was loaded, whether they match or not.
     new_calls: usize,
 }
@@ -51,24 +54,13 @@ enum Calls {
 
 impl Screen for CallsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
-        // The form stays, so that a name can be corrected.
-        let calls = async {
-            find(view)
-                .await
-                .unwrap_or_else(|error| Calls::Failed(view.error(&error)))
-        };
-        let choices = view.read_index(|reader| Choices::read(reader, &FIELDS));
-        tokio::join!(
-            view.fill(|screen| &mut screen.calls, calls),
-            view.fill(|screen| &mut screen.choices, choices)
-        );
-        Ok(())
+        load_lists(view).await;
+        check_targets(view).await
     }
 
     async fn tick(view: &View<Self>) {
         if view.read(|screen| matches!(&screen.calls, Calls::Indexed(part) if part.is_behind())) {
-            // `load` stores its errors in the page.
-            drop(Self::load(view).await);
+            load_lists(view).await;
         }
     }
 
@@ -131,12 +123,50 @@ impl Screen for CallsScreen {
     }
 }
 
+async fn load_lists(view: &View<CallsScreen>) {
+    // The form stays, so that a name can be corrected.
+    let calls = async {
+        find(view)
+            .await
+            .unwrap_or_else(|error| Calls::Failed(view.error(&error)))
+    };
+    let choices = view.read_index(|reader| Choices::read(reader, &FIELDS));
+    tokio::join!(
+        view.fill(|screen| &mut screen.calls, calls),
+        view.fill(|screen| &mut screen.choices, choices)
+    );
+}
+
+/// The index knows no classes, because a later record or containment may change any of them.
+async fn check_targets(view: &View<CallsScreen>) -> Result<()> {
+    let mut rows = view.read(|screen| match &screen.calls {
+        Calls::Indexed(IndexPart::Ready(found)) => found.value.rows.clone(),
+        _ => Vec::new(),
+    });
+    let report = targets::in_time(calls::check_targets(
+        &mut rows,
+        &view.tenant,
+        PURPOSE,
+        view.connection(),
+    ))
+    .await?;
+
+    view.update(|screen| {
+        if let (Calls::Indexed(IndexPart::Ready(found)), Some(_)) = (&mut screen.calls, &report) {
+            found.value.rows = rows;
+        }
+        screen.targets = report;
+    });
+    Ok(())
+}
+
 async fn find(view: &View<CallsScreen>) -> Result<Calls> {
     let (filter, notes) = view.filter(&view.query).await?;
     view.update(|screen| {
         screen.filter = filter.clone();
         screen.notes = notes;
         screen.new_calls = 0;
+        screen.targets = None;
     });
 
     if view.query.get("verify").is_some() {
@@ -177,6 +207,7 @@ impl CallsScreen {
                 } @else {
                     (call_table::table(at, &page.rows, |_| false))
                 }
+                @if let Some(report) = &self.targets { (targets::sources(report)) }
                 @if let Some(next) = page.next { div.actions { (at.older("Older calls", next)) } }
             }
         };
@@ -198,6 +229,7 @@ impl CallsScreen {
             @if let Some(problem) = problem { (html::note(Tone::Open, text(&html::sentence(&problem)))) }
             (call_table::table(at, table.calls.get(shown).unwrap_or_default(), |_| false))
             (links)
+            @if let Some(report) = &table.targets { (targets::sources(report)) }
         };
         html::panel(TITLE, html! { span.basis { (basis) } }, body)
     }

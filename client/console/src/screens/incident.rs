@@ -20,20 +20,23 @@ use proofline_views::{
     clock::HOUR_NS,
     containment::{Containment, ContainmentEffect, ContainmentIndex},
     entry::{command_of, happened, session_of},
-    incident::{Incident, IncidentList},
+    incident::{Incident, IncidentList, IncidentReach},
+    lineage::Window,
     outlet::OutletList,
     rules::RuleDescriptions,
+    targets::TargetReport,
 };
 
 use super::graph;
 use crate::{
     containment_state::decide,
-    context::RequestContext,
+    context::{PURPOSE, RequestContext},
     export,
     html::{self, Tone, panel, text, time, words},
     layout::PageContent,
     loadable::Loadable,
     params::QueryParams,
+    targets,
     trace::{self, LineageTrace},
     view::{Screen, View},
 };
@@ -54,6 +57,8 @@ pub(super) struct IncidentScreen {
     effects: BTreeMap<u64, Loadable<ContainmentEffect>>,
     words: RuleDescriptions,
     lineage: LineageTrace,
+    /// As of the time when the page was loaded.
+    targets: Option<TargetReport>,
 }
 
 impl Screen for IncidentScreen {
@@ -113,7 +118,7 @@ impl Screen for IncidentScreen {
             &[],
         )
         .await;
-        Ok(())
+        check_targets(view).await
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
@@ -205,6 +210,9 @@ impl Screen for IncidentScreen {
                         &format!("Since containment {}", containment.containment_id),
                         |effect| effect::show(at, effect, containment, session, &self.outlets),
                     ))
+                }
+                @if let Some(report) = &self.targets {
+                    (panel("At the targets", html! {}, targets::report(at, report)))
                 }
                 @if lineage_query.is_some() {
                     (self.lineage.problems())
@@ -335,6 +343,41 @@ fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
         .map(|session| at.target(TargetKind::Session, &session.session_id))
         .or_else(agent)
         .context("the event names no session and no agent")
+}
+
+/// Reconciles the targets' logs, once for the incident and its containments.
+async fn check_targets(view: &View<IncidentScreen>) -> Result<()> {
+    let (reach, walk) = view.read(|screen| {
+        let mut reach = IncidentReach::of(screen.containments());
+        screen
+            .lineage
+            .entries
+            .values()
+            .for_each(|entry| reach.add(entry));
+        (
+            reach,
+            proofline_verifier::internal::walk_of_subjects(&screen.subjects),
+        )
+    });
+
+    let window = Window {
+        purpose: PURPOSE.to_owned(),
+        ..Window::default()
+    };
+    let query = reach.at_targets(walk, &view.tenant, &window, view.connection());
+    let Some(report) = targets::in_time(query).await? else {
+        return Ok(());
+    };
+
+    view.update(|screen| {
+        for effect in screen.effects.values_mut() {
+            if let Loadable::Ready(effect) = effect {
+                effect.add_targets(report.clone());
+            }
+        }
+        screen.targets = Some(report);
+    });
+    Ok(())
 }
 
 /// Fetches the new entries that followed each containment.

@@ -191,6 +191,9 @@ impl Screen for OverviewScreen {
                     }))
                 (self.unasked.panel("Accesses without authorization", |recent| recent.show(at)))
             }
+            @if let Some(list) = self.unasked.get().and_then(|recent| recent.identities(at)) {
+                (html::panel("Identities that act and do not report", self.unasked.basis(), list))
+            }
         };
 
         let mut lines = Vec::from(

@@ -192,6 +192,8 @@ impl NameCache<'_> {
             verdict: numbered(&CallVerdict::ALL, row.get(15)?)?,
             outcome: numbered(&CallOutcome::ALL, row.get(16)?)?,
             outcome_index: row.get::<_, Option<u64>>(18)?.map(Into::into),
+            target: None,
+            target_index: None,
         })
     }
 

@@ -2,9 +2,33 @@
 
 use proofline_ledger::{is_token_access, limits::TOKEN_LIFETIME_MAX_S};
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 /// Ends an agent's name that stands for all identities under a caller's table.
 const ANY_IDENTITY: &str = "~*";
+
+const TYPES: [&str; 2] = ["at+jwt", "JWT"];
+
+/// The claims that a map may quote as `{NAME}`.
+const QUOTABLE: [&str; 11] = [
+    "jti",
+    "aud",
+    "scope",
+    "sub",
+    "client_id",
+    "proofline_tenant",
+    "proofline_session",
+    "proofline_purpose",
+    "proofline_server",
+    "proofline_tool",
+    "proofline_entry",
+];
+/// A list, so it can only be a whole value.
+const TARGETS: &str = "{proofline_targets}";
+/// The relay's other claims, and one that would change when the token is valid.
+const RESERVED: [&str; 6] = ["iss", "iat", "exp", "nbf", "sub_id", "act"];
+/// A token must fit into an HTTP header.
+const CLAIMS_BYTES_MAX: usize = 2_048;
 
 /// Who gets a token for a tool, and the access that it gives.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -19,6 +43,9 @@ pub struct TokenPolicy {
     pub lifetime_s: u32,
     /// Whether a map of the log says this. No other gives a token.
     pub is_in_log: bool,
+    /// The `typ` of its header, if the map chooses one.
+    pub token_type: Option<String>,
+    claims: Map<String, Value>,
     agents: Vec<String>,
 }
 
@@ -30,6 +57,10 @@ struct WrittenPolicy {
     agents: Vec<String>,
     #[serde(default = "lifetime_s")]
     lifetime_s: u32,
+    #[serde(rename = "type")]
+    token_type: Option<String>,
+    #[serde(default)]
+    claims: Map<String, Value>,
 }
 
 fn lifetime_s() -> u32 {
@@ -37,6 +68,15 @@ fn lifetime_s() -> u32 {
 }
 
 impl TokenPolicy {
+    /// Returns the map's further claims for a token whose own claims are `own`.
+    #[must_use]
+    pub fn further_claims(&self, own: &Value) -> Map<String, Value> {
+        let mut claims = self.claims.clone();
+        let filled = claims.values_mut().try_for_each(|value| fill(value, own));
+        filled.expect("the placeholders were checked when the map was read");
+        claims
+    }
+
     /// Returns whether the map names an agent.
     #[must_use]
     pub fn admits(&self, agent: &str) -> bool {
@@ -71,7 +111,21 @@ impl TryFrom<WrittenPolicy> for TokenPolicy {
             ));
         }
 
+        if let Some(other) = written
+            .token_type
+            .as_deref()
+            .filter(|it| !TYPES.contains(it))
+        {
+            return Err(format!(
+                "a token's `type` is {}, not {other:?}",
+                TYPES.join(" or ")
+            ));
+        }
+        check_claims(&written.claims)?;
+
         Ok(Self {
+            token_type: written.token_type,
+            claims: written.claims,
             audience: written.audience,
             scopes: written.scopes,
             lifetime_s: written.lifetime_s,
@@ -79,6 +133,78 @@ impl TryFrom<WrittenPolicy> for TokenPolicy {
             agents: written.agents,
         })
     }
+}
+
+fn check_claims(claims: &Map<String, Value>) -> Result<(), String> {
+    for (name, value) in claims {
+        // Some JSON libraries match names whatever their case, and fold other letters to ASCII.
+        let folded = name.to_ascii_lowercase();
+        if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(format!(
+                "the name of the claim {name:?} must be printable ASCII"
+            ));
+        }
+        if folded.starts_with("proofline_")
+            || QUOTABLE.iter().chain(&RESERVED).any(|it| *it == folded)
+        {
+            return Err(format!(
+                "the claim `{name}` is the relay's own, and a map cannot set it"
+            ));
+        }
+        fill(&mut value.clone(), &Value::Null)
+            .map_err(|why| format!("the claim `{name}`: {why}"))?;
+    }
+
+    let has_type = |detail: &Value| detail.get("type").is_some_and(Value::is_string);
+    if let Some(details) = claims.get("authorization_details")
+        && !details
+            .as_array()
+            .is_some_and(|list| list.iter().all(has_type))
+    {
+        return Err("`authorization_details` is a list of tables, each with a `type`".into());
+    }
+
+    if Value::from(claims.clone()).to_string().len() > CLAIMS_BYTES_MAX {
+        return Err(format!(
+            "a token's `claims` have at most {CLAIMS_BYTES_MAX} bytes as JSON"
+        ));
+    }
+    Ok(())
+}
+
+/// Replaces the placeholders in a value. What they bring is not searched again.
+fn fill(value: &mut Value, own: &Value) -> Result<(), String> {
+    match value {
+        Value::String(text) if text == TARGETS => {
+            *value = own.get("proofline_targets").cloned().into()
+        }
+        Value::String(text) => *text = fill_text(text, own)?,
+        Value::Array(list) => list.iter_mut().try_for_each(|it| fill(it, own))?,
+        Value::Object(table) => table.values_mut().try_for_each(|it| fill(it, own))?,
+        Value::Null | Value::Bool(_) | Value::Number(_) => (),
+    }
+    Ok(())
+}
+
+fn fill_text(template: &str, own: &Value) -> Result<String, String> {
+    let mut parts = template.split('{');
+    let mut text = parts.next().unwrap_or("").to_owned();
+
+    for part in parts {
+        let Some((name, rest)) = part
+            .split_once('}')
+            .filter(|(name, _)| QUOTABLE.contains(name))
+        else {
+            return Err(format!(
+                "{template:?} has an unknown placeholder. Quote one of {} in braces, or {TARGETS} as a whole value",
+                QUOTABLE.join(", ")
+            ));
+        };
+        // A call without a purpose or a server has no such claim.
+        text += own.get(name).and_then(Value::as_str).unwrap_or("");
+        text += rest;
+    }
+    Ok(text)
 }
 
 #[cfg(test)]
@@ -96,6 +222,22 @@ mod tests {
         let agents = ["a", "a~01", "ab", "b", "b~01", "bb~01", ""];
         let admitted: Vec<_> = agents.into_iter().filter(|id| policy.admits(id)).collect();
         assert_eq!(admitted, ["a", "b~01"]);
+    }
+
+    #[test]
+    fn quoted_claims_are_not_searched_again() {
+        let token = TOKEN.replace(
+            " }",
+            ", claims = { a = '{sub}/{proofline_purpose}/{jti}', b = 7 } }",
+        );
+        let map: ToolMap = format!("[tool.read]\n{token}").parse().unwrap();
+
+        let own = serde_json::json!({ "sub": "{jti}", "jti": "1" });
+        let claims = map.token("", "read").unwrap().further_claims(&own);
+        assert_eq!(
+            serde_json::json!(claims),
+            serde_json::json!({ "a": "{jti}//1", "b": 7 })
+        );
     }
 
     #[test]
@@ -131,6 +273,25 @@ mod tests {
             ("\"a\"", "\"*\"", "`agents`"),
             (" }", ", lifetime_s = 901 }", "1 to 900"),
             ("scopes", "scope", "unknown field"),
+            (" }", ", type = 'none' }", "at+jwt or JWT"),
+            (" }", ", claims = { exp = 1 } }", "relay's own"),
+            (" }", ", claims = { SUB = 'root' } }", "relay's own"),
+            (
+                " }",
+                ", claims = { proofline_purpose = 'x' } }",
+                "relay's own",
+            ),
+            (" }", ", claims = { 'ſub' = 'root' } }", "ASCII"),
+            (
+                " }",
+                ", claims = { a = ['{arguments.x}'] } }",
+                "unknown placeholder",
+            ),
+            (
+                " }",
+                ", claims = { authorization_details = [{}] } }",
+                "with a `type`",
+            ),
         ];
         for (right, wrong, expected) in faults {
             let text = format!("[tool.read]\n{}", TOKEN.replace(right, wrong));

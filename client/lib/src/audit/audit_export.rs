@@ -215,8 +215,11 @@ impl Client {
             let pages_before = fetcher.pages;
             let mut lists = audit.lists().clone();
             loop {
-                let [of_calls, of_reach] = audit.missing_lists(&lists);
-                if !(fetcher.plan(&of_calls).await || fetcher.plan(&of_reach).await) {
+                let mut is_planned = false;
+                for group in audit.missing_lists(&lists) {
+                    is_planned = is_planned || fetcher.plan(&group).await;
+                }
+                if !is_planned {
                     break;
                 }
                 while let Some(traced) = fetcher.next(&mut lists).await? {

@@ -106,8 +106,20 @@ impl TokenSigningKey {
     /// # Errors
     /// [`TokenKeyError::NoRandomness`].
     pub fn sign(&self, claims: &impl Serialize) -> Result<String, TokenKeyError> {
+        self.sign_as("at+jwt", claims)
+    }
+
+    /// Like [`Self::sign`], with another `typ` in the header.
+    ///
+    /// # Errors
+    /// [`TokenKeyError::NoRandomness`].
+    pub fn sign_as(
+        &self,
+        token_type: &str,
+        claims: &impl Serialize,
+    ) -> Result<String, TokenKeyError> {
         let header = json!({
-            "typ": "at+jwt",
+            "typ": token_type,
             "alg": self.public.algorithm().label(),
             "kid": self.public.key_id,
         });

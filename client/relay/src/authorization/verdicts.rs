@@ -421,7 +421,8 @@ impl VerdictResolver {
         };
 
         let mut answer = messages::allowed(&pending.id, permit.decided());
-        let grant = Grant::of(&pending.event, permit.decided()).transpose();
+        let maps = self.policy.maps.active();
+        let grant = Grant::of(&pending.event, permit.decided(), &maps).transpose();
         answer.token_error = grant.as_ref().err().cloned();
         let grant = grant.ok().flatten();
 

@@ -6,8 +6,9 @@ use proofline_proto::{
     v1::{self, event::Body},
 };
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
-use crate::{clock::now_s, protocol::request::TokenRecipient};
+use crate::{clock::now_s, policy::tool_maps::ActiveMaps, protocol::request::TokenRecipient};
 
 /// A ledger whose clock is further ahead would grant tokens that outlive their lifetime.
 const CLOCK_SKEW_S: u64 = 5;
@@ -18,6 +19,12 @@ pub(crate) struct Grant {
     /// This relay's entry, which may repeat the grant of an earlier one.
     pub(super) index: u64,
     pub(super) claims: Claims,
+
+    /// What the signed tool map adds.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub(super) further_claims: Map<String, Value>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) token_type: Option<String>,
 }
 
 /// All claims but `iss`, which belongs to the key.
@@ -63,16 +70,32 @@ impl Grant {
     pub(crate) fn of(
         event: &v1::Event,
         decided: &ProposalDecision,
+        maps: &ActiveMaps,
     ) -> Option<Result<Box<Self>, String>> {
         let request = event.token_request.as_ref()?;
         let grant = decided.receipt.token.clone().unwrap_or_default();
 
         let claims = Claims::of(event, request, &grant).filter(|_| grant.is_granted());
-        let index = decided.index;
-        Some(match claims {
-            Some(claims) => Ok(Box::new(Self { index, claims })),
-            None => Err(grant.refusal().in_words().to_owned()),
-        })
+        let Some(claims) = claims else {
+            return Some(Err(grant.refusal().in_words().to_owned()));
+        };
+
+        // Only the maps under which the ledger decided may shape the token.
+        let policy = maps
+            .tools
+            .token(&claims.proofline_server, &claims.proofline_tool);
+        let Some(policy) =
+            policy.filter(|it| it.is_in_log && maps.bundle_digest == request.tool_maps_digest)
+        else {
+            return Some(Err(v1::TokenRefusal::OtherToolMaps.in_words().to_owned()));
+        };
+
+        Some(Ok(Box::new(Self {
+            index: decided.index,
+            further_claims: policy.further_claims(&json!(claims)),
+            token_type: policy.token_type.clone(),
+            claims,
+        })))
     }
 
     pub(super) fn recipient(&self) -> TokenRecipient {

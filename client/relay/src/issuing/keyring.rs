@@ -244,15 +244,22 @@ impl Signer {
     pub(super) fn sign(&self, grant: &Grant) -> Result<AccessToken, String> {
         #[derive(Serialize)]
         struct IssuedClaims<'a> {
+            #[serde(flatten)]
+            further: &'a serde_json::Map<String, serde_json::Value>,
             iss: &'a str,
             #[serde(flatten)]
             claims: &'a Claims,
         }
 
-        let signed = self.key.sign(&IssuedClaims {
+        let claims = IssuedClaims {
+            further: &grant.further_claims,
             iss: &self.issuer,
             claims: &grant.claims,
-        });
+        };
+        let signed = match &grant.token_type {
+            Some(token_type) => self.key.sign_as(token_type, &claims),
+            None => self.key.sign(&claims),
+        };
         signed.map(AccessToken).map_err(|error| error.to_string())
     }
 }

@@ -44,6 +44,13 @@ pub struct CallRow {
     pub outcome: CallOutcome,
     /// The entry that shows the outcome.
     pub outcome_index: Option<Decimal>,
+    /// The gravest class among the accesses that targets recorded for it, or `not-seen`. Absent if
+    /// the targets' logs were not read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target: Option<&'static str>,
+    /// The entry of that access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_index: Option<Decimal>,
 }
 
 /// The verdict on a call's first report. `unasked` calls were reported after they had run.
@@ -214,6 +221,8 @@ impl CallRow {
             rule_set: hex::encode(&entry.decision.as_ref()?.rule_set_digest),
             outcome: CallOutcome::None,
             outcome_index: None,
+            target: None,
+            target_index: None,
         };
 
         // A shell's own name says least.

@@ -10,7 +10,7 @@ use proofline_verifier::{LogEntry, RAN_DESPITE_BLOCK, model::call};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::list::Containment;
+use super::list::{Containment, history};
 use crate::{
     basis::WithBasis,
     connection::Connection,
@@ -18,6 +18,7 @@ use crate::{
     entry::DecodedEntry,
     json::Decimal,
     lineage::{self, Window},
+    targets::{AccessClass, TargetAccess, TargetQuery, TargetReport},
 };
 
 const PAGE_SIZE: u32 = 50;
@@ -26,7 +27,7 @@ const PAGE_SIZE: u32 = 50;
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub struct ContainmentEffect {
     pub containment: Containment,
-    /// The number of covered events, by verdict.
+    /// The number of covered events, by verdict. The reports of targets are in `targets`.
     pub verdicts: BTreeMap<&'static str, Decimal>,
     /// The last covered event.
     pub last_event: Option<LastEvent>,
@@ -45,6 +46,10 @@ pub struct ContainmentEffect {
     pub rejected: Vec<Decimal>,
     /// Whether `rejected` is incomplete, as before apply version 2.
     pub rejected_unknown: bool,
+    /// The accesses that it covered by the targets' clocks, or may have. Absent if no collector
+    /// reports for a target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub targets: Option<TargetReport>,
     /// The newest attempt of each outlet message, by entry, ordinal and outlet.
     #[serde(skip)]
     pub deliveries: BTreeMap<(u64, u32, String), DeliveryAttempt>,
@@ -103,9 +108,16 @@ pub struct EffectReport {
 impl EffectReport {
     pub async fn load(id: u64, tenant: &str, connection: &Connection) -> Result<WithBasis<Self>> {
         let mut entries = Vec::new();
-        let effect = ContainmentEffect::default()
+        let mut effect = ContainmentEffect::default()
             .update(id, tenant, connection, |entry| entries.push(entry))
             .await?;
+        effect.check_targets(tenant, connection).await?;
+
+        // The import of an earlier access did not follow the containment.
+        let began_ns = effect.containment.began_unix_ns;
+        entries
+            .retain(|it| !it.entry.is_target_report() || it.entry.happened_unix_ns() >= began_ns);
+
         Ok(effect.map(|effect| Self {
             effect,
             entries,
@@ -240,19 +252,91 @@ impl ContainmentEffect {
         }
     }
 
+    async fn check_targets(&mut self, tenant: &str, connection: &Connection) -> Result<()> {
+        let id = Decimal(self.containment.containment_id);
+        let purpose = format!("the effect of containment {id}");
+        let query = TargetQuery {
+            fallback: proofline_verifier::internal::walk_of_subjects(&self.containment.targets),
+            ..TargetQuery::since(self.containment.began_unix_ns, tenant, &purpose, connection)
+        };
+
+        if let Some(report) = query.run_if_any(history(tenant, connection)).await? {
+            self.add_targets(report);
+        }
+        Ok(())
+    }
+
+    /// Takes the accesses that concern it from a reconciliation.
+    pub fn add_targets(&mut self, mut report: TargetReport) {
+        let id = Decimal(self.containment.containment_id);
+        report
+            .accesses
+            .retain(|it| it.containments.contains(&id) || it.uncertain.contains(&id));
+        report.accesses.sort_by_key(|it| it.happened_unix_ns);
+        report.created_credentials.clear();
+        self.targets = Some(report);
+
+        let began_ns = self.containment.began_unix_ns;
+        let served = self.served_accesses().map(|it| LastEvent {
+            index: it.index,
+            delay_ns: it.happened_unix_ns.0.saturating_sub(began_ns).into(),
+        });
+        self.last_event = served.chain(self.last_event).max_by_key(|it| it.delay_ns);
+
+        let denied = self
+            .served_accesses()
+            .filter(|it| it.status != "failed")
+            .filter_map(|access| {
+                let intent = access.refused_intent.as_ref()?;
+                Some(BlockedAction {
+                    index: access.index,
+                    intent_index: intent.index,
+                    tool: intent.tool.clone(),
+                    resource: access.resource.clone(),
+                })
+            });
+        for action in denied.collect::<Vec<_>>() {
+            self.add_carried_out(&action);
+        }
+    }
+
+    /// Returns the accesses that targets did not refuse although it covered them.
+    pub fn served_accesses(&self) -> impl Iterator<Item = &TargetAccess> {
+        let id = Decimal(self.containment.containment_id);
+        let accesses = self.targets.iter().flat_map(|it| &it.accesses);
+        accesses.filter(move |it| it.class != AccessClass::Refused && it.containments.contains(&id))
+    }
+
     /// Counts the covered events that were not allowed.
     pub fn blocked(&self) -> u64 {
         self.verdicts.values().map(|count| count.0).sum::<u64>() - self.allowed.len() as u64
     }
 
+    fn add_carried_out(&mut self, action: &BlockedAction) {
+        let known = self
+            .carried_out
+            .binary_search_by_key(&action.intent_index, |it| it.intent_index);
+        if let Err(position) = known {
+            self.carried_out.insert(position, action.clone());
+        }
+    }
+
     fn add(&mut self, after: v1::AfterEntry) -> Result<EffectEntry> {
         let entry = DecodedEntry::new(&after.entry)?;
         let index = Decimal(after.index);
-        let delay_ns = Decimal(after.delay_ns);
+        let by_target = entry
+            .happened_unix_ns()
+            .checked_sub(self.containment.began_unix_ns);
+        let is_earlier = entry.is_target_report() && by_target.is_none();
+        let delay_ns = Decimal(
+            by_target
+                .filter(|_| entry.is_target_report())
+                .unwrap_or(after.delay_ns),
+        );
         self.cursor = after.index;
 
         match (entry.body(), entry.verdict()) {
-            (Some(Body::Event(_)), Some(verdict)) => {
+            (Some(Body::Event(_)), Some(verdict)) if !entry.is_target_report() => {
                 let count = self.verdicts.entry(describe::verdict(verdict)).or_default();
                 count.0 += 1;
                 self.last_event = Some(LastEvent { index, delay_ns });
@@ -299,18 +383,17 @@ impl ContainmentEffect {
             }
         }
 
-        let carried_out = after.carried_out.map(|reported| BlockedAction {
-            index,
-            intent_index: reported.intent_index.into(),
-            tool: reported.tool,
-            resource: reported.resource,
-        });
-        if let Some(action) = &carried_out
-            && let Err(position) = self
-                .carried_out
-                .binary_search_by_key(&action.intent_index, |known| known.intent_index)
-        {
-            self.carried_out.insert(position, action.clone());
+        let carried_out = after
+            .carried_out
+            .filter(|_| !is_earlier)
+            .map(|reported| BlockedAction {
+                index,
+                intent_index: reported.intent_index.into(),
+                tool: reported.tool,
+                resource: reported.resource,
+            });
+        if let Some(action) = &carried_out {
+            self.add_carried_out(action);
         }
 
         Ok(EffectEntry {

@@ -67,6 +67,15 @@ pub async fn list(
     }))
 }
 
+/// Returns every containment that a tenant has had.
+pub(crate) async fn history(
+    tenant: &str,
+    connection: &Connection,
+) -> Result<Vec<v1::ContainmentSummary>> {
+    let all = list(tenant, Listing::All, connection).await?.value;
+    Ok(all.containments.into_iter().map(|it| it.0.0).collect())
+}
+
 /// Looks up one containment in a tenant's list.
 pub async fn find(
     id: u64,

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Result, ensure};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, event::Body};
-use proofline_verifier::model::call;
+use proofline_verifier::model::{call, targets::is_report};
 use proofline_verifier::{
     EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally,
 };
@@ -441,10 +441,18 @@ impl LiveLineage {
             _ => Vec::new(),
         };
 
+        // A target says itself whether it served an access.
+        let is_refused = match &event.body {
+            Some(Body::DataAccess(access)) if is_report(event) => {
+                access.status() == v1::OutcomeStatus::Denied
+            }
+            _ => is_blocked(entry) && !is_report(event),
+        };
+
         for key in &keys.carried {
             let by_value = self.reached.entry(key.dimension).or_default();
             let usage = by_value.entry(key.value.clone()).or_default();
-            if is_blocked(entry) {
+            if is_refused {
                 usage.refused += 1;
             } else {
                 usage.allowed += 1;

@@ -84,7 +84,13 @@ pub enum InputCounts {
         orphaned_spans: Decimal,
         events_without_agent: Decimal,
     },
-    Ocsf {
+    Audit {
+        /// The number of records that were read.
+        records: Decimal,
+        /// Those that gave events, by format.
+        taken: BTreeMap<&'static str, Decimal>,
+        /// Those that were skipped, by reason.
+        skipped: BTreeMap<&'static str, Decimal>,
         /// The number of OCSF API activity records that gave events.
         activities: Decimal,
         /// The number of records of other OCSF classes, which give no event.

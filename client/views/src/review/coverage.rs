@@ -23,8 +23,10 @@ use crate::{
 /// How many events can be attributed.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct CoverageReport {
-    /// The number of events, without the rejected ones.
+    /// The number of events, without the rejected ones and the reports of targets.
     pub events: Decimal,
+    /// The reports of targets, which know no agent. They are in no other count.
+    pub target_reports: Decimal,
     /// Events that name an initiator and an agent.
     pub attributed: Decimal,
     /// Events that name a credential.
@@ -86,7 +88,10 @@ pub async fn coverage(
     }
 
     let (entries, summary) = lineage::listed_entries(keys, window, connection).await?;
-    let counts = coverage_of(&entries);
+    let (reports, others): (Vec<_>, Vec<_>) = entries
+        .iter()
+        .partition(|it| it.event.as_ref().is_some_and(crate::targets::is_report));
+    let counts = coverage_of(others);
 
     let events = entries.iter().filter_map(|entry| entry.event.as_ref());
     let tenants: BTreeSet<_> = events
@@ -98,6 +103,7 @@ pub async fn coverage(
     let basis = reported.unwrap_or_else(|| summary.basis());
     let value = CoverageReport {
         events: counts.events.into(),
+        target_reports: reports.len().into(),
         attributed: counts.attributed.into(),
         with_credential: counts.with_credential.into(),
         with_purpose: counts.with_purpose.into(),

@@ -1,12 +1,13 @@
-//! Accesses that a target reported and that no allowed intent explains. One query fetches the
-//! reports, and a second the intents.
+//! The accesses that targets reported, by class, and the identities that never ask.
 
-use std::collections::BTreeSet;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use anyhow::Result;
-use proofline_client::{IntentMatch, ReportedAccess, ReportedAccesses};
 use proofline_proto::v1;
-use proofline_verifier::{EntryIndex, EntryKey, LogEntry, STARTS_MAX};
+use proofline_verifier::model::targets::Reconciler;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -14,30 +15,35 @@ use crate::{
     agent,
     basis::WithBasis,
     clock::SECOND_NS,
-    collector,
     connection::Connection,
-    describe,
+    containment,
     json::Decimal,
-    lineage::{self, Completeness, QueryResult, Window, WindowBound},
+    lineage::{Completeness, QueryResult, Window},
+    targets::{AccessClass, TargetAccess, TargetQuery, TargetSource},
 };
-
-/// The default for how many seconds an intent explains accesses.
-pub const INTENT_WINDOW_S: u64 = 300;
 
 /// Accesses that a target reported and that no allowed intent explains.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UnexplainedAccesses {
     /// All accesses that targets reported in the window.
     pub reported: Decimal,
-    /// The number of those that no allowed intent explains.
+    /// The number of those that no allowed intent explains, or that followed a containment.
     #[serde(rename = "unasked")]
     pub unexplained: Decimal,
     /// The number of unexplained accesses that name an unregistered agent.
     pub of_unregistered_agents: Decimal,
+    /// The number of all reported accesses, by class.
+    pub classes: BTreeMap<&'static str, Decimal>,
     /// `incomplete` if a query was incomplete, or if the ledger rejected an event of a target.
     pub completeness: Completeness,
-    /// Those of unregistered agents first, then by time.
+
+    /// The unexplained ones, or those of the chosen classes. Those of unregistered agents first,
+    /// then by time.
     pub accesses: Vec<UnexplainedAccess>,
+    /// Who made the accesses that were never asked for, the busiest first.
+    pub identities: Vec<SilentIdentity>,
+    pub sources: Vec<TargetSource>,
+
     /// One for each query: first those for the reports, then those for the intents.
     summaries: Vec<QueryResult>,
     /// The inputs that one node reported without a proof.
@@ -45,38 +51,33 @@ pub struct UnexplainedAccesses {
     /// Why the result may lack reports or intents.
     #[serde(skip)]
     pub gap: Option<String>,
+    #[serde(skip)]
+    explained: Vec<UnexplainedAccess>,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UnexplainedAccess {
-    /// The entry of the target's report.
-    pub index: Decimal,
-    /// When it happened, by the target's clock.
-    pub happened_unix_ns: Decimal,
-    /// Empty if the report names no agent.
-    pub agent_id: String,
+    #[serde(flatten)]
+    pub access: TargetAccess,
     /// Whether the agent is registered. False if the report names no agent.
     registered: bool,
-    /// The subject on whose behalf the agent acted.
-    pub subject: String,
-    pub credential_id: String,
-    pub session_id: String,
-    /// The URI of the resource.
-    pub resource: String,
-    /// The kind of access, in lower case.
-    pub verb: String,
-    /// How the access ended at the target, in lower case.
-    pub status: String,
-    /// A matching intent that the ledger did not allow.
-    pub refused_intent: Option<RefusedIntent>,
     #[serde(skip)]
     pub actor: ActorKind,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
-pub struct RefusedIntent {
-    pub index: Decimal,
-    pub verdict: &'static str,
+/// An identity that acts at a target without asking.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct SilentIdentity {
+    /// Empty if the target names no agent.
+    pub agent_id: String,
+    pub issuer: String,
+    pub subject: String,
+    /// Its accesses that were never asked for.
+    pub accesses: Decimal,
+    /// Its other accesses that lead to a call. 0 if it never reports.
+    pub with_call: Decimal,
+    /// The time of the last one that was never asked for.
+    pub last_unix_ns: Decimal,
 }
 
 /// Whether the registry knows the agent. The list is sorted in this order.
@@ -87,110 +88,80 @@ pub enum ActorKind {
     Registered,
 }
 
-/// The lineage keys of a tenant's collectors, revoked ones included.
-#[derive(Clone, Debug)]
-pub struct TenantCollectors {
-    all: Vec<v1::Key>,
-    /// Those that may report for a target.
-    pub targets: Vec<v1::Key>,
-}
-
-impl TenantCollectors {
-    pub async fn load(tenant: &str, connection: &Connection) -> Result<Self> {
-        let list = collector::list(Some(tenant), connection).await?;
-        let targets = list.registrations().filter(|registration| {
-            registration
-                .vantages()
-                .any(|vantage| vantage == v1::Vantage::TargetObserved)
-        });
-        Ok(Self {
-            targets: targets.map(collector::key).collect(),
-            all: list.registrations().map(collector::key).collect(),
-        })
-    }
-}
-
 impl UnexplainedAccesses {
-    /// The window selects the reports. Their intents may be anywhere in the log. `progress` is
-    /// called for each entry.
+    /// The window selects the reports of `collectors`. Their intents may be anywhere in the log.
+    /// `progress` is called for each entry.
     pub async fn find(
         tenant: &str,
-        collectors: &TenantCollectors,
+        collectors: &[v1::Key],
         within_s: u64,
         window: &Window,
         connection: &Connection,
         progress: impl Fn(),
     ) -> Result<WithBasis<Self>> {
-        let mut reported = ReportedAccesses::new(within_s.saturating_mul(SECOND_NS));
-        let mut first_commit = u64::MAX;
-        let mut rejected = Vec::new();
-        let add = |entry: &LogEntry| {
-            progress();
-            first_commit = first_commit.min(entry.committed_unix_ns);
-            reported.add(entry);
-            if matches!(&entry.body, v1::entry_core::Body::Rejection(rejection) if rejection.is_gap())
-            {
-                rejected.push(entry.index);
-            }
+        let query = TargetQuery {
+            tenant,
+            window: window.clone(),
+            reconciler: Reconciler::new(within_s.saturating_mul(SECOND_NS)),
+            fallback: None,
+            connection,
         };
-        let mut summaries =
-            lineage::each_entry(&collectors.targets, window, connection, add).await?;
-
-        if let Some(earliest) = reported.earliest_intent_ns() {
-            // The log records each query, so many keys are not queried in many chunks.
-            let keys = if reported.keys().len() <= STARTS_MAX {
-                reported.keys().map(EntryKey::to_message).collect()
-            } else {
-                collectors.all.clone()
-            };
-            let window = Window {
-                from: Some(WindowBound::UnixNs(earliest.min(first_commit))),
-                to: None,
-                purpose: window.purpose.clone(),
-            };
-
-            let compare = |entry: &LogEntry| {
-                progress();
-                reported.compare(entry);
-            };
-            summaries.extend(lineage::each_entry(&keys, &window, connection, compare).await?);
-        }
+        let containments = containment::history(tenant, connection);
+        let report = Box::pin(query.run(collectors, containments, progress)).await?;
 
         let agents = agent::list(tenant, None, connection).await?;
-        let registered: BTreeSet<_> = agents
-            .agents
-            .iter()
-            .filter(|agent| agent.is_registered())
-            .map(|agent| agent.agent_id.as_str())
-            .collect();
-        let unexplained = reported
-            .all()
-            .iter()
-            .filter(|access| !matches!(access.explained, IntentMatch::Allowed(_)));
-        let mut accesses: Vec<_> = unexplained
-            .map(|access| UnexplainedAccess::new(access, &registered))
-            .collect();
-        accesses.sort_by_key(|access| (access.actor, access.happened_unix_ns, access.index));
+        let registered = agents.agents.iter().filter(|agent| agent.is_registered());
+        let registered: BTreeSet<_> = registered.map(|agent| agent.agent_id.as_str()).collect();
 
-        let gap = gap(&summaries, &rejected);
+        let count = |class| {
+            report
+                .accesses
+                .iter()
+                .filter(|it| it.class == class)
+                .count()
+        };
+        let classes = AccessClass::ALL.map(|class| (class.name(), count(class).into()));
+        let identities = SilentIdentity::all(&report.accesses);
+
+        let all = report
+            .accesses
+            .into_iter()
+            .map(|it| UnexplainedAccess::new(it, &registered));
+        let (explained, mut accesses): (Vec<_>, Vec<_>) =
+            all.partition(|it| it.access.is_named && it.access.containments.is_empty());
+        accesses.sort_by_key(UnexplainedAccess::order);
+
         Ok(agents.map(|_| Self {
-            reported: reported.all().len().into(),
+            reported: (explained.len() + accesses.len()).into(),
             unexplained: accesses.len().into(),
             of_unregistered_agents: accesses
                 .partition_point(|access| access.actor == ActorKind::Unregistered)
                 .into(),
-            completeness: if gap.is_some() {
+            classes: classes.into(),
+            completeness: if report.gap.is_some() {
                 Completeness::Incomplete
             } else {
                 Completeness::Complete
             },
             accesses,
-            summaries,
+            identities,
+            sources: report.sources,
+            summaries: report.summaries,
             not_proven: vec![
-                "the tenant's lists of collectors and registered agents, which the node reported",
+                "the tenant's lists of collectors, registered agents and containments, which the \
+                 node reported",
             ],
-            gap,
+            gap: report.gap,
+            explained,
         }))
+    }
+
+    /// Lists the accesses of these classes instead of the unexplained ones.
+    pub fn list_only(&mut self, classes: &[AccessClass]) {
+        self.accesses.append(&mut self.explained);
+        self.accesses
+            .retain(|it| classes.contains(&it.access.class));
+        self.accesses.sort_by_key(UnexplainedAccess::order);
     }
 
     /// Returns the index before which the reports end.
@@ -202,47 +173,49 @@ impl UnexplainedAccesses {
 }
 
 impl UnexplainedAccess {
-    fn new(access: &ReportedAccess, registered: &BTreeSet<&str>) -> Self {
-        let actor = match registered.contains(access.agent.as_str()) {
+    fn new(access: TargetAccess, registered: &BTreeSet<&str>) -> Self {
+        let actor = match registered.contains(access.agent_id.as_str()) {
             true => ActorKind::Registered,
-            false if access.agent.is_empty() => ActorKind::Unnamed,
+            false if access.agent_id.is_empty() => ActorKind::Unnamed,
             false => ActorKind::Unregistered,
         };
         Self {
-            index: access.index.into(),
-            happened_unix_ns: access.unix_ns.into(),
-            agent_id: access.agent.clone(),
+            access,
             registered: actor == ActorKind::Registered,
-            subject: access.subject.clone(),
-            credential_id: access.credential.clone(),
-            session_id: access.session.clone(),
-            resource: access.resource.clone(),
-            verb: access.verb.label().to_ascii_lowercase(),
-            status: access.status.label().to_ascii_lowercase(),
-            refused_intent: match access.explained {
-                IntentMatch::Refused(index, verdict) => Some(RefusedIntent {
-                    index: index.into(),
-                    verdict: describe::verdict(verdict),
-                }),
-                IntentMatch::No | IntentMatch::Allowed(_) => None,
-            },
             actor,
         }
     }
+
+    fn order(&self) -> (ActorKind, Decimal, Decimal) {
+        (self.actor, self.access.happened_unix_ns, self.access.index)
+    }
 }
 
-/// `rejected` are the entries that record a rejection in place of a report.
-fn gap(results: &[QueryResult], rejected: &[EntryIndex]) -> Option<String> {
-    let of_rejected = |first| {
-        format!(
-            "the ledger rejected {} of the targets' events; `proofline log show {first}` shows \
-             the first",
-            rejected.len()
-        )
-    };
-    results
-        .iter()
-        .find(|result| result.completeness() != Completeness::Complete)
-        .map(QueryResult::detail)
-        .or(rejected.first().map(of_rejected))
+impl SilentIdentity {
+    fn all(accesses: &[TargetAccess]) -> Vec<Self> {
+        let mut identities = BTreeMap::new();
+        for access in accesses {
+            let identity = identities
+                .entry((&access.agent_id, &access.issuer, &access.subject))
+                .or_insert_with(|| Self {
+                    agent_id: access.agent_id.clone(),
+                    issuer: access.issuer.clone(),
+                    subject: access.subject.clone(),
+                    ..Self::default()
+                });
+
+            identity.with_call.0 += u64::from(access.calls().next().is_some());
+            if access.class == AccessClass::NeverAsked {
+                identity.accesses.0 += 1;
+                identity.last_unix_ns = identity.last_unix_ns.max(access.happened_unix_ns);
+            }
+        }
+
+        let mut silent: Vec<_> = identities
+            .into_values()
+            .filter(|it| it.accesses.0 > 0)
+            .collect();
+        silent.sort_by_key(|it| Reverse(it.accesses));
+        silent
+    }
 }

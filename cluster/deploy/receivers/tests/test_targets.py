@@ -63,12 +63,12 @@ def test_only_allowed_intent_explains_an_access(ledger):
 
     found = unasked()
     assert list(found) == ["shadow", "nameless", "early", "deleted", "other-key", "other-resource", "refused", "late"]
-    assert found["refused"]["refused_intent"] == {"index": str(refused), "verdict": "REQUIRE_APPROVAL"}
+    assert found["refused"]["refused_intent"] == {"index": str(refused), "verdict": "REQUIRE_APPROVAL", "tool": "transfer"}
     assert found["nameless"]["agent_id"] == "" and found["shadow"]["subject"].startswith("p-")
     assert found.keys() - unasked("--within 400").keys() == {"late"}
     assert "shadow (UNREGISTERED)" in ledger.run("proofline review unasked").stdout.splitlines()[1]
 
-    # With more credentials than one question takes, the command reads the tenant's collectors instead.
+    # With more credentials than one query takes, the walk needs several.
     ledger.json(f"{IMPORT} -", lines(*[record(f"many-{n}", after_s=900, credential_uid=f"key-{n}") for n in range(70)]))
     assert list(unasked()) == [*found, *[f"many-{n}" for n in range(70)]]
 

@@ -123,6 +123,16 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &[],
     ),
     (
+        "proofline-targets",
+        &[
+            "proofline-ledger",
+            "proofline-proto",
+            "proofline-tools",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
+    (
         "proofline-ocsf",
         &[
             "proofline-forms",
@@ -171,6 +181,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-ledger",
             "proofline-ocsf",
             "proofline-proto",
+            "proofline-targets",
             "proofline-tools",
             "proofline-traces",
             "proofline-verifier",

@@ -92,6 +92,11 @@ async fn demo_opens_and_reopens_a_filled_console() {
         "{concerns}"
     );
 
+    assert!(
+        concerns.contains("Targets recorded 1 access that nobody asked for"),
+        "{concerns}"
+    );
+
     // Ordinary work stops no session: these are the incident's.
     assert_eq!(
         ask("contain list").await["containments"]

@@ -152,7 +152,7 @@ macro_rules! guides {
 }
 
 guides! {
-    approve_with_a_passkey audit audit_packs connect_a_gateway connect_an_agent connect_coding_agents connect_mcp_servers feed_a_siem find_calls
+    approve_with_a_passkey audit audit_packs check_target_logs connect_a_gateway connect_an_agent connect_coding_agents connect_mcp_servers feed_a_siem find_calls
     import_traces issue_tokens manage_payloads map_tools privacy record_content respond send_notifications stop_hijacks
     use_the_console write_a_collector write_rules
 }

@@ -10,6 +10,7 @@ use crate::crypto::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, STANDING_CREDENTIAL_S, session_set_max};
 use crate::model::act::{self, EventSummary};
+use crate::model::event::is_vouched_for;
 use crate::storage::fact_rows::{
     AgentCounts, CredentialRow, MemoryRow, ReportedChange, ToolRow, TrackedRow,
 };
@@ -548,8 +549,7 @@ impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
         // own report does not, or it could claim another session's credential.
         let key = sets::named(self.writes, self.tenant, &credential.credential_id);
         let mut row = TrackedRow::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &key)?;
-        let may_bind =
-            self.event.vantage() != v1::Vantage::SelfReported && !facts.session.is_empty();
+        let may_bind = is_vouched_for(self.event, self.version) && !facts.session.is_empty();
         if row.now.first_seen_unix_ns == 0 && may_bind {
             row.now = CredentialRow {
                 session: facts.session.clone(),

@@ -5,7 +5,7 @@ use proofline_proto::{feature::Feature, v1};
 use super::intents::teaches_baseline;
 use super::{Observation, add};
 use crate::ids::EntryIndex;
-use crate::model::event::is_self_test;
+use crate::model::event::{is_self_test, is_vouched_for};
 use crate::state::Ledger;
 use crate::storage::agent_sets;
 use crate::storage::fact_rows::RefusedTool;
@@ -58,16 +58,13 @@ impl Observation<'_> {
                 .findings
                 .iter()
                 .any(|finding| finding.kind() == v1::FindingKind::Approved);
-        let is_vouched_for = is_approved || self.event.vantage() != v1::Vantage::SelfReported;
-        if counted.is_allowed
-            && is_vouched_for
-            && self.may_teach
-            && teaches_baseline(ledger, decision)
-        {
+        let is_known = is_approved || is_vouched_for(self.event, ledger.log.version);
+        if counted.is_allowed && is_known && self.may_teach && teaches_baseline(ledger, decision) {
             self.learn(writes, ledger.log.version)?;
         }
 
         self.count_in_session(counted, ledger.log.version);
+        self.remember_call(decision);
         if let Some(row) = &mut self.agent {
             row.now.denied = add(row.now.denied, u64::from(counted.is_denied));
         }

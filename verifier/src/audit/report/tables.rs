@@ -202,6 +202,30 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
             "Confirmed in the agent, self-reported",
             &["outcome_entry", "committed", "agent", "person", "session"],
         ),
+        "target-sources" => (
+            "Logs of targets",
+            &[
+                "collector",
+                "format",
+                "system",
+                "accesses",
+                "confirmed",
+                "newest_record",
+                "reconciled",
+            ],
+        ),
+        "target-accesses" => (
+            "What targets recorded",
+            &[
+                "entry",
+                "happened",
+                "class",
+                "identity",
+                "verb",
+                "resource",
+                "call_entry",
+            ],
+        ),
         "scope-uses" => (
             "Allowed by the scope of an approval",
             &["entry", "committed", "agent", "action", "request_entry"],
@@ -370,15 +394,17 @@ fn render(table: &Table, columns: &[&str], rows_max: usize) -> String {
 }
 
 fn cell(column: &str, text: &str) -> String {
-    const TIMES: [&str; 14] = [
+    const TIMES: [&str; 16] = [
         "began",
         "committed",
         "decided",
         "due",
         "from",
+        "happened",
         "last",
         "last_activity",
         "last_use",
+        "newest_record",
         "opened",
         "reached",
         "released",

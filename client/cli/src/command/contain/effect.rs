@@ -9,7 +9,10 @@ use proofline_views::{
     session::Rejections,
 };
 
-use crate::output::{CommandOutput, facts, table};
+use crate::{
+    command::targets,
+    output::{CommandOutput, facts, table},
+};
 
 pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = EffectReport::load(id, tenant, connection).await?.value;
@@ -37,9 +40,16 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
     });
     let entries = table(["AFTER", "ENTRY", "KIND", "WHAT", "WHO", "DECISION"], rows);
 
+    let at_targets = report
+        .effect
+        .targets
+        .as_ref()
+        .map_or_else(String::new, targets::report);
     let text = format!(
-        "{}{}{continuing}\n{entries}",
-        first_lines(&report.effect) + &undecided_line(&report.effect),
+        "{}{}{continuing}{at_targets}\n{entries}",
+        served_line(&report.effect)
+            + &first_lines(&report.effect)
+            + &undecided_line(&report.effect),
         summary(&report.effect)
     );
     Ok(CommandOutput::new(text, report))
@@ -62,6 +72,20 @@ fn violations_line(carried_out: &[BlockedAction]) -> String {
         ),
     };
     format!("{}\n", escape(&line))
+}
+
+fn served_line(effect: &ContainmentEffect) -> String {
+    let Some(first) = effect.served_accesses().next() else {
+        return String::new();
+    };
+
+    let what = format!("entry {} ({})", first.index, escape(&first.what()));
+    match effect.served_accesses().count() {
+        1 => format!("a target recorded 1 access after the containment: {what}\n"),
+        count => format!(
+            "targets recorded {count} accesses after the containment, the first in {what}\n"
+        ),
+    }
 }
 
 /// What has run comes first.
@@ -111,11 +135,14 @@ fn summary(effect: &ContainmentEffect) -> String {
     let target = containment
         .subject()
         .map_or_else(String::new, describe::target);
-    let verdicts: Vec<String> = effect
+    let mut verdicts: Vec<String> = effect
         .verdicts
         .iter()
         .map(|(verdict, count)| format!("{count} {verdict}"))
         .collect();
+    let served = effect.served_accesses().count();
+    verdicts.extend((served > 0).then(|| format!("{served} SEEN BY TARGET")));
+
     let allowed = |first| {
         format!(
             "{} EVENTS WERE ALLOWED, the first is entry {first}",

@@ -1,9 +1,9 @@
 //! `proofline event import`
 
 pub(crate) mod arguments;
+mod audit;
 mod dry_run;
 mod history;
-mod ocsf;
 mod privacy;
 mod reader;
 mod report;
@@ -40,6 +40,11 @@ const BATCH_EVENTS: usize = 512;
 /// Time after which a partial batch is sent when the input pauses.
 const LINGER: Duration = Duration::from_millis(200);
 
+const LEARNING_WARNING: &str = "\
+warning: below apply version 5, a record that names an agent enters that agent's baseline, so its \
+next call for the same resource is no first use and may need no approval. To prevent that, run \
+`proofline cluster upgrade` first, or import with --history-after 0";
+
 pub(super) async fn run(
     command: ImportCommand,
     connect: impl Fn() -> Result<Connection>,
@@ -55,8 +60,8 @@ pub(super) async fn run(
             )
             .await
         }
-        ImportCommand::Ocsf(arguments) => {
-            import::<ocsf::OcsfReader>(
+        ImportCommand::Audit(arguments) | ImportCommand::Ocsf(arguments) => {
+            import::<audit::AuditReader>(
                 &arguments,
                 &arguments.common,
                 &ToolMapArguments::default(),
@@ -84,7 +89,7 @@ async fn import<R: ImportReader>(
     let mut import = Import::new(arguments, payloads, &connection)?;
     let tenant = arguments.tenant.as_deref().unwrap_or_default();
     let pseudonyms = privacy::pseudonyms(arguments, tenant, &connection)?;
-    let owner = EventOwner::of(arguments, pseudonyms);
+    let owner = EventOwner::of(arguments, pseudonyms, Some(import.privacy.clone()));
 
     // A ledger that remembers every imported id needs no journal to recognize a repeat.
     if !arguments.new_journal
@@ -165,6 +170,7 @@ struct Import {
     payloads: Option<PayloadStore>,
     maps: LoadedMaps,
     history: HistoryMarker,
+    has_warned_of_learning: bool,
     /// Filtered events, with their content.
     batch: Vec<ImportItem>,
     report: ImportReport,
@@ -189,6 +195,7 @@ impl Import {
             payloads: payloads.map(PayloadStore::open).transpose()?,
             maps: LoadedMaps::default(),
             history: HistoryMarker::new(arguments.history_after, HistorySupport::Yes)?,
+            has_warned_of_learning: false,
             batch: Vec::new(),
             report: ImportReport::default(),
             progress: progress::counter("events"),
@@ -293,6 +300,7 @@ impl Import {
     }
 
     async fn take_event(&mut self, mut item: ImportItem) -> Result<()> {
+        self.warn_of_learning(&item.event);
         item.event.deduplicate = true;
         self.maps.name_in(&mut item.event);
         self.privacy.filter(&mut item.event)?;
@@ -305,6 +313,21 @@ impl Import {
             self.send().await
         } else {
             Ok(())
+        }
+    }
+
+    fn warn_of_learning(&mut self, event: &v1::Event) {
+        let version = self.maps.apply_version;
+        let teaches = event.vantage() == v1::Vantage::TargetObserved
+            && event
+                .attribution
+                .as_ref()
+                .is_some_and(|it| it.agent.is_some())
+            && !(event.history && Feature::HistoryImports.is_in(version))
+            && !Feature::TargetReports.is_in(version);
+
+        if teaches && !std::mem::replace(&mut self.has_warned_of_learning, true) {
+            self.progress.suspend(|| errln!("{LEARNING_WARNING}"));
         }
     }
 

@@ -220,6 +220,7 @@ fn notes(table: &CallTable) -> Vec<String> {
                 .map(|it| format!("not included: the same subject as {it}")),
         );
     }
+    notes.extend(table.targets.iter().flat_map(|it| it.notes()));
     notes.extend(calls::late_notice(&table.calls));
     notes.iter().map(|note| escape(note)).collect()
 }
@@ -250,7 +251,10 @@ fn row(call: &CallRow) -> [String; 9] {
         call.agent.clone(),
         call.verdict.name().to_owned(),
         call.deciding_rules.join(" "),
-        call.outcome.name().to_owned(),
+        match call.target {
+            Some(seen) => format!("{} (target: {seen})", call.outcome.name()),
+            None => call.outcome.name().to_owned(),
+        },
         call.outline.clone(),
         resource,
     ];

@@ -1,45 +1,137 @@
 //! `proofline review unasked`
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
+use clap::{Args, builder::PossibleValuesParser};
+use proofline_verifier::escape;
 use proofline_views::{
-    Connection, describe,
-    lineage::Window,
-    review::{ActorKind, TenantCollectors, UnexplainedAccess, UnexplainedAccesses},
+    self as views, Connection, describe,
+    review::{ActorKind, SilentIdentity, UnexplainedAccess, UnexplainedAccesses},
+    targets::{AccessClass, INTENT_WINDOW_S},
 };
 
 use crate::{
-    command::query_result,
-    output::{CommandOutput, facts, not_proven, table},
+    arguments::WindowArguments,
+    command::{query_result, targets},
+    output::{CommandOutput, facts, not_proven, whole_lines},
     progress,
 };
 
+const ALL: &str = "all";
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Each access gets the first class that fits, by the target's clock:
+  refused            the target said no
+  unknown-token      it used a token in our form that no decision granted
+  never-asked        nothing leads to a call
+  after-containment  a containment covered its call
+  confirmed          its call named this resource and verb
+  after-denial       the ledger had denied or held a call for it
+  beyond-call        a call's token did something that the call did not name
+
+`proofline event import audit` brings in the logs of targets. Exit code 4: the result is incomplete.
+
+Examples:
+  proofline review unasked --tenant acme --from 2026-11-01T00:00:00Z
+  proofline review unasked --tenant acme --from 1h --fail-on unknown-token,after-containment")]
+pub(crate) struct UnaskedArguments {
+    /// Tenant of the accesses
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+
+    /// How long after a call without a token its access may happen
+    #[arg(long, value_name = "SECONDS", default_value_t = INTENT_WINDOW_S)]
+    within: u64,
+
+    /// List the accesses of these classes, or `all` [default: those that no call explains]
+    #[arg(long, value_name = "CLASSES", value_delimiter = ',')]
+    #[arg(value_parser = class_names(), hide_possible_values = true)]
+    class: Vec<String>,
+
+    /// End with exit code 1 if an access has one of these classes
+    #[arg(long, value_name = "CLASSES", value_delimiter = ',')]
+    #[arg(value_parser = class_names(), hide_possible_values = true)]
+    fail_on: Vec<String>,
+
+    #[command(flatten)]
+    window: WindowArguments,
+}
+
 pub(super) async fn run(
-    tenant: &str,
-    within_s: u64,
-    window: &Window,
+    arguments: UnaskedArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let reporters = TenantCollectors::load(tenant, connection).await?;
+    let tenant = &arguments.tenant;
+    let collectors = views::targets::collectors(tenant, connection).await?;
     ensure!(
-        !reporters.targets.is_empty(),
+        !collectors.is_empty(),
         "no collector of tenant {tenant:?} has the vantage target-observed, so no target reports \
-         accesses. See `proofline event import ocsf --help`"
+         accesses. See `proofline event import audit --help`"
     );
 
     let progress = progress::counter("entries");
-    let found = UnexplainedAccesses::find(tenant, &reporters, within_s, window, connection, || {
-        progress.inc(1)
-    })
+    let window = arguments.window.into();
+    let found = UnexplainedAccesses::find(
+        tenant,
+        &collectors,
+        arguments.within,
+        &window,
+        connection,
+        || progress.inc(1),
+    )
     .await;
     progress.finish_and_clear();
-    let found = found?.value;
 
+    let mut found = found?.value;
+    if !arguments.class.is_empty() {
+        found.list_only(&classes_named(&arguments.class));
+    }
+
+    let failures = counts(&found, &classes_named(&arguments.fail_on));
+    let exit = query_result::exit_of(found.completeness);
+    let output = CommandOutput::new(text(&found), found).with_exit(exit);
+    Ok(if failures.is_empty() {
+        output
+    } else {
+        output.with_error(anyhow!(
+            "targets recorded accesses that --fail-on names: {failures}"
+        ))
+    })
+}
+
+fn class_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(
+        AccessClass::ALL
+            .map(AccessClass::name)
+            .into_iter()
+            .chain([ALL]),
+    )
+}
+
+fn classes_named(names: &[String]) -> Vec<AccessClass> {
+    let is_named = |class: &AccessClass| names.iter().any(|it| it == ALL || it == class.name());
+    AccessClass::ALL.into_iter().filter(is_named).collect()
+}
+
+/// Counts the accesses of each class that has any.
+fn counts(found: &UnexplainedAccesses, classes: &[AccessClass]) -> String {
+    let counted = classes
+        .iter()
+        .filter_map(|class| found.classes.get_key_value(class.name()));
+    let parts = counted
+        .filter(|(_, count)| count.0 > 0)
+        .map(|(name, count)| format!("{count} {name}"));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+fn text(found: &UnexplainedAccesses) -> String {
     let why = found
         .gap
         .as_deref()
         .unwrap_or("the answer has every report of the window, and every intent that could match");
-    let sums = facts([
+    let mut sums = facts([
         ("reported by targets", found.reported.to_string()),
+        ("by class", counts(found, &AccessClass::ALL)),
         ("unasked", found.unexplained.to_string()),
         (
             "of unregistered agents",
@@ -50,49 +142,47 @@ pub(super) async fn run(
             format!("{}: {why}", found.completeness.as_str()),
         ),
     ]);
-    let rows = table(
-        [
-            "ENTRY",
-            "HAPPENED",
-            "AGENT",
-            "CREDENTIAL",
-            "ACCESS",
-            "RESULT",
-            "INTENT",
-        ],
-        found.accesses.iter().map(row),
+    sums.extend(
+        found
+            .sources
+            .iter()
+            .map(|it| escape(&it.to_string()) + "\n"),
     );
 
-    let text = format!("{rows}\n{sums}{}", not_proven(&found.not_proven));
-    let exit = query_result::exit_of(found.completeness);
-    Ok(CommandOutput::new(text.trim_start().to_owned(), found).with_exit(exit))
+    let headings = [
+        "IDENTITY",
+        "ISSUER",
+        "AGENT",
+        "NEVER ASKED",
+        "WITH A CALL",
+        "LAST",
+    ];
+    let mut parts = vec![
+        whole_lines(targets::HEADINGS, found.accesses.iter().map(access_row)),
+        whole_lines(headings, found.identities.iter().map(identity_row)),
+        sums + &not_proven(&found.not_proven),
+    ];
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
 }
 
-fn row(access: &UnexplainedAccess) -> [String; 7] {
-    let agent = match access.actor {
-        ActorKind::Unregistered => format!("{} (UNREGISTERED)", access.agent_id),
-        ActorKind::Unnamed => "not named".to_owned(),
-        ActorKind::Registered => access.agent_id.clone(),
-    };
-    let intent = access.refused_intent.map_or_else(
-        || "none".to_owned(),
-        |intent| format!("{} in entry {}", intent.verdict, intent.index),
-    );
-    let what = format!(
-        "{} {}",
-        access
-            .verb
-            .trim_start_matches("resource_")
-            .replace("unspecified", "use"),
-        access.resource
-    );
+fn access_row(UnexplainedAccess { access, actor, .. }: &UnexplainedAccess) -> [String; 8] {
+    match actor {
+        ActorKind::Unregistered => {
+            targets::row(access, &format!("{} (UNREGISTERED)", access.agent_id))
+        }
+        ActorKind::Unnamed | ActorKind::Registered => targets::row(access, &access.agent_id),
+    }
+}
+
+fn identity_row(identity: &SilentIdentity) -> [String; 6] {
+    let or_dash = |name: &str| if name.is_empty() { "-" } else { name }.to_owned();
     [
-        access.index.to_string(),
-        describe::time(access.happened_unix_ns.0),
-        agent,
-        access.credential_id.clone(),
-        what,
-        access.status.clone(),
-        intent,
+        or_dash(&identity.subject),
+        or_dash(&identity.issuer),
+        or_dash(&identity.agent_id),
+        identity.accesses.to_string(),
+        identity.with_call.to_string(),
+        describe::time(identity.last_unix_ns.0),
     ]
 }

@@ -162,6 +162,9 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
                 ),
             ))
         }
+        @if let served @ 1.. = effect.served_accesses().count() {
+            (note(Tone::Bad, format!("Accesses that targets served afterwards: {served}.")))
+        }
         @if !effect.ran_afterwards.is_empty() {
             p {
                 strong { (html::count(effect.ran_afterwards.len(), "open call")) " ran afterwards:" }

@@ -3,36 +3,35 @@
 
 use anyhow::Result;
 use maud::{Markup, html};
-use proofline_client::ReportedAccesses;
-use proofline_proto::v1::Dimension;
-use proofline_verifier::LogEntry;
+use proofline_verifier::{LogEntry, model::targets::TargetRecord};
 use proofline_views::{
     self as views, WithBasis,
     clock::{SECOND_NS, now_ns},
     describe,
     lineage::{Window, WindowBound},
-    review::{ActorKind, INTENT_WINDOW_S, TenantCollectors, UnexplainedAccesses},
+    review::{ActorKind, UnexplainedAccess, UnexplainedAccesses},
+    targets::INTENT_WINDOW_S,
 };
 
 use crate::{
     context::RequestContext,
     html::{self, Tone, badge, number, table, text, time},
     shell::CommandLine,
+    targets::{self, QUERY_TIMEOUT},
 };
 
 /// The page uses the longest of these windows that has at most `ENTRIES_MAX` entries from the
 /// targets' collectors.
 const WINDOWS_S: [u64; 3] = [86_400, 3_600, 300];
 const ENTRIES_MAX: u64 = 20_000;
-/// The query's timeout. The page starts streaming only after every panel has loaded.
-const QUERY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 const ROWS_MAX: usize = 10;
+const IDENTITIES_MAX: usize = 25;
 
 enum UnaskedCount {
     NoTargets,
     NoReports,
     TooMany,
-    Of(UnexplainedAccesses),
+    Of(Box<UnexplainedAccesses>),
 }
 
 pub(super) struct RecentUnasked {
@@ -45,7 +44,7 @@ pub(super) struct RecentUnasked {
 
 impl RecentUnasked {
     pub(super) async fn load(at: &RequestContext) -> Result<WithBasis<Self>> {
-        let reporters = TenantCollectors::load(&at.tenant, at.connection()).await?;
+        let reporters = views::targets::collectors(&at.tenant, at.connection()).await?;
         let loaded_ns = now_ns() / SECOND_NS * SECOND_NS;
         let over = |window_s: u64, count| {
             at.connection().reported(Self {
@@ -56,13 +55,13 @@ impl RecentUnasked {
             })
         };
 
-        if reporters.targets.is_empty() {
+        if reporters.is_empty() {
             return Ok(over(0, UnaskedCount::NoTargets));
         }
 
         for window_s in WINDOWS_S {
             let since = loaded_ns - window_s * SECOND_NS;
-            let counts = views::lineage::count(&reporters.targets, since, at.connection()).await?;
+            let counts = views::lineage::count(&reporters, since, at.connection()).await?;
             match counts.iter().map(|count| count.recent).sum() {
                 0 if window_s == WINDOWS_S[0] => {
                     return Ok(over(window_s, UnaskedCount::NoReports));
@@ -84,7 +83,7 @@ impl RecentUnasked {
                     let Ok(found) = tokio::time::timeout(QUERY_TIMEOUT, found).await else {
                         break;
                     };
-                    return Ok(over(window_s, UnaskedCount::Of(found?.value)));
+                    return Ok(over(window_s, UnaskedCount::Of(Box::new(found?.value))));
                 }
                 _ => (),
             }
@@ -95,9 +94,8 @@ impl RecentUnasked {
 
     pub(super) fn add(&mut self, entry: &LogEntry) {
         if !matches!(&self.count, UnaskedCount::Of(found) if entry.index.0 < found.end()) {
-            let mut reported = ReportedAccesses::new(0);
-            reported.add(entry);
-            self.later += reported.all().len();
+            let records = TargetRecord::all_of(entry);
+            self.later += records.iter().filter(|it| it.issued.is_none()).count();
         }
     }
 
@@ -105,6 +103,39 @@ impl RecentUnasked {
         (self.window_ns > 0).then(|| {
             at.line("review unasked")
                 .option("from", describe::time(self.loaded_ns - self.window_ns))
+        })
+    }
+
+    /// Lists the identities that act without asking; `None` unless the accesses were counted.
+    pub(super) fn identities(&self, at: &RequestContext) -> Option<Markup> {
+        let UnaskedCount::Of(found) = &self.count else {
+            return None;
+        };
+        let rows = html! {
+            @for it in found.identities.iter().take(IDENTITIES_MAX) {
+                tr {
+                    td { (targets::actor(at, &it.agent_id, &it.issuer, &it.subject)) }
+                    td { (text(&it.issuer)) }
+                    td { (number(it.accesses.0)) }
+                    td { (number(it.with_call.0)) }
+                    td { (time(it.last_unix_ns.0)) }
+                }
+            }
+        };
+
+        let headings = [
+            "Identity",
+            "Issuer",
+            "Never asked",
+            "With a call",
+            "Last seen",
+        ];
+        Some(html! {
+            (table(&headings, "None seen.", rows))
+            @if found.identities.len() > IDENTITIES_MAX { p { "The command below lists all." } }
+            @for source in &found.sources {
+                p.muted { (text(&html::sentence(&source.to_string()))) }
+            }
         })
     }
 
@@ -149,25 +180,21 @@ impl RecentUnasked {
 }
 
 fn rows(at: &RequestContext, found: &UnexplainedAccesses) -> Markup {
+    let mut gravest_first: Vec<_> = found.accesses.iter().collect();
+    gravest_first.sort_by_key(|it| std::cmp::Reverse(it.access.class.severity()));
+
     let rows = html! {
-        @for access in found.accesses.iter().take(ROWS_MAX) {
+        @for UnexplainedAccess { access, actor, .. } in gravest_first.iter().take(ROWS_MAX) {
             tr {
                 td.tight { (at.entry(access.index.0)) }
                 td {
-                    @if access.actor == ActorKind::Unnamed {
-                        "not named"
-                    } @else {
-                        (at.name(Dimension::Agent, &access.agent_id))
-                    }
-                    @if access.actor == ActorKind::Unregistered {
-                        " " (badge(Tone::Bad, "unregistered"))
-                    }
+                    (targets::actor(at, &access.agent_id, &access.issuer, &access.subject))
+                    @if *actor == ActorKind::Unregistered { " " (badge(Tone::Bad, "unregistered")) }
                 }
-                td { (text(&access.resource)) }
+                td { (text(&access.resource)) " " (targets::class(access.class.name())) }
                 td { (time(access.happened_unix_ns.0)) }
             }
         }
     };
-
-    table(&["Entry", "Agent", "Resource", "Happened"], "", rows)
+    table(&["Entry", "Identity", "Resource", "Happened"], "", rows)
 }

@@ -143,7 +143,7 @@ fn unused_credentials<'a>(entries: impl Iterator<Item = &'a LogEntry>) -> BTreeS
             Some(Body::CredentialUsed(event)) => {
                 shown.extend(event.credential.iter().map(id).chain(entry.credential_id()))
             }
-            Some(_) => shown.extend(entry.credential_id()),
+            Some(_) => shown.extend(call::credentials(entry)),
             None => (),
         }
     }

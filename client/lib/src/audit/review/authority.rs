@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
-use proofline_verifier::{EntryIndex, LogEntry};
+use proofline_verifier::{EntryIndex, LogEntry, model::call};
 use v1::event::Body;
 
 /// A credential that a session held.
@@ -55,7 +55,11 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
             .and_then(|attribution| attribution.credential.as_ref())
         {
             authority.used(entry.index, credential);
-        } else if let Some(id) = entry.credential_id() {
+        }
+        if let Some((grant, request)) = call::token(entry) {
+            authority.granted(entry.index, grant, request);
+        }
+        for id in call::credentials(entry) {
             authority.used(
                 entry.index,
                 &v1::Credential {
@@ -140,6 +144,20 @@ impl Authority {
         }
         held.not_after_unix_ns = held.not_after_unix_ns.max(credential.not_after_unix_ns);
         Some(held)
+    }
+
+    fn granted(&mut self, index: EntryIndex, grant: &v1::TokenGrant, request: &v1::TokenRequest) {
+        let token = v1::Credential {
+            credential_id: grant.token_id.clone(),
+            kind: v1::CredentialKind::OauthAccess.into(),
+            audience: request.audience.clone(),
+            scopes: request.scopes.clone(),
+            not_after_unix_ns: grant.expires_unix_ns,
+            ..Default::default()
+        };
+        if let Some(held) = self.hold(&token) {
+            held.issued.get_or_insert(index);
+        }
     }
 
     fn used(&mut self, index: EntryIndex, credential: &v1::Credential) {

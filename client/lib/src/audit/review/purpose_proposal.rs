@@ -82,7 +82,10 @@ pub fn propose_purpose<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> v
                         .filter_map(|access| access.resource.as_ref()),
                 );
             }
-            Some(Body::DataAccess(access)) => resources.extend(&access.resource),
+            // A target also reports what nobody asked for.
+            Some(Body::DataAccess(access)) if event.vantage() != v1::Vantage::TargetObserved => {
+                resources.extend(&access.resource)
+            }
             _ => {}
         }
     }

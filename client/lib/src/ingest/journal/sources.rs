@@ -61,27 +61,30 @@ impl SourceIndex {
         Ok(())
     }
 
-    pub(super) fn snapshot(&self) -> Vec<SnapshotRecord> {
+    /// Builds one record at a time, because an import may have millions of sources.
+    pub(super) fn snapshot(&self) -> impl Iterator<Item = SnapshotRecord> {
         let mut all: Vec<_> = self
             .0
             .iter()
             .map(|(source, taken)| (taken.as_deref(), source))
             .collect();
-        all.sort();
+        all.sort_unstable();
 
-        let records = all.chunks(SOURCES_PER_RECORD).map(|chunk| {
-            let runs = chunk.chunk_by(|one, other| one.0 == other.0);
-            let runs = runs.map(|run| SourceRun {
-                sources: run.len() as u64,
-                taken: run.first().and_then(|(taken, _)| taken.copied()),
-            });
-            SnapshotRecord {
-                sources: chunk.iter().map(|(_, source)| source.to_vec()).collect(),
-                runs: runs.collect(),
-                ..SnapshotRecord::default()
-            }
-        });
-        records.collect()
+        (0..all.len())
+            .step_by(SOURCES_PER_RECORD)
+            .map(move |start| {
+                let chunk: Vec<_> = all.iter().skip(start).take(SOURCES_PER_RECORD).collect();
+                let runs = chunk.chunk_by(|one, other| one.0 == other.0);
+                let runs = runs.map(|run| SourceRun {
+                    sources: run.len() as u64,
+                    taken: run.first().and_then(|(taken, _)| taken.copied()),
+                });
+                SnapshotRecord {
+                    sources: chunk.iter().map(|(_, source)| source.to_vec()).collect(),
+                    runs: runs.collect(),
+                    ..SnapshotRecord::default()
+                }
+            })
     }
 }
 

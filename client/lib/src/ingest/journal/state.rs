@@ -395,7 +395,7 @@ impl JournalState {
     }
 
     /// Returns records whose fold is this state.
-    pub(crate) fn snapshot(&self) -> Vec<Record> {
+    pub(crate) fn snapshot(&self) -> impl Iterator<Item = Record> {
         let mut steps: Vec<Step> = self
             .founded
             .iter()
@@ -416,7 +416,9 @@ impl JournalState {
             }));
         }
 
-        steps.extend(self.sources.snapshot().into_iter().map(Step::Kept));
+        let beginning = std::mem::take(&mut steps).into_iter();
+        let beginning = beginning.chain(self.sources.snapshot().map(Step::Kept));
+
         for allowed in self.allowed.values() {
             steps.push(Step::Kept(SnapshotRecord {
                 allowed: vec![allowed.clone()],
@@ -456,10 +458,9 @@ impl JournalState {
             ..SnapshotRecord::default()
         }));
 
-        steps
-            .into_iter()
+        beginning
+            .chain(steps)
             .map(|step| Record { step: Some(step) })
-            .collect()
     }
 
     /// Returns the approximate size of the journal after compaction.

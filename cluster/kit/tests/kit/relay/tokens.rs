@@ -4,6 +4,7 @@
 mod keys;
 mod proxy;
 mod retries;
+mod target_logs;
 
 use std::{fs, time::Duration};
 
@@ -136,8 +137,12 @@ fn key_id(token: &Value) -> String {
 
 /// The kit's clock may be ahead, so the tests check the times themselves.
 fn verify(token: &str, keys: &JwkSet) -> Option<Value> {
+    verify_as("at+jwt", token, keys)
+}
+
+fn verify_as(token_type: &str, token: &str, keys: &JwkSet) -> Option<Value> {
     let header = jsonwebtoken::decode_header(token).unwrap();
-    assert_eq!(header.typ.as_deref(), Some("at+jwt"));
+    assert_eq!(header.typ.as_deref(), Some(token_type));
     let key = DecodingKey::from_jwk(keys.find(&header.kid?)?).unwrap();
 
     let mut validation = Validation::new(header.alg);
@@ -250,6 +255,37 @@ async fn changed_map_ends_the_old_access_at_once() {
         true
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn map_chooses_the_type_and_adds_claims() {
+    let site = Site::start(&["relay"], "");
+    let further = "type = 'JWT', claims = { 'https://aws.amazon.com/source_identity' = '{jti}', \
+                   authorization_details = [{ type = 'orders', locations = '{proofline_targets}' }] }";
+    let map = tool_map("read").replace("audience", &format!("{further}, audience"));
+    site.kit
+        .activate(&["proofline", "--tools", &site.kit.write("shop.toml", &map)]);
+    site.kit.publish();
+    eventually("the relay has the new map", async || {
+        site.ask(0, &json!({})).await["token"].is_string()
+    })
+    .await;
+
+    // The second answer is that to a retry.
+    for _ in 0..2 {
+        let answer = site.ask(0, &json!({ "id": "once", "session": "t" })).await;
+        let token = answer["token"].as_str().unwrap();
+        let claims = verify_as("JWT", token, &site.key_set(0).await).unwrap();
+
+        assert_eq!(
+            claims["https://aws.amazon.com/source_identity"],
+            *site.granted().last().unwrap()
+        );
+        assert_eq!(
+            claims["authorization_details"],
+            json!([{ "type": "orders", "locations": ["orders:7"] }])
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

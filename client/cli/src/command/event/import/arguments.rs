@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, str::FromStr, time::Duration};
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum, builder::Resettable};
 
 use crate::arguments::{LaneArguments, ToolMapArguments, VantageName};
 
@@ -22,15 +22,15 @@ Examples:
   proofline event import otlp traces.jsonl.gz --collector gateway --key gateway.key.pem --tenant acme \\
       --issuer https://idp.acme.example --payloads ./payloads";
 
-const OCSF_HELP: &str = "\
-Each resource of an API Activity (class 6003) becomes a DataAccess, so the collector needs the vantage target-observed. docs/reference/ocsf.md has \
-the table. Nothing is imported twice, as with `import otlp`. The command refuses what Proofline \
-itself exported. It reports each unreadable record, imports the rest, and ends with exit code 1.
+const AUDIT_HELP: &str = "\
+The format of each record is recognized. The collector needs the vantage target-observed. Noise is skipped and counted, and nothing is \
+imported twice, as with `import otlp`. The command reports each unreadable record, imports the rest, and ends with exit code 1. \
+docs/reference/target-logs.md says which fields enter the log.
 
 Examples:
-  proofline event import ocsf audit.jsonl --dry-run             # prints the events, appends nothing
-  proofline event import ocsf audit.jsonl.gz --collector storage --key storage.key.pem --tenant acme \\
-      --issuer https://idp.acme.example --rename arn:aws:s3:::=s3://
+  proofline event import audit audit.log --system prod --dry-run
+  proofline event import audit AWSLogs/ --system shop --rename arn:aws:s3:::=s3:// \\
+    --collector targets --key targets.key.pem --tenant acme
   proofline review unasked --tenant acme";
 
 #[derive(Debug, Subcommand)]
@@ -38,9 +38,15 @@ pub(crate) enum ImportCommand {
     /// Import OpenTelemetry traces and logs: OTLP as JSON or protobuf, plain or compressed
     #[command(after_help = OTLP_HELP)]
     Otlp(OtlpArguments),
-    /// Import the audit log of a system that agents act on: OCSF API Activity
-    #[command(after_help = OCSF_HELP)]
-    Ocsf(OcsfArguments),
+    /// Import the audit log of a system that agents act on: Kubernetes, Vault, AWS CloudTrail, or
+    /// OCSF API Activity
+    #[command(after_help = AUDIT_HELP)]
+    #[command(mut_arg("issuer", |issuer| issuer.required_unless_present(Resettable::Reset)))]
+    Audit(AuditArguments),
+    /// The earlier name of `audit`
+    #[command(hide = true)]
+    #[command(after_help = "Example:\n  proofline event import ocsf audit.jsonl --dry-run")]
+    Ocsf(AuditArguments),
 }
 
 #[derive(Debug, Args)]
@@ -61,12 +67,30 @@ pub(crate) struct OtlpArguments {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct OcsfArguments {
-    /// Files of OCSF events as JSON, plain or compressed, or - for standard input
+pub(crate) struct AuditArguments {
+    /// Files of JSON, plain or compressed; directories of them; or - for standard input
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Attribute that names the agent; repeat it to try several in order [default: ai_agent.uid,
-    /// ai_agent.name, actor.app_uid, actor.app_name]
+    /// Name of the cluster, Vault or account, as in k8s://NAME/shop/secrets/db. OCSF has its own
+    #[arg(long, value_name = "NAME", default_value = "default", value_parser = system_name)]
+    pub(crate) system: String,
+
+    /// Skip the requests of this user, role or service account, which may end in *; repeatable.
+    /// Not for OCSF
+    #[arg(long, value_name = "IDENTITY")]
+    pub(crate) skip: Vec<String>,
+
+    /// Take all requests of this identity, even those that count as noise; repeatable
+    #[arg(long, value_name = "IDENTITY")]
+    pub(crate) keep: Vec<String>,
+
+    /// How credential ids of Kubernetes and AWS enter the log: as a keyed digest, or unchanged, to
+    /// match the ids that calls name
+    #[arg(long, value_enum, default_value = "digest")]
+    pub(crate) credentials: CredentialMode,
+
+    /// OCSF attribute that names the agent; repeat it to try several in order [default:
+    /// ai_agent.uid, ai_agent.name, actor.app_uid, actor.app_name]
     #[arg(long, value_name = "ATTRIBUTE")]
     pub(crate) agent_from: Vec<String>,
     /// Replace the beginning of resource names, so that they match the names that agents ask with;
@@ -117,6 +141,21 @@ pub(crate) enum SubjectMode {
     Pseudonym,
     // Unchanged, because the id is already opaque.
     AsGiven,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum CredentialMode {
+    Digest,
+    AsGiven,
+}
+
+fn system_name(text: &str) -> Result<String, &'static str> {
+    let is_plain = text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte));
+    (is_plain && (1..=128).contains(&text.len()))
+        .then(|| text.to_owned())
+        .ok_or("expected up to 128 letters, digits and .-_:")
 }
 
 fn replacement(text: &str) -> Result<(String, String), &'static str> {

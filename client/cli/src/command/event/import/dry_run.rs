@@ -59,7 +59,7 @@ pub(super) async fn run<R: ImportReader>(
     )?;
     let mut reader = R::open(
         input,
-        EventOwner::of(arguments, pseudonyms),
+        EventOwner::of(arguments, pseudonyms, keys.privacy.clone()),
         maps.selection.tools,
         &progress,
     )

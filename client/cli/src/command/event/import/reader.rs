@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use indicatif::ProgressBar;
-use proofline_client::SourceKey;
+use proofline_client::{Privacy, SourceKey};
 use proofline_proto::v1;
 use proofline_tools::ToolMap;
 use proofline_traces::{EventContent, Pseudonyms};
@@ -41,10 +41,16 @@ pub(super) struct EventOwner {
     pub(super) tenant_id: String,
     pub(super) issuer: String,
     pub(super) pseudonyms: Pseudonyms,
+    /// `None` in a dry run without keys.
+    privacy: Option<Privacy>,
 }
 
 impl EventOwner {
-    pub(super) fn of(arguments: &ImportArguments, pseudonyms: Pseudonyms) -> Self {
+    pub(super) fn of(
+        arguments: &ImportArguments,
+        pseudonyms: Pseudonyms,
+        privacy: Option<Privacy>,
+    ) -> Self {
         // Only a dry run has no tenant. It takes the placeholder out again, and
         // `proofline event append` puts the tenant in.
         let tenant_id = arguments
@@ -55,6 +61,15 @@ impl EventOwner {
             tenant_id,
             issuer: arguments.issuer.clone().unwrap_or_default(),
             pseudonyms,
+            privacy,
+        }
+    }
+
+    /// Returns the tenant's key for digests. Dry runs without one agree on a public one.
+    pub(super) fn digest_key(&self) -> Result<[u8; 32]> {
+        match &self.privacy {
+            Some(privacy) => Ok(privacy.digest_key(&self.tenant_id)?),
+            None => Ok([0; 32]),
         }
     }
 }

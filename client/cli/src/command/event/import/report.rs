@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::anyhow;
 use indicatif::ProgressBar;
 use proofline_verifier::escape;
-use proofline_views::report::ingest::{ImportProblem, ImportResult};
+use proofline_views::report::ingest::{ImportProblem, ImportResult, InputCounts};
 
 use super::{history::HistoryMarker, reader::ReadSummary};
 use crate::{
@@ -17,6 +17,8 @@ use crate::{
 
 /// Problems that are shown one by one.
 const SHOWN_MAX: usize = 20;
+/// Problems that are kept for the JSON output. The rest are only counted.
+const LISTED_MAX: usize = 100_000;
 
 #[derive(Default)]
 pub(super) struct ImportReport {
@@ -27,6 +29,7 @@ pub(super) struct ImportReport {
     pub(super) shown: Option<u64>,
     history_events: u64,
     problems: Vec<InputProblem>,
+    problem_count: usize,
 }
 
 impl ImportReport {
@@ -36,10 +39,13 @@ impl ImportReport {
             if self.problems.len() < SHOWN_MAX {
                 progress.suspend(|| errln!("warning: {}", escape(&problem.to_string())));
             } else if self.problems.len() == SHOWN_MAX {
-                progress
-                    .suspend(|| errln!("warning: there are more; --output json lists them all"));
+                progress.suspend(|| {
+                    errln!("warning: there are more; --output json lists up to {LISTED_MAX}")
+                });
             }
-            self.problems.push(problem);
+            self.problem_count += 1;
+            self.problems
+                .extend((self.problem_count <= LISTED_MAX).then_some(problem));
         }
     }
 
@@ -53,6 +59,11 @@ impl ImportReport {
         let mut rows = self.read.rows.clone();
         match self.shown {
             Some(events) => rows.push(row("events", events)),
+            // A verdict on a target's report decides nothing.
+            None if matches!(self.read.counts, Some(InputCounts::Audit { .. })) => {
+                let appended = self.appended.rows().into_iter();
+                rows.extend(appended.filter(|[name, _]| !name.starts_with("verdict ")));
+            }
             None => {
                 rows.push(row("payloads committed to", self.committed));
                 rows.extend(self.appended.rows());
@@ -105,7 +116,7 @@ impl ImportReport {
 
     /// Ends with an error when a part of the input could not be read.
     pub(super) fn judge(&self, answer: CommandOutput) -> CommandOutput {
-        match self.problems.len() {
+        match self.problem_count {
             0 => answer,
             count if self.read.is_empty => {
                 answer.with_error(anyhow!("nothing was read; problems named above: {count}"))

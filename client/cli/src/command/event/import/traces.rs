@@ -33,6 +33,7 @@ impl ImportReader for OtlpReader {
             tenant_id,
             issuer,
             pseudonyms,
+            ..
         }: EventOwner,
         tools: ToolMap,
         progress: &ProgressBar,

@@ -1,0 +1,202 @@
+//! The records of AWS CloudTrail.
+
+use std::collections::BTreeSet;
+
+use proofline_proto::v1::{ActionVerb, OutcomeStatus};
+use proofline_verifier::model::targets::is_token_id;
+
+use crate::{
+    fields::Fields,
+    record::{AuditRecord, Format, Identity, IssuedCredential, RecordError, Request},
+};
+
+/// For records without `readOnly`.
+const READS: [&str; 10] = [
+    "Get", "List", "Describe", "Head", "Lookup", "Search", "Query", "Scan", "BatchGet", "Select",
+];
+const DELETIONS: [&str; 4] = ["Delete", "BatchDelete", "Terminate", "Purge"];
+const REFUSALS: [&str; 9] = [
+    "Denied",
+    "Unauthorized",
+    "NotAuthorized",
+    "Forbidden",
+    "ExpiredToken",
+    "InvalidIdentityToken",
+    "InvalidClientTokenId",
+    "SignatureDoesNotMatch",
+    "AuthFailure",
+];
+
+/// The notifications of S3 and Kinesis look alike, but their source begins with `aws:`.
+pub(crate) fn is_record(record: Fields<'_>) -> bool {
+    let is_call =
+        record.has("eventName") && (record.has("eventSource") || record.has("userIdentity"));
+    let is_notification = record
+        .text("eventSource")
+        .is_some_and(|it| it.starts_with("aws:"));
+    (is_call && !is_notification) || record.has("insightDetails")
+}
+
+pub(crate) fn read(record: Fields<'_>) -> Result<AuditRecord, RecordError> {
+    if record.has("insightDetails") {
+        return Ok(AuditRecord::Skipped("summaries of other records"));
+    }
+
+    let service = record
+        .text("eventSource")
+        .ok_or(RecordError::Field("eventSource"))?;
+    let operation = record
+        .text("eventName")
+        .ok_or(RecordError::Field("eventName"))?;
+    let user = record.object("userIdentity")?;
+    let status = status(record);
+    let resources = resources(record, service, operation);
+
+    // A caller from outside the account has no key here. Its own account logs the call as well.
+    let issued = issued(record, service, operation);
+    let key = user
+        .text("accessKeyId")
+        .filter(|it| !it.starts_with("HIDDEN_"));
+    let is_outsider = matches!(
+        user.text("type"),
+        Some("WebIdentityUser" | "SAMLUser" | "AWSAccount")
+    );
+    let is_login = issued.is_some() && is_outsider && key.is_none();
+
+    // In any other exchange the caller chooses the source identity, as it does the session's name.
+    let token = record.text("responseElements.sourceIdentity");
+    let token = token.filter(|id| operation == "AssumeRoleWithWebIdentity" && is_token_id(id));
+
+    Ok(AuditRecord::Request(Box::new(Request {
+        format: Format::CloudTrail,
+        id: record
+            .first_text(&["eventID", "requestID"])
+            .unwrap_or("")
+            .to_owned(),
+        unix_ns: record
+            .unix_ns(&["eventTime"])
+            .ok_or(RecordError::Field("eventTime"))?,
+        identity: identity(user),
+        credential: token.or(key).map(str::to_owned),
+        impersonated: None,
+        operation: operation.to_owned(),
+        // AWS calls it a read to get a credential.
+        verb: if issued.is_some() {
+            ActionVerb::ResourceWrite
+        } else {
+            verb(record, operation)
+        },
+        status,
+        resources: if is_login { Vec::new() } else { resources },
+        region: record.text("awsRegion").unwrap_or("").to_owned(),
+        issued,
+        noise: is_of_aws(record).then_some("the platform's own requests"),
+    })))
+}
+
+fn is_of_aws(record: Fields<'_>) -> bool {
+    let user = record.at("userIdentity");
+    let role = user.text("sessionContext.sessionIssuer.arn");
+
+    match user.text("type") {
+        Some("AWSService") => true,
+        None => user.has("invokedBy") || record.text("eventType") == Some("AwsServiceEvent"),
+        // Only its service can assume such a role.
+        Some(_) => role.is_some_and(|arn| arn.contains(":role/aws-service-role/")),
+    }
+}
+
+fn identity(user: Fields<'_>) -> Option<Identity> {
+    let service = match user.text("type") {
+        Some("AssumedRole") => {
+            let without_session = || Some(user.text("arn")?.rsplit_once('/')?.0);
+            user.text("sessionContext.sessionIssuer.arn")
+                .or_else(without_session)
+        }
+        Some("Role" | "Root") => user.text("arn"),
+        Some("AWSAccount") => user.text("accountId"),
+        Some("AWSService") | None => user.text("invokedBy"),
+        Some(_) => None,
+    };
+    let name = user.first_text(&[
+        "arn",
+        "principalId",
+        "onBehalfOf.userId",
+        "userName",
+        "accountId",
+    ]);
+
+    service
+        .map(|it| Identity::Service(it.to_owned()))
+        .or(name.map(|it| Identity::User(it.to_owned())))
+}
+
+fn verb(record: Fields<'_>, operation: &str) -> ActionVerb {
+    let begins = |words: &[&str]| words.iter().any(|word| operation.starts_with(word));
+    match record.flag("readOnly").unwrap_or_else(|| begins(&READS)) {
+        true => ActionVerb::ResourceRead,
+        false if begins(&DELETIONS) => ActionVerb::ResourceDelete,
+        false => ActionVerb::ResourceWrite,
+    }
+}
+
+fn status(record: Fields<'_>) -> OutcomeStatus {
+    match record.text("errorCode") {
+        Some(code) if REFUSALS.iter().any(|it| code.contains(it)) => OutcomeStatus::Denied,
+        _ if record.text("responseElements.ConsoleLogin") == Some("Failure") => {
+            OutcomeStatus::Denied
+        }
+        None if record.text("errorMessage").is_none() => OutcomeStatus::Succeeded,
+        _ => OutcomeStatus::Failed,
+    }
+}
+
+/// Returns the ARNs, or else a name for the operation.
+fn resources(record: Fields<'_>, service: &str, operation: &str) -> Vec<String> {
+    let arns: BTreeSet<_> = record
+        .list("resources")
+        .filter_map(|it| it.text("ARN"))
+        .collect();
+    if arns.is_empty() {
+        let role = record
+            .text("requestParameters.roleArn")
+            .filter(|_| operation.starts_with("AssumeRole"));
+        let secret = record
+            .text("requestParameters.secretId")
+            .filter(|it| it.starts_with("arn:"));
+        return vec![
+            role.or(secret)
+                .map_or_else(|| api(service, operation), str::to_owned),
+        ];
+    }
+
+    // S3 lists the bucket with the object, and only the object was accessed.
+    let is_container = |outer: &str| {
+        let prefix = format!("{outer}/");
+        arns.range(prefix.as_str()..)
+            .next()
+            .is_some_and(|it| it.starts_with(&prefix))
+    };
+    arns.iter()
+        .filter(|arn| !is_container(arn))
+        .map(|arn| (*arn).to_owned())
+        .collect()
+}
+
+/// Takes only the id and the expiry: the same response may hold the session's token.
+fn issued(record: Fields<'_>, service: &str, operation: &str) -> Option<IssuedCredential> {
+    let response = record.at("responseElements");
+    let id = response.first_text(&["credentials.accessKeyId", "accessKey.accessKeyId"])?;
+
+    Some(IssuedCredential {
+        id: id.to_owned(),
+        source: record
+            .text("requestParameters.roleArn")
+            .map_or_else(|| api(service, operation), str::to_owned),
+        expires_unix_ns: response.unix_ns(&["credentials.expiration"]),
+    })
+}
+
+fn api(service: &str, operation: &str) -> String {
+    format!("api://{service}/{operation}")
+}

@@ -1,0 +1,78 @@
+//! Notes beside each call what the targets' own logs say of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use proofline_proto::v1::{Dimension, LineageDirection};
+use proofline_verifier::DEPTH_MAX;
+
+use super::row::CallRow;
+use crate::{
+    connection::Connection,
+    containment, lineage,
+    targets::{TargetQuery, TargetReport},
+};
+
+/// No record leads to the call. It may have run all the same.
+pub const NOT_SEEN: &str = "not-seen";
+
+/// Returns `None` if there is no call, or no collector for a target. The log records its queries.
+pub async fn check_targets(
+    rows: &mut [CallRow],
+    tenant: &str,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<Option<TargetReport>> {
+    let Some(since_ns) = rows.iter().map(|row| row.happened_unix_ns.0).min() else {
+        return Ok(None);
+    };
+    let mut query = TargetQuery::since(since_ns, tenant, purpose, connection);
+
+    let sessions: BTreeSet<_> = rows
+        .iter()
+        .map(|row| &row.session)
+        .filter(|id| !id.is_empty())
+        .collect();
+    let starts: Vec<_> = sessions
+        .into_iter()
+        .map(|id| lineage::key(tenant, Dimension::Session, id))
+        .collect();
+    query.fallback = (!starts.is_empty()).then(|| {
+        lineage::walk_of(
+            query
+                .window
+                .query(starts, LineageDirection::Down, DEPTH_MAX),
+        )
+    });
+
+    let Some(mut report) = query
+        .run_if_any(containment::history(tenant, connection))
+        .await?
+    else {
+        return Ok(None);
+    };
+    let calls: BTreeSet<_> = rows.iter().map(|row| row.index).collect();
+    report.created_credentials.clear();
+    report
+        .accesses
+        .retain(|it| it.calls().any(|call| calls.contains(&call)));
+
+    let mut gravest = BTreeMap::new();
+    for access in &report.accesses {
+        for call in access.calls() {
+            let known = gravest.entry(call).or_insert(access);
+            if access.class.severity() > known.class.severity() {
+                *known = access;
+            }
+        }
+    }
+
+    for row in rows {
+        let access = gravest.get(&row.index);
+        row.target = access
+            .map(|it| it.class.name())
+            .or(report.gap.is_none().then_some(NOT_SEEN));
+        row.target_index = access.map(|it| it.index);
+    }
+    Ok(Some(report))
+}
