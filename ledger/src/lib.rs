@@ -50,6 +50,8 @@ pub use model::target::event_targets;
 pub use offline::rehearsal::Rehearsal;
 pub use offline::replay::{CheckedSignatures, Divergence, MapCheck, Replay, ReplayEntry};
 pub use offline::simulation::{RuleComparison, RuleDifference, Simulation};
+#[doc(hidden)]
+pub use offline::volume::EventVolume;
 pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
     PreparedGroup, PreparedItem, PreparedOpenLane,

@@ -3,3 +3,4 @@
 pub(crate) mod rehearsal;
 pub(crate) mod replay;
 pub(crate) mod simulation;
+pub(crate) mod volume;

@@ -16,6 +16,10 @@ pub const RESULT: &str = "gen_ai.tool.call.result";
 /// that it came from, as JSON.
 pub const UNTRUSTED_TARGETS: &str = "untrusted_targets";
 
+/// The `template` of a prompt that no person wrote.
+#[doc(hidden)]
+pub const AUTOMATIC_PROMPT: &str = "automatic";
+
 /// The most owners that one commitment names.
 pub const OWNERS_MAX: usize = 64;
 /// A running relay has destroyed its copy of a payload this long after delivering it, in seconds.

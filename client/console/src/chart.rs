@@ -285,21 +285,21 @@ fn stack(counts: &Counts, top: u64) -> Vec<(Series, u64, u64)> {
         .collect()
 }
 
-fn scaled(value: u64, top: u64, length: u64) -> u64 {
+pub(crate) fn scaled(value: u64, top: u64, length: u64) -> u64 {
     if value == 0 {
         0
     } else {
-        (value * length / top.max(value)).max(BAR_HEIGHT_MIN)
+        (value.saturating_mul(length) / top.max(value)).max(BAR_HEIGHT_MIN)
     }
 }
 
 /// Returns a round number that is not below a value, and whose half is round too.
-fn axis_top(value: u64) -> u64 {
+pub(crate) fn axis_top(value: u64) -> u64 {
     let round = (0..18).flat_map(|power| [2, 4, 6, 8, 10].map(|factor| factor * 10_u64.pow(power)));
     round.into_iter().find(|top| *top >= value).unwrap_or(value)
 }
 
-fn compact(round: u64) -> String {
+pub(crate) fn compact(round: u64) -> String {
     match round {
         1_000_000.. => format!("{}M", round / 1_000_000),
         1_000.. => format!("{}k", round / 1_000),

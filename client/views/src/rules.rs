@@ -1,6 +1,8 @@
 //! Rules: the active set, what each rule means, and its recent findings.
 
 pub mod changes;
+pub mod learning;
+pub mod limits;
 pub mod observed;
 pub mod simulation;
 

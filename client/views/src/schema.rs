@@ -97,6 +97,7 @@ documents! {
     "proofline.rule-check/v1" => report::rules::RuleCheck,
     "proofline.rule-observations/v1" => rules::observed::Observations,
     "proofline.rule-schema/v1" => report::rules::RuleSchema,
+    "proofline.rule-limits/v1" => rules::learning::LearnedLimits,
     "proofline.rule-simulation/v1" => rules::simulation::SimulationResult,
     "proofline.rule-explanation/v1" => report::rules::CallExplanation,
     "proofline.rule-test/v1" => report::rules::RuleTest,

@@ -328,6 +328,7 @@ impl Session<'_> {
             intent_event_id: intent.event.event_id.clone(),
             status: status.into(),
             records: effects.records,
+            bytes_in: proofline_tools::ToolResult::read(result.clone()).size_bytes(),
             accesses: effects.accesses,
             amount_minor: effects.amount_minor,
             currency,

@@ -40,6 +40,7 @@ mod context;
 mod event_fields;
 mod intents;
 mod relations;
+mod repeats;
 mod session;
 mod settle;
 
@@ -57,7 +58,7 @@ pub(crate) use settle::DeniedByContainment;
 use crate::crypto::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{COUNT_MAX, ID_BYTES_MAX, MEMBERS_PER_EVENT_MAX};
-use crate::model::act::EventSummary;
+use crate::model::act::{EventSummary, is_typed_prompt};
 use crate::model::event::{facts_tenant, is_self_test};
 use crate::state::Ledger;
 use crate::state::session::Slot;
@@ -92,6 +93,8 @@ pub(crate) struct Observation<'a> {
     session_scope: RowKey,
     has_failed: bool,
     ends_turn: bool,
+    /// The fingerprint of a call that may count among the [`repeats`].
+    new_call: Option<u32>,
     /// For an outcome, the intent that it takes off the list of unresolved ones.
     resolves: Option<EntryIndex>,
     /// Whether it is an outcome which shows that a denied or held call ran.
@@ -217,7 +220,7 @@ pub(crate) fn observe<'a, S: Store>(
         facts.history = Some(event.history);
         session::count_recent(session.as_mut(), event, &mut facts);
         event_fields::apply_destructive_hint(&mut facts, &act);
-        event_fields::fill_provenance(&mut facts, event, &act);
+        event_fields::fill_provenance(&mut facts, event, &act, version);
     }
     event_fields::fill_outline(&mut facts, event);
     event_fields::apply_unseen_text(&mut facts, event);
@@ -229,6 +232,10 @@ pub(crate) fn observe<'a, S: Store>(
     if let Some(row) = &mut agent_counts {
         row.now.count(&act, &first_uses, &mut facts);
     }
+
+    let has_volume_facts = Feature::VolumeFacts.is_in(version);
+    let ends_turn =
+        act.ends_turn || (has_volume_facts && facts.depth == 0 && is_typed_prompt(event));
 
     let purposes = std::mem::take(&mut context.limits);
     let mut observation = Observation {
@@ -246,7 +253,8 @@ pub(crate) fn observe<'a, S: Store>(
         scope,
         session_scope,
         has_failed: act.has_failed() && !act.is_duplicate,
-        ends_turn: act.ends_turn,
+        ends_turn,
+        new_call: None,
         ran_despite_block: has_run && intent.as_ref().is_some_and(|intent| intent.was_blocked),
         ran_confirmed: has_run
             && intent
@@ -260,6 +268,10 @@ pub(crate) fn observe<'a, S: Store>(
         first,
         now,
     };
+
+    if has_volume_facts {
+        observation.count_repeats();
+    }
 
     // 7. Its relations.
     if has_relations {

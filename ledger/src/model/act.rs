@@ -1,6 +1,6 @@
 //! A uniform summary of what an event did, for every kind of event.
 
-use proofline_proto::v1;
+use proofline_proto::{content::AUTOMATIC_PROMPT, v1};
 use v1::event::Body;
 use v1::{ActionVerb, OutcomeStatus};
 
@@ -253,6 +253,16 @@ impl<'a> EventSummary<'a> {
     pub(crate) fn tool_name(&self) -> &'a str {
         self.tool.map_or("", |tool| &tool.name)
     }
+}
+
+/// Returns whether an event is a prompt that no program sent. One that only names a purpose is none.
+pub(crate) fn is_typed_prompt(event: &v1::Event) -> bool {
+    let Some(Body::IntentDeclared(prompt)) = &event.body else {
+        return false;
+    };
+
+    let has_text = !prompt.summary_ref.is_empty() || !event.payloads.is_empty();
+    prompt.template != AUTOMATIC_PROMPT && (has_text || prompt.declared_purpose.is_empty())
 }
 
 fn is_write(verb: ActionVerb) -> bool {

@@ -163,13 +163,16 @@ impl<S: WritableStore> Replay<S> {
     }
 
     /// Keeps the facts of each event from now on, for [`observed`](Self::observed).
-    pub(crate) fn observing(mut self) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn observing(mut self) -> Self {
         self.ledger.observed = Some(Vec::new());
         self
     }
 
     /// Returns the facts of the events that were applied since the last call.
-    pub(crate) fn observed(&mut self) -> Vec<(EntryIndex, v1::Facts)> {
+    #[doc(hidden)]
+    pub fn observed(&mut self) -> Vec<(EntryIndex, v1::Facts)> {
         self.ledger
             .observed
             .as_mut()

@@ -146,13 +146,16 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
         turn_calls turn_writes refusals_here failures_here reads_here credential_age_s credential_ttl_s agent_calls_hour agent_tokens_hour agent_denied_hour
         agent_new_tools_hour agent_new_resources_hour agent_new_credentials_hour step_up_age_s
     }
-    OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history scope_covers }
-    OptionalLong { session_denied_recent session_spawned_recent reach_outside_development }
+    OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history scope_covers unsourced_local }
+    OptionalLong { session_denied_recent session_spawned_recent reach_outside_development repeats }
     OptionalText { effect outline }
 };
 
 /// The attributes that apply version 4 added.
 const ADDED_IN_4: [&str; 3] = ["effect", "outline", "scope_covers"];
+
+/// Those that apply version 5 added, beside the attributes of the person.
+const ADDED_IN_5: [&str; 2] = ["repeats", "unsourced_local"];
 
 /// The schema of the newest apply version, in Cedar's own notation.
 pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));
@@ -172,7 +175,7 @@ pub(crate) static BASE_SCHEMA: LazyLock<String> =
 fn before_5() -> impl Iterator<Item = &'static Attribute> {
     ATTRIBUTES
         .iter()
-        .filter(|attribute| !attribute.is_of_person())
+        .filter(|attribute| !attribute.is_of_person() && !ADDED_IN_5.contains(&attribute.name))
 }
 
 fn schema<'a>(attributes: impl Iterator<Item = &'a Attribute>) -> String {

@@ -84,6 +84,9 @@ pub(crate) struct SessionCounts {
     /// Whether it may have blocked resources. Other sessions need not look for them.
     #[prost(bool, tag = "33")]
     pub(crate) has_blocked_calls: bool,
+    /// The fingerprints of its newest calls, oldest first.
+    #[prost(fixed32, repeated, tag = "34")]
+    pub(crate) recent_calls: Vec<u32>,
 }
 
 /// A row of [`Table::SessionTraits`]: the session state that rarely changes.

@@ -23,7 +23,11 @@ impl PackedWorld {
         let (world, collector) = World::with_collector();
         let mut packed = Self { world, collector };
         packed.raise(version);
-        activate(&mut packed.world, PACKS).unwrap();
+        let rules = proofline_ledger::RuleSet::parse(PACKS)
+            .unwrap()
+            .for_version(version)
+            .unwrap();
+        activate(&mut packed.world, rules.text()).unwrap();
         packed
     }
 

@@ -29,7 +29,11 @@ impl GuardedWorld {
                 }),
             )
             .unwrap();
-        activate(&mut world, PACK).unwrap();
+        let rules = proofline_ledger::RuleSet::parse(PACK)
+            .unwrap()
+            .for_version(to)
+            .unwrap();
+        activate(&mut world, rules.text()).unwrap();
         for (id, tools) in [("reading", &["read"][..]), ("paying", &["read", "pay"])] {
             let (tenant_id, purpose_id, allowed_tools) = (
                 TENANT.to_owned(),

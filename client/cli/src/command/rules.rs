@@ -4,6 +4,7 @@ mod activate;
 mod bundle;
 mod dead_rules;
 mod explain;
+mod learn;
 mod observed;
 pub(super) mod pack;
 mod scenario;
@@ -80,6 +81,10 @@ pub(crate) enum RulesCommand {
     #[command(after_help = "Example:\n  \
                       proofline rules simulate rules.cedar --from 10000 --out simulation.json")]
     Simulate(SimulateArguments),
+    /// Write rules that alert when a session goes far beyond its agent's usual volume
+    #[command(after_help = "Example:\n  \
+                      proofline rules learn --from 30d --out usual.cedar")]
+    Learn(learn::LearnArguments),
     /// Put a rule set and tool maps in force; takes two registrars. Simulates it on recent events
     /// first, unless you give a report
     #[command(after_help = "Examples:\n  \
@@ -171,6 +176,7 @@ pub(super) async fn run(
             },
         )),
         RulesCommand::Simulate(arguments) => simulate::run(&arguments, &connect()?).await,
+        RulesCommand::Learn(arguments) => learn::run(&arguments, &connect()?).await,
         RulesCommand::Activate(arguments) => activate::run(arguments, &connect()?).await,
         RulesCommand::Observed { tenant, window } => {
             observed::run(&tenant, &window.into(), &connect()?).await

@@ -1,5 +1,7 @@
 //! Agents: the list, and one agent's activity, owners, lifecycle stage and access review.
 
+mod limits;
+
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
@@ -51,6 +53,7 @@ pub(super) struct AgentScreen {
     agents: Loadable<AgentList>,
     purposes: Loadable<TenantGrants>,
     containment: Loadable<ContainmentIndex>,
+    limits: Loadable<limits::Limits>,
     /// Where the review begins.
     from_unix_ns: Option<u64>,
     lineage: LineageTrace,
@@ -103,6 +106,12 @@ impl Screen for AgentScreen {
         view.fill(
             |screen| &mut screen.purposes,
             view.fetch(TenantGrants::load(&view.tenant, "", view.connection())),
+        )
+        .await;
+
+        view.fill(
+            |screen| &mut screen.limits,
+            view.fetch(limits::load(view, id)),
         )
         .await;
 
@@ -209,6 +218,9 @@ impl Screen for AgentScreen {
                     }
                 }))
             }
+            (panel("Sessions and limits", self.lineage.basis(), self.limits.show(|limits| {
+                limits::plots(at, limits, &self.lineage)
+            })))
             (panel("Access review", self.lineage.basis(), review))
         };
 

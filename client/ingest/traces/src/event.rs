@@ -412,7 +412,7 @@ impl<'a> TraceMapper<'a> {
             Some(SpanRole::ModelCall) => vec![bodies::model_call(span, scope)],
             Some(SpanRole::ToolCall) => bodies::tool_call(span, scope, classifier, self.is_live),
             Some(SpanRole::Plan) if span.signal == Signal::Log => {
-                bodies::prompt(span, scope).into_iter().collect()
+                vec![bodies::prompt(span, scope)]
             }
             Some(SpanRole::Plan) => vec![bodies::plan(span, scope)],
             Some(SpanRole::AgentMade) => one(Body::AgentSeen(v1::AgentSeen {

@@ -22,8 +22,8 @@ const STREAM_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) struct ReportBody {
     pub(crate) json: Vec<u8>,
-    /// The names of the members that were replaced by the text `[cut from N bytes]`.
-    cut: Vec<String>,
+    /// The names and sizes of the members that were replaced by the text `[cut from N bytes]`.
+    cut: Vec<(String, usize)>,
 }
 
 impl ReportBody {
@@ -69,7 +69,14 @@ impl ReportBody {
     }
 
     pub(crate) fn has_cut(&self, member: &str) -> bool {
-        self.cut.iter().any(|name| name == member)
+        self.cut_bytes(member).is_some()
+    }
+
+    /// Returns the size that a member had before it was cut.
+    pub(crate) fn cut_bytes(&self, member: &str) -> Option<u64> {
+        self.cut
+            .iter()
+            .find_map(|(name, bytes)| (name == member).then_some(*bytes as u64))
     }
 }
 
@@ -78,7 +85,7 @@ impl ReportBody {
 #[derive(Default)]
 struct JsonPruner {
     kept: Vec<u8>,
-    cut: Vec<String>,
+    cut: Vec<(String, usize)>,
     scanner: JsonScanner,
     /// Where the current member's name begins in `kept`.
     name_start: usize,
@@ -124,7 +131,7 @@ impl JsonPruner {
         self.cut.extend(
             self.kept
                 .get(self.name_start..start - 1)
-                .and_then(|name| serde_json::from_slice(name).ok()),
+                .and_then(|name| Some((serde_json::from_slice(name).ok()?, length))),
         );
         self.kept.truncate(start);
         self.kept
@@ -153,6 +160,8 @@ mod tests {
             serde_json::from_slice::<Value>(&pruner.kept).unwrap(),
             json!({ "first:": tricky, "result": mark, "status": "succeeded" })
         );
-        assert_eq!(pruner.cut, ["result"]);
+        assert!(
+            matches!(&pruner.cut[..], [(name, bytes)] if name == "result" && *bytes > MEMBER_BYTES_MAX)
+        );
     }
 }

@@ -6,6 +6,7 @@ use proofline_proto::{
     clock,
     v1::{self, event::Body},
 };
+use proofline_tools::ToolResult;
 use prost::Message as _;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -197,6 +198,13 @@ pub(crate) fn prepare_event(
             "definition",
             "`definition` belongs to `tool_defined`",
         ));
+    }
+
+    let mut body = body;
+    if let (Body::ActionOutcome(outcome), Some(result)) = (&mut body, &report.result) {
+        outcome.bytes_in = outcome
+            .bytes_in
+            .max(ToolResult::read(result.clone()).size_bytes());
     }
 
     let declared_purpose = if let Body::IntentDeclared(intent) = &body {

@@ -78,7 +78,7 @@ pub async fn simulate(
     from: u64,
     to: Option<u64>,
     connection: &Connection,
-    mut progress: impl FnMut(u64, u64),
+    progress: impl FnMut(u64, u64),
 ) -> Result<WithBasis<SimulationResult>> {
     connection.catch_up().await;
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
@@ -91,11 +91,30 @@ pub async fn simulate(
     }
 
     let mut simulation = Simulation::over(TemporaryStore::new()?, candidate, from..to)?;
+    read_log(&checkpoint, connection, progress, |entry| {
+        simulation.push(entry)
+    })
+    .await?;
+
+    result(
+        candidate,
+        from..to,
+        &checkpoint,
+        simulation.finish(),
+        connection,
+    )
+}
+
+/// Hands each entry up to a checkpoint to a replay. A checkpoint never splits a batch, which a window may.
+pub(super) async fn read_log(
+    checkpoint: &VerifiedCheckpoint,
+    connection: &Connection,
+    mut progress: impl FnMut(u64, u64),
+    mut push: impl FnMut(prost::bytes::Bytes) -> Result<(), Divergence>,
+) -> Result<()> {
     let total = entries_in_ended_logs(connection)? + checkpoint.size.within_log().0;
     let mut read = 0;
 
-    // A batch that begins in the window may end after it, so read up to the checkpoint, which never
-    // splits a batch.
     let mut entries = EntryReader::new(
         connection.client.clone(),
         EntryIndex(0),
@@ -104,8 +123,9 @@ pub async fn simulate(
     while let Some(run) = entries.next().await? {
         read += run.entries.len() as u64;
         progress(read, total);
+
         for entry in run.entries {
-            match simulation.push(entry) {
+            match push(entry) {
                 Err(Divergence::Store(fault)) => return Err(fault.into()),
                 pushed => pushed.context("the log is not what its submissions produce")?,
             }
@@ -115,13 +135,7 @@ pub async fn simulate(
     for lost in connection.losses()? {
         connection.warn(&format!("{lost}, and are not judged"));
     }
-    result(
-        candidate,
-        from..to,
-        &checkpoint,
-        simulation.finish(),
-        connection,
-    )
+    Ok(())
 }
 
 /// Judges the newest events by the facts that the nodes keep of them. A short log is replayed

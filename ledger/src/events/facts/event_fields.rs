@@ -135,7 +135,12 @@ pub(super) fn apply_destructive_hint(facts: &mut v1::Facts, act: &EventSummary<'
 }
 
 /// Fills in where an intent's targets came from. Without a provenance these facts stay unset.
-pub(super) fn fill_provenance(facts: &mut v1::Facts, event: &v1::Event, act: &EventSummary<'_>) {
+pub(super) fn fill_provenance(
+    facts: &mut v1::Facts,
+    event: &v1::Event,
+    act: &EventSummary<'_>,
+    version: u32,
+) {
     if let Some(provenance) = &event.provenance
         && act.is_intent
     {
@@ -145,6 +150,15 @@ pub(super) fn fill_provenance(facts: &mut v1::Facts, event: &v1::Event, act: &Ev
             .any(|target| !target.origin().is_trusted());
         facts.untrusted_target = Some(is_untrusted);
         facts.read_free_text = Some(provenance.read_free_text);
+
+        // The collector's claim counts only as far as the event bears it out.
+        if Feature::UnsourcedTargets.is_in(version) {
+            let mut origins = provenance.targets.iter().map(v1::TargetOrigin::origin);
+            let is_unsourced =
+                origins.all(|origin| origin.is_trusted() || origin == v1::ValueOrigin::Nowhere);
+            facts.unsourced_local =
+                Some(provenance.unsourced_local && is_untrusted && is_unsourced && !act.egress);
+        }
     }
 }
 

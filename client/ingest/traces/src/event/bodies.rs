@@ -2,10 +2,10 @@
 
 use proofline_ledger::limits::EVENT_LIST_MAX;
 use proofline_proto::{
-    content::{ARGUMENTS, PROMPT, RESULT},
+    content::{ARGUMENTS, AUTOMATIC_PROMPT, PROMPT, RESULT},
     v1::{self, event::Body},
 };
-use proofline_tools::{Call, CallClassifier, CallEffects, CallIntent};
+use proofline_tools::{Call, CallClassifier, CallEffects, CallIntent, ToolResult};
 
 use super::{EventContent, EventDraft};
 use crate::{
@@ -112,8 +112,8 @@ pub(super) fn tool_call<'a>(
             arguments: None,
         },
     };
+    let result = span.get(Field::Result).cloned().map(value::result);
     let happened = if status == v1::OutcomeStatus::Succeeded {
-        let result = span.get(Field::Result).cloned().map(value::result);
         classifier.happen(&call, result.as_ref())
     } else {
         CallEffects::default()
@@ -135,6 +135,7 @@ pub(super) fn tool_call<'a>(
         duration_ms: duration_ms(span),
         accesses: happened.accesses,
         records: happened.records,
+        bytes_in: result.map_or(0, |result| ToolResult::read(result).size_bytes()),
         amount_minor: happened.amount_minor,
         currency: intent.currency.clone(),
         ..Default::default()
@@ -154,28 +155,31 @@ pub(super) fn tool_call<'a>(
     vec![intended, ended]
 }
 
+/// A plan is the agent's own text, so it ends no turn.
 pub(super) fn plan<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
     EventDraft::new(
         scope,
         SpanPhase::Happened,
-        Body::IntentDeclared(v1::IntentDeclared::default()),
+        Body::IntentDeclared(v1::IntentDeclared {
+            template: AUTOMATIC_PROMPT.to_owned(),
+            ..Default::default()
+        }),
     )
     .with(span, &[OUTPUT])
 }
 
-/// Coding agents log every prompt, but include its text only if configured to.
-pub(super) fn prompt<'a>(span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
+/// Coding agents log every prompt, but include its text only if configured to. Either way it ends a turn.
+pub(super) fn prompt<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
     let draft = EventDraft::new(
         scope,
         SpanPhase::Happened,
         Body::IntentDeclared(v1::IntentDeclared::default()),
     );
-    let draft = draft.with(span, &[(Field::InputMessages, PROMPT)]);
+    let mut draft = draft.with(span, &[(Field::InputMessages, PROMPT)]);
     draft
         .content
-        .iter()
-        .any(|prompt| !matches!(prompt.text.as_str(), "<REDACTED>" | "[REDACTED]"))
-        .then_some(draft)
+        .retain(|prompt| !matches!(prompt.text.as_str(), "<REDACTED>" | "[REDACTED]"));
+    draft
 }
 
 pub(super) fn retrieval<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {

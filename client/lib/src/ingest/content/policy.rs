@@ -25,7 +25,7 @@ pub(crate) const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 const LOOKAHEAD_BYTES: usize = 14 << 10;
 /// The `template` of an `intent_declared` event whose prompt no person wrote, such as a sub-agent's
 /// report or a scheduled turn.
-pub const AUTOMATIC_PROMPT: &str = "automatic";
+pub const AUTOMATIC_PROMPT: &str = proofline_proto::content::AUTOMATIC_PROMPT;
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 

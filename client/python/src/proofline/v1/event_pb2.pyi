@@ -718,12 +718,14 @@ class OutlineStep(_message.Message):
     def __init__(self, program: _Optional[str] = ..., words: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[str]] = ..., effect: _Optional[_Union[CallEffect, str]] = ...) -> None: ...
 
 class Provenance(_message.Message):
-    __slots__ = ("targets", "read_free_text")
+    __slots__ = ("targets", "read_free_text", "unsourced_local")
     TARGETS_FIELD_NUMBER: _ClassVar[int]
     READ_FREE_TEXT_FIELD_NUMBER: _ClassVar[int]
+    UNSOURCED_LOCAL_FIELD_NUMBER: _ClassVar[int]
     targets: _containers.RepeatedCompositeFieldContainer[TargetOrigin]
     read_free_text: bool
-    def __init__(self, targets: _Optional[_Iterable[_Union[TargetOrigin, _Mapping]]] = ..., read_free_text: bool = ...) -> None: ...
+    unsourced_local: bool
+    def __init__(self, targets: _Optional[_Iterable[_Union[TargetOrigin, _Mapping]]] = ..., read_free_text: bool = ..., unsourced_local: bool = ...) -> None: ...
 
 class TargetOrigin(_message.Message):
     __slots__ = ("argument", "origin", "source_event_id")

@@ -34,21 +34,22 @@ pub(super) fn prepare(
 
     content.privacy.filter(&mut event)?;
 
-    let prompt = |mut event: v1::Event, text: &str| -> Result<Option<v1::Event>, Fault> {
+    let stores_prompts = content.stores(ContentKind::Prompt);
+    let prompt = |mut event: v1::Event, text: Option<&str>| -> Result<Option<v1::Event>, Fault> {
+        // A hook or a package has recorded the session's prompts already.
         let session = event
             .session
             .as_ref()
             .map_or("", |session| &session.session_id);
-        // A hook or a package has recorded the session's prompts already.
-        if !content.stores(ContentKind::Prompt)
-            || PromptRecord::read(store, caller, session, None)?.is_some()
-        {
+        if PromptRecord::read(store, caller, session, None)?.is_some() {
             return Ok(None);
         }
 
-        content
-            .queue
-            .attach(caller, &mut event, content.policy.prompt(text)?);
+        if let Some(text) = text.filter(|_| stores_prompts) {
+            content
+                .queue
+                .attach(caller, &mut event, content.policy.prompt(text)?);
+        }
         Ok(Some(event))
     };
 
@@ -59,16 +60,16 @@ pub(super) fn prepare(
         part(ARGUMENTS),
         part(RESULT),
     ) {
-        (Some(Body::IntentDeclared(_)), Some(text), ..) => {
+        (Some(Body::IntentDeclared(declared)), text, ..) if declared.template.is_empty() => {
             return Ok(prompt(event, text)?.into_iter().collect());
         }
-        (Some(Body::RunStarted(_)), _, Some(messages), ..) => {
+        (Some(Body::RunStarted(_)), _, Some(messages), ..) if stores_prompts => {
             let declared = v1::Event {
                 event_id: prompt_id(&event.event_id),
                 body: Some(Body::IntentDeclared(v1::IntentDeclared::default())),
                 ..event.clone()
             };
-            let declared = prompt(declared, &user_text(messages))?;
+            let declared = prompt(declared, Some(&user_text(messages)))?;
             return Ok([Some(event), declared].into_iter().flatten().collect());
         }
         (Some(Body::ActionIntent(intent)), _, _, Some(exact), _)
