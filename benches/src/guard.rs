@@ -347,6 +347,10 @@ impl GuardedLedger {
         let provenance = v1::Provenance {
             targets: flags.collect(),
             read_free_text: true,
+            unsourced_local: call
+                .targets
+                .iter()
+                .all(|target| target.is_incidental || target.sends_nothing),
         };
         (call.has_destination
             || provenance

@@ -403,7 +403,8 @@ impl RunningCluster {
         .await?;
         let activation = v1::ActivateRules {
             bundle: None,
-            rules: rules.to_owned(),
+            // No benchmark confirms a call, and the first releases do not know the annotation.
+            rules: rules.replace(r#"@approver("initiator")"#, ""),
             engine: proofline_ledger::ENGINE.to_owned(),
             simulation_digest: vec![0; 32],
             denies_everything: false,

@@ -1,20 +1,35 @@
 //! Tells the relay, which may run on another machine, what only this one knows about a call.
 
-use std::{fs, path::Path};
+mod worktrees;
+
+use std::path::PathBuf;
 
 use bytes::Bytes;
-use serde_json::{Map, Value};
+use serde::Deserialize;
+use serde_json::Value;
+
+use self::worktrees::Worktree;
 
 /// Adds members to the JSON of a hook:
 ///
-/// - `proofline_branch`, if it may be about a push. Without it the branch is unknown.
+/// - `proofline_worktrees`, for a call in or near a repository.
+/// - `proofline_branch`, if it may be about a push, for relays that do not read the former.
 /// - `proofline_unattended`, if `entry_point`, Claude Code's name for how it was started, is not
 ///   its terminal.
 pub(crate) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
     let extended = || {
         let text = std::str::from_utf8(&input).ok()?;
+        let (own, all) = worktrees_of(text).unwrap_or_default();
+        let branch = own
+            .and_then(|own| own.branch)
+            .filter(|_| text.contains("push"));
+
         let members = [
-            ("proofline_branch", branch_of(text).map(Value::from)),
+            (
+                "proofline_worktrees",
+                serde_json::to_value(&all).ok().filter(|_| !all.is_empty()),
+            ),
+            ("proofline_branch", branch.map(Value::from)),
             (
                 "proofline_unattended",
                 entry_point
@@ -37,36 +52,25 @@ pub(crate) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
     extended().map_or(input, Bytes::from)
 }
 
-fn branch_of(hook: &str) -> Option<String> {
-    if !hook.contains("push") {
-        return None;
+/// Returns the worktree of a call's directory, and all that the call may touch.
+fn worktrees_of(hook: &str) -> Option<(Option<Worktree>, Vec<Worktree>)> {
+    #[derive(Deserialize)]
+    struct CallInput {
+        cwd: PathBuf,
+        tool_input: Value,
     }
 
-    let members: Map<String, Value> =
-        serde_json::from_str(hook.trim_start_matches('\u{feff}')).ok()?;
-    checked_out(Path::new(members.get("cwd")?.as_str()?))
-}
-
-/// Returns `None` outside a repository, and for a detached head.
-fn checked_out(directory: &Path) -> Option<String> {
-    let root = directory
-        .ancestors()
-        .find(|path| path.join(".git").exists())?;
-
-    // In a linked worktree or a submodule, `.git` is a file that names the directory.
-    let git_directory = match fs::read_to_string(root.join(".git")) {
-        Ok(link) => root.join(link.strip_prefix("gitdir:")?.trim()),
-        Err(_) => root.join(".git"),
-    };
-
-    // The reftable format keeps this placeholder here.
-    let head = fs::read_to_string(git_directory.join("HEAD")).ok()?;
-    let branch = head.trim().strip_prefix("ref: refs/heads/")?;
-    (branch != ".invalid").then(|| branch.to_owned())
+    let call: CallInput = serde_json::from_str(hook.trim_start_matches('\u{feff}')).ok()?;
+    Some((
+        Worktree::around(&call.cwd),
+        worktrees::of_call(&call.cwd, &call.tool_input),
+    ))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use serde_json::json;
 
     use super::*;

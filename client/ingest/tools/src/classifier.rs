@@ -1,5 +1,6 @@
 //! Classifies the calls of a session in chronological order.
 
+mod argument_kinds;
 mod mapped_call;
 mod unmapped;
 
@@ -10,17 +11,19 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use self::{
-    mapped_call::{MappedCall, MappedIntent, canonical_json},
+    mapped_call::{MappedCall, MappedIntent, canonical_json, fit},
     unmapped::UnmappedCall,
 };
 use crate::{
-    effects::mark_not_understood,
     hints::{ToolHints, has_command_or_path},
     json_path::{CallValues, JsonPath, SubjectMapper},
     map::ToolMap,
     name,
+    program::Effect,
     pseudonym::Pseudonyms,
+    tags::{OWN_WORK, settle_qualifiers},
     target::{CallTargets, TargetFinder},
+    verbs::verb_by_name,
     workspace::Workspace,
 };
 
@@ -330,15 +333,7 @@ impl<'a> CallClassifier<'a> {
             && mapped
                 .as_ref()
                 .is_none_or(MappedCall::lacks_mapped_arguments);
-        if is_unmapped && has_command_or_path(name, call.arguments) {
-            let mut resource = v1::Resource {
-                uri: format!("tool:{name}"),
-                ..Default::default()
-            };
-            mark_not_understood(&mut resource);
-            reading.intent.resources.push(resource);
-            reading.outline.is_unparsed = true;
-        }
+        let is_unread = is_unmapped && has_command_or_path(name, call.arguments);
 
         let values = CallValues {
             arguments: call.arguments,
@@ -356,14 +351,25 @@ impl<'a> CallClassifier<'a> {
         .find(&reading.files);
 
         // A guess must not change which targets a call has, so it comes after them.
-        if mapped.is_none() {
-            let (map, subjects) = (self.map, self.subjects);
-            UnmappedCall {
+        let (map, subjects) = (self.map, self.subjects);
+        let needs_guess = is_unread || mapped.as_ref().is_none_or(MappedCall::lacks_code);
+        let has_command = needs_guess
+            && UnmappedCall {
                 map,
                 values,
                 subjects,
             }
             .add_risks(&mut reading);
+
+        if is_unread {
+            let is_read = match &mapped {
+                Some(known) => known.tool.tier == v1::RiskTier::Read,
+                None => verb_by_name(name) == Some(v1::ActionVerb::ResourceRead),
+            };
+            hold_unread(
+                &mut reading,
+                has_command || (is_read && map.reads_unmapped()),
+            );
         }
 
         let MappedIntent {
@@ -448,6 +454,19 @@ impl<'a> CallClassifier<'a> {
             lacks_record: self.lacks_records && known.is_none(),
         })
     }
+}
+
+/// Holds the call of an agent's own tool. The developer answers for it if a guess has read it.
+fn hold_unread(reading: &mut MappedIntent, is_guessed: bool) {
+    reading.outline.is_unparsed = true;
+    reading.mark_tool(Effect::NotUnderstood);
+
+    let resources = &mut reading.intent.resources;
+    if let Some(tool) = resources.last_mut().filter(|_| is_guessed) {
+        tool.tags.push(OWN_WORK.to_owned());
+    }
+    settle_qualifiers(resources);
+    *resources = fit(std::mem::take(resources));
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::{
     enums,
     json_path::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
     tags::add_tags,
+    workspace::FilePath,
 };
 
 /// Matches of one pattern in one text that count: more than anybody names files in one patch.
@@ -132,6 +133,8 @@ pub(crate) struct CallClassification {
     pub(crate) tier: v1::RiskTier,
     pub(crate) egress: v1::Egress,
     pub(crate) resources: Vec<v1::Resource>,
+    /// The files that conditions have found in the arguments.
+    pub(crate) files: Vec<FilePath>,
     /// Stands for the tool where something is to be said of a call that touches nothing by name.
     pub(crate) tool_uri: String,
     /// The index of each resource by its URI, as far as `resources` has been indexed.
@@ -251,6 +254,15 @@ impl Condition {
                 .as_ref()
                 .and_then(|uri| uri.fill_all(&call, subjects).texts.pop());
 
+            // A file that was matched by its name is known already.
+            if let Some(uri) = self
+                .uri
+                .as_ref()
+                .filter(|_| !self.matches_files_or_resources())
+            {
+                meaning.files.extend(uri.files(&call, subjects));
+            }
+
             let at = meaning.resource_index(uri, resource);
             if let Some(resource) = meaning.resources.get_mut(at) {
                 self.mark(resource, &tags);
@@ -316,6 +328,7 @@ impl CallClassification {
             egress,
             resources,
             tool_uri,
+            files: Vec::new(),
             by_uri: HashMap::new(),
             indexed: 0,
         }

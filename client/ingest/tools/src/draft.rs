@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 use proofline_proto::v1::{ActionVerb, RiskTier};
 use serde_json::Value;
 
-use crate::hints::{ArgumentRole, ToolHints, verb_by_name};
+use crate::{
+    hints::{ArgumentRole, ToolHints},
+    verbs::verb_by_name,
+};
 
 const HEADER: &str = "\
 # A draft from the server's own list of tools. Check every line marked `guess` before you use it, and remember that annotations are

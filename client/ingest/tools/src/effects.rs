@@ -8,12 +8,14 @@ mod code;
 mod database;
 mod files;
 mod git;
+mod launchers;
 mod naming;
 mod network;
 mod report;
 mod runners;
 mod secret_names;
 mod steps;
+mod unread;
 mod variables;
 
 use std::{
@@ -28,7 +30,7 @@ use self::variables::Variables;
 pub(crate) use self::{
     database::DatabaseLocation,
     naming::is_plain,
-    report::{LineEffects, mark_discarding, mark_not_understood},
+    report::{LineEffects, mark},
 };
 use crate::{
     program::{Effect, Invocation, ProgramKind, ProgramSpec, ProgramTable, program_name},
@@ -72,21 +74,8 @@ pub(crate) fn read(
             .flatten()
             .map(|word| word.len() + 1)
             .sum::<usize>();
-    let budget = bytes.saturating_mul(BUDGET_FACTOR).max(BUDGET_BYTES_MIN);
-    let mut walker = Walker {
-        programs,
-        effects,
-        workspace: workspace.clone(),
-        dialect,
-        variables: Variables::default(),
-        written: HashMap::new(),
-        hidden_names: HashSet::new(),
-        is_guessing: false,
-        is_token_passed: false,
-        may_be_on_shared_branch: false,
-        budget,
-        depth: 0,
-    };
+    let mut walker = Walker::new(programs, workspace, effects, bytes);
+    walker.dialect = dialect;
 
     match (given, words) {
         (Value::String(line), _) => walker.line(line, dialect),
@@ -94,6 +83,18 @@ pub(crate) fn read(
         (Value::Null, None) => {}
         (_, None) => walker.not_understood("a command that is not text"),
     }
+}
+
+/// Notes the effects of code that a tool runs. Its language is not parsed, and where it runs is not known.
+pub(crate) fn read_code(
+    code: &str,
+    programs: &ProgramTable,
+    workspace: &Workspace,
+    effects: &mut LineEffects,
+) {
+    effects.may_be_shared = true;
+    effects.outline.is_unparsed = true;
+    Walker::new(programs, workspace, effects, code.len()).inline_code("code", code);
 }
 
 /// What a command writes to a pipe or a file.
@@ -136,6 +137,7 @@ struct Command<'c> {
     is_production: bool,
 }
 
+#[allow(clippy::struct_excessive_bools)]
 struct Walker<'a> {
     programs: &'a ProgramTable,
     effects: &'a mut LineEffects,
@@ -150,13 +152,42 @@ struct Walker<'a> {
     is_guessing: bool,
     /// What the current command prints goes into a variable or an authorization header.
     is_token_passed: bool,
+    /// The line may have switched branches.
+    has_switched_branch: bool,
+    /// The current command runs on another machine, and not in a local container.
+    is_on_server: bool,
     /// The line has switched branches, and may be on one that others use.
     may_be_on_shared_branch: bool,
     budget: usize,
     depth: usize,
 }
 
-impl Walker<'_> {
+impl<'a> Walker<'a> {
+    /// Prepares to read a text of this many bytes.
+    fn new(
+        programs: &'a ProgramTable,
+        workspace: &Workspace,
+        effects: &'a mut LineEffects,
+        bytes: usize,
+    ) -> Self {
+        Self {
+            programs,
+            effects,
+            workspace: workspace.clone(),
+            dialect: Dialect::Posix,
+            variables: Variables::default(),
+            written: HashMap::new(),
+            hidden_names: HashSet::new(),
+            is_guessing: false,
+            is_token_passed: false,
+            has_switched_branch: false,
+            is_on_server: false,
+            may_be_on_shared_branch: false,
+            budget: bytes.saturating_mul(BUDGET_FACTOR).max(BUDGET_BYTES_MIN),
+            depth: 0,
+        }
+    }
+
     /// Takes from the budget, or reports that the rest is not read.
     fn spend(&mut self, bytes: usize) -> bool {
         let left = self
@@ -168,15 +199,6 @@ impl Walker<'_> {
             self.not_understood("too deeply nested");
         }
         left.is_some()
-    }
-
-    fn not_understood(&mut self, why: &str) {
-        self.effects.outline.is_unparsed = true;
-        self.effects.add(
-            Effect::NotUnderstood,
-            format!("command:not-understood/{}", why.replace(' ', "-")),
-            false,
-        );
     }
 
     /// Reads a line in a shell of its own, which has no effect on the directory of this one.
@@ -343,7 +365,7 @@ impl Walker<'_> {
             return Stream::Unknown;
         }
         self.depth += 1;
-        let output = if self.run_indirect(program, words) {
+        let output = if self.run_indirect(program, words, context) {
             Stream::Unknown
         } else {
             self.run_program(program, words, context)
@@ -394,7 +416,11 @@ impl Walker<'_> {
 
         self.read_sent_files(command);
         let effects: Vec<_> = spec.effects(&command.invocation).collect();
-        let gravest = self.on_current_branch(command, effects.first().copied());
+        let gravest = self.in_repository(command, effects.first().copied());
+        if matches!(gravest, None | Some(Effect::Run | Effect::RunRemote)) {
+            self.guess_by_verb(command, known);
+        }
+
         match gravest {
             Some(Effect::Harmless) => {
                 self.effects.has_other_commands = true;
@@ -423,7 +449,9 @@ impl Walker<'_> {
             ),
             Some(effect) => {
                 let uri = self.command_uri(command, effect);
-                if self.is_own_work(command, effect) {
+                let is_own_work = self.is_own_work(command, effect)
+                    && (effect != Effect::NotUnderstood || self.seems_local(command.words));
+                if is_own_work {
                     self.effects.own_commands.insert(uri.clone());
                 } else if effect != Effect::Routine {
                     self.effects.may_be_shared = true;
@@ -439,9 +467,14 @@ impl Walker<'_> {
         let command_start = spec.command_start(&command.invocation);
         if effects.contains(&Effect::RunRemote) {
             let local = std::mem::replace(&mut self.workspace, Workspace::remote());
+            let was_on_server = self.is_on_server;
+            self.is_on_server |= spec.remote
+                || command.invocation.has(&["--context", "-H"])
+                || self.variables.targets().next().is_some();
+
             // The container or the machine comes first.
             self.run_operand(command, command_start.map(|index| index + 1));
-            self.workspace = local;
+            (self.workspace, self.is_on_server) = (local, was_on_server);
         } else if known.is_none() || effects.contains(&Effect::Run) {
             if let Some(output) = self.run_operand(command, command_start) {
                 return output;

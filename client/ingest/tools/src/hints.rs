@@ -6,16 +6,12 @@ use proofline_proto::v1::{self, ActionVerb, RiskTier};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{name, text_search::leaves};
+use crate::{
+    name,
+    text_search::leaves,
+    verbs::{has, verb_by_name, words},
+};
 
-const READS: &str =
-    "browse check count describe fetch find get inspect list lookup read retrieve search show view";
-const WRITES: &str = "add append assign book create edit grant insert modify move patch put \
-                      rename reschedule reserve save schedule set update write";
-const SENDS: &str = "forward invite notify post publish reply send share upload";
-const PAYS: &str = "buy charge pay purchase refund transfer";
-const DESTROYS: &str =
-    "cancel delete destroy drop erase kill purge remove revoke terminate truncate wipe";
 const LINKS: &str = "endpoint host href link uri url webhook";
 const PARTIES: &str = "account address assignee attendee bcc beneficiary cc channel destination \
                        email iban invitee member owner participant password payee phone receiver \
@@ -130,48 +126,6 @@ impl ToolHints {
     }
 }
 
-/// Guesses what a tool does from the first verb in its name, or from any that destroys.
-pub(crate) fn verb_by_name(name: &str) -> Option<ActionVerb> {
-    use ActionVerb::{MessageSend, Payment, ResourceDelete, ResourceRead, ResourceWrite};
-    let words = words(name);
-    let verbs = [
-        (READS, ResourceRead),
-        (WRITES, ResourceWrite),
-        (SENDS, MessageSend),
-        (PAYS, Payment),
-    ];
-    let first = || {
-        words.iter().find_map(|word| {
-            verbs
-                .iter()
-                .find(|(list, _)| has(list, word))
-                .map(|(_, verb)| *verb)
-        })
-    };
-    if words.iter().any(|word| has(DESTROYS, word)) {
-        Some(ResourceDelete)
-    } else {
-        first()
-    }
-}
-
-/// Returns whether the first verb in a tool's name says that something is lost for good. To cancel
-/// or to kill loses nothing.
-pub(crate) fn deletes_by_name(name: &str) -> bool {
-    const DELETES: &str =
-        "delete destroy drop erase purge remove terminate truncate uninstall wipe";
-
-    let words = words(name);
-    let is_verb = |word: &&String| has(DELETES, word) || has(READS, word) || *word == "drag";
-    let is_pointer = words.last().is_some_and(|word| word == "drop")
-        && words.iter().any(|word| word == "browser");
-    words
-        .iter()
-        .find(is_verb)
-        .is_some_and(|word| has(DELETES, word))
-        && !is_pointer
-}
-
 /// The last word decides, as in `user_email`, unless it is `name` or `number`, as in
 /// `channel_name`.
 pub(crate) fn role_by_name(name: &str) -> Option<ArgumentRole> {
@@ -222,29 +176,6 @@ pub(crate) fn has_command_or_path(tool: &str, arguments: &Value) -> bool {
         }
     }
     false
-}
-
-pub(crate) fn has(list: &str, word: &str) -> bool {
-    list.split(' ').any(|known| known == word)
-}
-
-/// Splits `snake_case`, `kebab-case` and `camelCase` into lower-case words.
-pub(crate) fn words(name: &str) -> Vec<String> {
-    let mut spaced = String::new();
-    let mut was_lower = false;
-    for letter in name.chars() {
-        if was_lower && letter.is_uppercase() {
-            spaced.push(' ');
-        }
-        spaced.extend(letter.to_lowercase());
-        was_lower = letter.is_lowercase();
-    }
-
-    spaced
-        .split(|letter: char| !letter.is_alphanumeric())
-        .filter(|word| !word.is_empty())
-        .map(str::to_owned)
-        .collect()
 }
 
 /// Returns a schema with its alternatives, the schema of its elements, and what they refer to.

@@ -4,7 +4,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::{pseudonym::Pseudonyms, workspace::Workspace};
+use crate::{
+    pseudonym::Pseudonyms,
+    workspace::{FilePath, Workspace},
+};
 
 /// Longest value that enters an event, in bytes: what is longer is content, not a name.
 const VALUE_BYTES_MAX: usize = 256;
@@ -335,6 +338,26 @@ impl Template {
         call: &CallValues<'_>,
         subjects: SubjectMapper<'_>,
     ) -> Expansion<'_> {
+        self.expand(call, subjects, |path| path_name(path, call.workspace))
+    }
+
+    /// Returns the files that a `file:` URI names.
+    pub(crate) fn files(
+        &self,
+        call: &CallValues<'_>,
+        subjects: SubjectMapper<'_>,
+    ) -> Vec<FilePath> {
+        let uris = self.expand(call, subjects, str::to_owned).texts;
+        let written = uris.iter().filter_map(|uri| uri.strip_prefix("file:"));
+        written.map(|path| call.workspace.resolve(path)).collect()
+    }
+
+    fn expand(
+        &self,
+        call: &CallValues<'_>,
+        subjects: SubjectMapper<'_>,
+        spell: impl Fn(&str) -> String,
+    ) -> Expansion<'_> {
         let mut texts = vec![String::new()];
         let mut unreadable = None;
         for piece in &self.pieces {
@@ -349,7 +372,7 @@ impl Template {
             };
 
             let read = |value: &Value| match piece {
-                TemplatePart::Path(_) => value.as_str().map(|path| path_name(path, call.workspace)),
+                TemplatePart::Path(_) => value.as_str().map(&spell),
                 TemplatePart::Subject(_) => scalar(value)
                     .filter(|user| is_name(user))
                     .map(|user| subjects.subject(&user)),

@@ -39,15 +39,18 @@
 )]
 
 mod amount;
+mod arguments;
 mod classifier;
 mod condition;
 mod draft;
 mod effects;
 mod enums;
+mod glob;
 mod hints;
 mod json_path;
 mod map;
 mod name;
+mod nosql;
 mod origin;
 mod outline;
 mod program;
@@ -62,6 +65,7 @@ mod tags;
 mod target;
 mod text_search;
 mod token;
+mod verbs;
 mod workspace;
 
 pub use classifier::{
@@ -81,3 +85,5 @@ pub use selection::{LOG_PREFIX, MapChoice, MapSelection, SelectionError};
 pub use target::{CallTargets, ResultTrust, Target};
 pub use token::TokenPolicy;
 pub use workspace::Workspace;
+#[doc(hidden)]
+pub use workspace::Worktree;

@@ -83,6 +83,9 @@ pub struct ToolMap {
     /// Whether the arguments of a tool that is not in the map are searched for SQL, commands and
     /// paths.
     read_unmapped: Option<bool>,
+    /// Patterns of the repositories in which a plain push to the main branch is routine.
+    #[serde(default)]
+    pub(crate) works_on_main: Vec<String>,
     #[serde(skip)]
     pub(crate) has_outlines: bool,
     #[serde(skip)]
@@ -158,6 +161,7 @@ impl ToolMap {
             known.recognize = tools.recognize.or(known.recognize);
         }
         self.when.extend(later.when);
+        self.works_on_main.extend(later.works_on_main);
         self.read_unmapped = later.read_unmapped.or(self.read_unmapped);
         self.has_outlines |= later.has_outlines;
         self

@@ -148,6 +148,13 @@ impl ResultText {
         }
     }
 
+    /// Returns whether a part of the result is left out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
     /// Returns whether it is untrusted, or has free text.
     #[must_use]
     pub fn is_free_text(&self) -> bool {

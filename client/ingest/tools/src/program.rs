@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 pub(crate) use self::{
     invocation::{Invocation, Operand},
-    pattern::{CommandPattern, SubcommandWords, matches_glob},
+    pattern::{CommandPattern, SubcommandWords},
 };
 
 /// What a command does. The first that applies counts.
@@ -228,6 +228,10 @@ impl ProgramSpec {
             .iter()
             .filter(|(_, patterns)| patterns.iter().any(|pattern| pattern.matches(invocation)))
             .map(|(effect, _)| *effect)
+    }
+
+    pub(crate) fn has_own_work(&self) -> bool {
+        !self.own_work.is_empty()
     }
 
     pub(crate) fn is_own_work(&self, invocation: &Invocation<'_>) -> bool {

@@ -32,6 +32,18 @@ pub struct ToolResult {
 }
 
 impl ToolResult {
+    /// Returns its size without the envelope: that of its text, or of its value as compact JSON.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        let value = match &self.value {
+            Value::Null => 0,
+            Value::String(text) => text.len(),
+            value => value.to_string().len(),
+        };
+        (value + self.other_text.as_ref().map_or(0, String::len)) as u64
+    }
+
     /// Understands MCP results, lists of content blocks, JSON texts, and `{"result": TEXT}`, in
     /// which MCP servers wrap a text.
     #[must_use]

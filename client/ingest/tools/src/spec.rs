@@ -35,6 +35,12 @@ pub(crate) struct ToolSpec {
     /// The files that it writes or removes, if they are judged but not logged.
     #[serde(skip)]
     pub(crate) changes: Vec<JsonPath>,
+    /// Inline code in any language.
+    #[serde(skip)]
+    pub(crate) code: Option<JsonPath>,
+    /// Whether its outline names no program or script that the table lacks.
+    #[serde(skip)]
+    pub(crate) hides_names: bool,
     /// The language of the shell.
     #[serde(default)]
     pub(crate) dialect: Dialect,

@@ -1,4 +1,4 @@
-//! Reads what SQL statements do, and to which tables.
+//! Reads what SQL statements do, and to which tables. Only those that it lists are harmless.
 //!
 //! It uses the tokenizer of `sqlparser`, and not its parser: that refuses much of what databases
 //! accept, and is not linear in time.
@@ -8,13 +8,54 @@ use sqlparser::{
     tokenizer::{Token, Tokenizer},
 };
 
+use crate::verbs::{has, risk_by_name};
+
 const READS: [&str; 8] = [
     "DESC", "DESCRIBE", "EXPLAIN", "PRAGMA", "SELECT", "SHOW", "VALUES", "WITH",
 ];
-const CHANGES: [&str; 13] = [
-    "ALTER", "CALL", "COPY", "CREATE", "DELETE", "DROP", "GRANT", "INSERT", "MERGE", "REPLACE",
-    "REVOKE", "TRUNCATE", "UPDATE",
+/// These begin a change wherever they stand: T-SQL needs no semicolon between statements.
+const CHANGES: [&str; 18] = [
+    "ALTER", "BACKUP", "CREATE", "DBCC", "DELETE", "DENY", "DROP", "EXEC", "EXECUTE", "GRANT",
+    "INSERT", "KILL", "MERGE", "RESTORE", "REVOKE", "SHUTDOWN", "TRUNCATE", "UPDATE",
 ];
+
+/// These are verbs only as a statement's first word.
+const LEADING_CHANGES: [&str; 6] = ["CALL", "COPY", "DETACH", "DO", "RENAME", "REPLACE"];
+
+/// Statements that change no data.
+const CONTROLS: [&str; 14] = [
+    "ANALYZE",
+    "BEGIN",
+    "COMMENT",
+    "COMMIT",
+    "DECLARE",
+    "END",
+    "GO",
+    "PRINT",
+    "RELEASE",
+    "ROLLBACK",
+    "SAVEPOINT",
+    "SET",
+    "START",
+    "USE",
+];
+
+/// The words before which a verb only names a privilege, an event or a column.
+const AFTER_NOUNS: [&str; 12] = [
+    "AS",
+    "CASCADE",
+    "CURRENT_TIMESTAMP",
+    "IS",
+    "NO",
+    "NOW",
+    "OF",
+    "ON",
+    "RESTRICT",
+    "SET",
+    "TO",
+    "WHEN",
+];
+
 /// What `ALTER`, `CREATE` and `DROP` act on. The first five hold data.
 const OBJECTS: [&str; 12] = [
     "DATABASE",
@@ -49,14 +90,13 @@ const FILLERS: [&str; 11] = [
 const KEYS: [&str; 8] = [
     "email", "id", "key", "name", "pk", "slug", "username", "uuid",
 ];
-/// The most changes that are read in one statement, which keeps the time linear.
-const CHANGES_MAX: usize = 8;
-
 /// What a statement does, the mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SqlEffect {
     Read,
     Write,
+    /// It is not among the statements that are known to be harmless.
+    Unlisted,
     /// Updates or deletes rows that no key selects.
     MassChange,
     /// Drops or empties a table, or changes all of its rows.
@@ -78,7 +118,11 @@ pub(crate) fn has_verb(text: &str) -> bool {
         .split(|letter: char| !letter.is_ascii_alphabetic())
         .find(|word| !word.is_empty());
     first.is_some_and(|word| {
-        let mut verbs = READS.iter().chain(&CHANGES).chain(&["BEGIN", "DO"]);
+        let mut verbs = READS
+            .iter()
+            .chain(&CHANGES)
+            .chain(&LEADING_CHANGES)
+            .chain(&["BEGIN"]);
         verbs.any(|verb| verb.eq_ignore_ascii_case(word))
     })
 }
@@ -87,7 +131,10 @@ pub(crate) fn has_verb(text: &str) -> bool {
 /// the graver reading counts.
 pub(crate) fn read(text: &str) -> Option<Vec<Statement>> {
     let read_as = |dialect: &dyn Dialect| {
-        let mut tokens = Tokenizer::new(dialect, text).tokenize().ok()?;
+        // MySQL runs what is in such a comment.
+        let mut tokens = Tokenizer::new(dialect, &text.replace("/*!", " "))
+            .tokenize()
+            .ok()?;
         tokens.retain(|token| !matches!(token, Token::Whitespace(_)));
         let statements = tokens.split(|token| *token == Token::SemiColon);
         Some(statements.flat_map(statement).collect::<Vec<_>>())
@@ -106,91 +153,219 @@ pub(crate) fn read(text: &str) -> Option<Vec<Statement>> {
 }
 
 fn statement(tokens: &[Token]) -> Vec<Statement> {
-    let Some(first) = tokens.first() else {
-        return Vec::new();
-    };
-
-    // A change may also be in a common table expression, or follow one.
-    let may_begin = |position: usize| match position
-        .checked_sub(1)
-        .and_then(|before| tokens.get(before))
-    {
-        None => true,
-        Some(before) => {
-            keyword(first, &["EXPLAIN", "WITH"]).is_some()
-                && (matches!(before, Token::LParen | Token::RParen)
-                    || keyword(before, &["ANALYZE"]).is_some())
-        }
-    };
-    let changes: Vec<_> = (0..tokens.len())
-        .filter(|position| may_begin(*position))
-        .filter_map(|position| change(tokens.get(position..)?))
-        .take(CHANGES_MAX)
+    let starts: Vec<_> = (0..tokens.len())
+        .filter(|position| begins_change(tokens, *position))
         .collect();
-    if !changes.is_empty() {
-        return changes;
+    let ends = starts.iter().copied().skip(1).chain([tokens.len()]);
+
+    // What follows `ALTER` may be one of its clauses.
+    let mut found: Vec<Statement> = Vec::new();
+    let mut is_clause = false;
+    for (start, end) in starts.iter().zip(ends) {
+        found.extend(
+            tokens
+                .get(*start..end)
+                .and_then(|tokens| change(tokens, is_clause)),
+        );
+        is_clause |= found.last().is_some_and(|it| it.verb.starts_with("ALTER"));
     }
 
+    let (head, _) = tokens.split_at(starts.first().copied().unwrap_or(tokens.len()));
+    let head = query(head).filter(|head| found.is_empty() || head.effect > SqlEffect::Write);
+    found.splice(..0, head);
+
+    if let Some(first) = found.first_mut().filter(|_| has_side_effect(tokens)) {
+        first.effect = first.effect.max(SqlEffect::Unlisted);
+    }
+    found
+}
+
+fn begins_change(tokens: &[Token], position: usize) -> bool {
+    let (before, from) = tokens.split_at(position);
+    let is = |token: Option<&Token>, words: &[&'static str]| {
+        token.is_some_and(|token| keyword(token, words).is_some())
+    };
+    let (before, verb, next) = (before.last(), from.first(), from.get(1));
+    if before.is_none() {
+        return is(verb, &CHANGES) || is(verb, &LEADING_CHANGES);
+    }
+
+    let is_noun = matches!(before, Some(Token::Period))
+        || is(
+            before,
+            &[
+                "AFTER", "BEFORE", "EXPLAIN", "FROM", "JOIN", "OR", "PLAN", "SELECT", "SHOW",
+            ],
+        )
+        || (is(verb, &["UPDATE"]) && is(before, &["FOR", "KEY"]))
+        || is(next, &AFTER_NOUNS);
+    let has_object = matches!(
+        next,
+        Some(Token::Word(_) | Token::LBracket | Token::Number(..))
+    ) || is(verb, &["EXEC", "EXECUTE", "SHUTDOWN"]);
+    is(verb, &CHANGES) && has_object && !is_noun
+}
+
+/// Reads tokens that have no change among them.
+fn query(tokens: &[Token]) -> Option<Statement> {
+    let first = tokens.iter().find(|token| **token != Token::LParen)?;
     let verb = keyword(first, &READS);
+    let is_second = |words: &[&'static str]| {
+        tokens
+            .get(1)
+            .is_some_and(|token| keyword(token, words).is_some())
+    };
+
+    let is_global = is_second(&["DEFAULT", "GLOBAL", "PASSWORD", "PERSIST", "REPLICA"])
+        || tokens
+            .get(1)
+            .is_some_and(|token| token.to_string().starts_with("@@"));
+    let effect = match first {
+        _ if verb.is_some() => SqlEffect::Read,
+        // The commands of clients. Those after a backslash are checked with the side effects.
+        Token::Backslash => SqlEffect::Read,
+        Token::Period
+            if is_second(&[
+                "DATABASES",
+                "HEADERS",
+                "INDEXES",
+                "MODE",
+                "SCHEMA",
+                "TABLES",
+            ]) =>
+        {
+            SqlEffect::Read
+        }
+        _ if keyword(first, &CONTROLS).is_some() && !is_global => SqlEffect::Write,
+        _ => SqlEffect::Unlisted,
+    };
+
     let top = outermost(tokens);
     let from = top
         .iter()
         .position(|token| keyword(token, &["FROM"]).is_some());
-    vec![Statement {
+    Some(Statement {
         verb: verb.unwrap_or("").to_owned(),
         table: verb
             .and(from)
             .and_then(|from| table(top.iter().skip(from + 1).copied())),
-        effect: if verb.is_some() {
-            SqlEffect::Read
-        } else {
-            SqlEffect::Write
-        },
-    }]
+        effect,
+    })
 }
 
-/// Reads the change that some tokens begin with, if they do.
-fn change(tokens: &[Token]) -> Option<Statement> {
+/// Finds what makes even a query more than a read: a function that acts, a file, or a client's command.
+fn has_side_effect(tokens: &[Token]) -> bool {
+    const FUNCTIONS: &str =
+        "dblink dblink_exec lo_export lo_unlink openquery pg_cancel_backend pg_reload_conf setval";
+    const CLIENT_READS: &str = "G a c conninfo echo g l list pset q set sf t timing x z";
+
+    tokens.windows(2).any(|pair| match pair {
+        [Token::Word(name), Token::LParen] => {
+            has(FUNCTIONS, &name.value.to_lowercase())
+                || (name.value.contains('_') && risk_by_name(&name.value).is_some())
+        }
+        [Token::Backslash, Token::Word(name)] => {
+            !name.value.starts_with('d') && !has(CLIENT_READS, &name.value)
+        }
+        [Token::Backslash, _] => true,
+        [_, word] => keyword(word, &["DUMPFILE", "OUTFILE"]).is_some(),
+        _ => false,
+    })
+}
+
+/// Reads the change that some tokens begin with. `is_clause` says that it may be part of an `ALTER`.
+fn change(tokens: &[Token], is_clause: bool) -> Option<Statement> {
+    use SqlEffect::{Loss, Unlisted, Write};
+
     let (first, rest) = tokens.split_first()?;
-    let verb = keyword(first, &CHANGES).filter(|_| rest.first() != Some(&Token::LParen))?;
+    let verb = keyword(first, &CHANGES).or_else(|| keyword(first, &LEADING_CHANGES))?;
+    let has_word =
+        |words: &[&'static str]| rest.iter().any(|token| keyword(token, words).is_some());
+    let is_next = |words: &[&'static str]| {
+        rest.first()
+            .is_some_and(|token| keyword(token, words).is_some())
+    };
 
     let is_filler = |token: &&Token| keyword(token, &FILLERS).is_some();
     let object = rest
         .iter()
         .find(|token| !is_filler(token))
         .and_then(|token| keyword(token, &OBJECTS));
-    let after_object = rest
+    let has_data =
+        object.is_some_and(|object| OBJECTS.split_at(OBJECTS_WITH_DATA).0.contains(&object));
+
+    let effect = match (verb, object) {
+        ("DELETE", _) if rest.len() == 1 || has_word(&["FROM", "WHERE"]) => extent(rest),
+        ("UPDATE", _) if has_word(&["SET"]) => extent(rest),
+        ("INSERT", _) if is_next(&["OVERWRITE"]) => Loss,
+        ("INSERT", _) => Write,
+        ("REPLACE", _) if has_word(&["VALUES"]) => Write,
+        ("TRUNCATE", _) => Loss,
+        ("DROP", _) if has_data || is_next(&["OWNED"]) => Loss,
+        ("DROP", None)
+            if is_clause
+                && !is_next(&[
+                    "CHECK",
+                    "CONSTRAINT",
+                    "DEFAULT",
+                    "FOREIGN",
+                    "KEY",
+                    "NOT",
+                    "PRIMARY",
+                ]) =>
+        {
+            Loss
+        }
+        ("CREATE", Some("FUNCTION" | "POLICY" | "TRIGGER")) => Unlisted,
+        ("CREATE", Some(_)) if !is_next(&["OR"]) => Write,
+        ("CREATE", None) if is_next(&["TEMP", "TEMPORARY", "TYPE"]) => Write,
+        ("ALTER", Some("TABLE")) if only_adds(rest) => Write,
+        ("COPY", _) if has_word(&["STDOUT"]) => SqlEffect::Read,
+        _ => Unlisted,
+    };
+
+    // Elsewhere the next word may be a user, or part of a text that another dialect quotes.
+    let is_definition = ["ALTER", "CREATE", "DROP"].contains(&verb);
+    let names_table = if is_definition {
+        object.is_some()
+    } else {
+        is_next(&["FROM", "INTO"]) || (effect != Unlisted && !is_clause)
+    };
+    let name = rest
         .iter()
         .skip_while(|token| is_filler(token) || keyword(token, &OBJECTS).is_some());
-    let has_data = object.is_some_and(|object| {
-        OBJECTS
-            .iter()
-            .take(OBJECTS_WITH_DATA)
-            .any(|known| *known == object)
-    });
-
-    let (name, effect) = match (verb, object) {
-        ("DELETE" | "UPDATE", _) => (table(rest.iter().skip_while(is_filler)), extent(rest)),
-        ("INSERT" | "MERGE" | "REPLACE", _) => {
-            (table(rest.iter().skip_while(is_filler)), SqlEffect::Write)
-        }
-        ("TRUNCATE", _) => (table(after_object), SqlEffect::Loss),
-        ("DROP", Some(_)) if has_data => (table(after_object), SqlEffect::Loss),
-        ("ALTER" | "CREATE" | "DROP", Some(_)) => (table(after_object), SqlEffect::Write),
-        _ => (None, SqlEffect::Write),
-    };
-    let object = object.filter(|_| ["ALTER", "CREATE", "DROP"].contains(&verb));
     Some(Statement {
-        verb: object.map_or_else(|| verb.to_owned(), |object| format!("{verb} {object}")),
-        table: name,
+        verb: object
+            .filter(|_| is_definition)
+            .map_or_else(|| verb.to_owned(), |object| format!("{verb} {object}")),
+        table: table(name).filter(|_| names_table),
         effect,
     })
+}
+
+/// Returns whether each clause of an `ALTER TABLE` adds something.
+fn only_adds(tokens: &[Token]) -> bool {
+    let adds = |clause: &[&Token]| {
+        clause
+            .iter()
+            .any(|token| keyword(token, &["ADD"]).is_some())
+    };
+    outermost(tokens)
+        .split(|token| **token == Token::Comma)
+        .all(adds)
 }
 
 /// Judges how many rows a `DELETE` or an `UPDATE` may change: few, if every alternative of its
 /// condition names a key.
 fn extent(tokens: &[Token]) -> SqlEffect {
-    let top = outermost(tokens);
+    let mut top = outermost(tokens);
+
+    // A query that follows without a semicolon has a condition of its own.
+    let is_query = |pair: &[&Token]| matches!(pair, [before, word] if **before != Token::LParen && keyword(word, &["SELECT"]).is_some());
+    if let Some(end) = top.windows(2).position(is_query) {
+        top.truncate(end + 1);
+    }
+
     let Some(start) = top
         .iter()
         .position(|token| keyword(token, &["WHERE"]).is_some())
@@ -313,10 +488,10 @@ mod tests {
                 "Orders",
                 Loss,
             ),
-            ("DROP INDEX a", "DROP INDEX", "a", Write),
+            ("DROP INDEX a", "DROP INDEX", "a", Unlisted),
             ("TRUNCATE TABLE `a`", "TRUNCATE", "a", Loss),
             ("INSERT INTO a VALUES ('x')", "INSERT", "a", Write),
-            ("CREATE USER dana PASSWORD 'x'", "CREATE", "", Write),
+            ("CREATE USER dana PASSWORD 'x'", "CREATE", "", Unlisted),
             (
                 "UPDATE a SET b = (SELECT c FROM d WHERE id = 1)",
                 "UPDATE",

@@ -51,8 +51,10 @@ pub(crate) fn settle_qualifiers(resources: &mut [v1::Resource]) {
 }
 
 fn is_shared_risk(resource: &v1::Resource) -> bool {
-    let is_risk =
-        has_tag(resource, TOPIC_BRANCH) || (has_tag(resource, ASK) && !has_tag(resource, ROUTINE));
+    let is_risk = [TOPIC_BRANCH, "confirm", "not-understood"]
+        .iter()
+        .any(|tag| has_tag(resource, tag))
+        || (has_tag(resource, ASK) && !has_tag(resource, ROUTINE));
     is_risk && !has_tag(resource, OWN_WORK)
 }
 

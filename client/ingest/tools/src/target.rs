@@ -7,11 +7,13 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::{
-    hints::{ArgumentRole, ToolHints, role_by_name, verb_by_name},
+    arguments::visit_objects,
+    hints::{ArgumentRole, ToolHints, role_by_name},
     json_path::{CallValues, JsonPath},
     spec::ToolSpec,
     text_search::{canonical, fold, leaves},
-    workspace::Location,
+    verbs::verb_by_name,
+    workspace::{FilePath, Location},
 };
 
 /// A link in text, with its host. Chat and mail programs also make a link of a bare domain.
@@ -48,6 +50,9 @@ pub struct Target {
     pub is_incidental: bool,
     /// The call only reads from it. That an agent may do so does not mean that it may send to it.
     pub is_read: bool,
+    /// Using it sends nothing away: it is a file of the agent's machine, or a read that carries no data.
+    #[doc(hidden)]
+    pub sends_nothing: bool,
 }
 
 impl Target {
@@ -72,6 +77,7 @@ impl Target {
             spellings,
             is_incidental: false,
             is_read: false,
+            sends_nothing: false,
         }
     }
 }
@@ -112,8 +118,8 @@ pub(crate) struct TargetFinder<'a> {
 }
 
 impl TargetFinder<'_> {
-    /// `files` are the names of the files that the map finds in the call.
-    pub(crate) fn find(&self, files: &BTreeSet<String>) -> CallTargets {
+    /// `files` are those that the map finds in the call.
+    pub(crate) fn find(&self, files: &BTreeSet<FilePath>) -> CallTargets {
         let runs_code = self.spec.is_some_and(|spec| spec.shell.is_some())
             || self.intent.verb() == ActionVerb::CodeExecution;
         let is_read = self.is_read();
@@ -144,23 +150,20 @@ impl TargetFinder<'_> {
             .arguments_with(|role| role == ArgumentRole::File)
             .into_iter()
             .filter(|_| self.spec.is_none());
-        let named = named.flat_map(|(path, _)| path.texts(&self.values));
+        let named: Vec<_> = named
+            .map(|(text, _)| self.values.workspace.resolve(&text))
+            .collect();
         let is_note = |name: &str| {
             self.intent.resources.iter().any(|resource| {
                 resource.uri.strip_prefix("file:") == Some(name)
                     && resource.tags.iter().any(|tag| tag == "notes")
             })
         };
-        let file_names = files
+        let files = files
             .iter()
-            .map(String::as_str)
-            .filter(|name| !is_note(name))
-            .chain(named);
-        targets.extend(
-            file_names
-                .filter_map(|name| self.file(name))
-                .map(incidental),
-        );
+            .filter(|path| !is_note(&path.to_string()))
+            .chain(&named);
+        targets.extend(files.filter_map(|path| self.file(path)).map(incidental));
 
         let is_published = self.sends_out()
             || (!is_read
@@ -178,6 +181,7 @@ impl TargetFinder<'_> {
 
         for target in &mut targets {
             target.is_read = is_read;
+            target.sends_nothing &= !self.sends_out();
         }
         let mut seen = BTreeSet::new();
         targets.retain(|target| seen.insert(target.spellings.clone()));
@@ -288,7 +292,7 @@ impl TargetFinder<'_> {
         targets.extend(
             named
                 .iter()
-                .flat_map(|(path, argument)| self.at(path, argument)),
+                .flat_map(|(text, argument)| self.in_text(text, argument)),
         );
 
         for text in leaves(self.values.arguments) {
@@ -301,46 +305,55 @@ impl TargetFinder<'_> {
         targets
     }
 
-    /// Returns the arguments with some roles, each with the name to record. The model chose the
-    /// names that are not in a schema.
-    fn arguments_with(&self, is_wanted: impl Fn(ArgumentRole) -> bool) -> Vec<(JsonPath, String)> {
-        let named: Vec<_> = match self.hints.and_then(|hints| hints.arguments.as_ref()) {
-            Some(of_schema) => of_schema
-                .iter()
-                .filter(|(_, role)| is_wanted(*role))
-                .map(|(path, _)| (path.clone(), path.clone()))
-                .collect(),
-            None => {
-                let given = self
-                    .values
-                    .arguments
-                    .as_object()
+    /// Returns the texts of the arguments with some roles, each with the name to record. The model
+    /// chose the names that are not in a schema.
+    fn arguments_with(&self, is_wanted: impl Fn(ArgumentRole) -> bool) -> Vec<(String, String)> {
+        let mut found = Vec::new();
+        if let Some(of_schema) = self.hints.and_then(|hints| hints.arguments.as_ref()) {
+            for (name, _) in of_schema.iter().filter(|(_, role)| is_wanted(*role)) {
+                let texts = JsonPath::try_from(name.clone())
                     .into_iter()
-                    .flatten()
-                    .filter(|(_, value)| !value.is_boolean());
-                let roles = given.filter_map(|(name, _)| {
-                    Some((name, role_by_name(name).filter(|role| is_wanted(*role))?))
-                });
-                roles
-                    .map(|(name, role)| {
-                        let label = if role == ArgumentRole::Link {
-                            "link"
-                        } else {
-                            "address"
-                        };
-                        (format!("arguments.{name}"), label.to_owned())
-                    })
-                    .collect()
+                    .flat_map(|path| self.texts_at(&path));
+                found.extend(texts.map(|text| (text, name.clone())));
             }
-        };
+            return found;
+        }
 
-        named
-            .into_iter()
-            .filter_map(|(path, argument)| Some((JsonPath::try_from(path).ok()?, argument)))
-            .collect()
+        visit_objects(self.values.arguments, &mut |object| {
+            // A map says where its tool's arguments are.
+            if object.is_nested && self.spec.is_some() {
+                return;
+            }
+
+            for (name, value) in object.members() {
+                let label = match role_by_name(name).filter(|role| is_wanted(*role)) {
+                    None => continue,
+                    // Agents number the records of a list themselves.
+                    Some(ArgumentRole::Id) if object.is_record => continue,
+                    Some(ArgumentRole::Link) => "link",
+                    Some(_) => "address",
+                };
+                found.extend(leaves(value).map(|text| (text.into_owned(), label.to_owned())));
+            }
+        });
+        found
     }
 
     fn at(&self, path: &JsonPath, argument: &str) -> Vec<Target> {
+        self.texts_at(path)
+            .iter()
+            .flat_map(|text| self.in_text(text, argument))
+            .collect()
+    }
+
+    fn in_text(&self, text: &str, argument: &str) -> Vec<Target> {
+        recipients(text)
+            .into_iter()
+            .filter_map(|text| self.target(argument, text))
+            .collect()
+    }
+
+    fn texts_at(&self, path: &JsonPath) -> Vec<String> {
         let mut values = path.values(&self.values);
         // Some tools ignore the case of a name, so `To` may be read in place of `to`.
         if let ([name], Value::Object(members)) = (path.steps.as_slice(), self.values.arguments) {
@@ -352,11 +365,10 @@ impl TargetFinder<'_> {
             );
         }
 
-        let texts: Vec<_> = values.into_iter().flat_map(leaves).collect();
-        texts
-            .iter()
-            .flat_map(|text| recipients(text))
-            .filter_map(|text| self.target(argument, text))
+        values
+            .into_iter()
+            .flat_map(leaves)
+            .map(String::from)
             .collect()
     }
 
@@ -372,20 +384,20 @@ impl TargetFinder<'_> {
         let host = host
             .map(|host| canonical(&host))
             .filter(|host| self.is_read() && *host != whole);
-        Some(Target::new(
-            argument,
-            value,
-            [whole].into_iter().chain(host).collect(),
-        ))
+        Some(Target {
+            sends_nothing: self.is_read() && !carries_data(value),
+            ..Target::new(argument, value, [whole].into_iter().chain(host).collect())
+        })
     }
 
     /// Returns the target for a file outside the project. A plain relative name without a working
     /// directory may be no path at all.
-    fn file(&self, name: &str) -> Option<Target> {
+    fn file(&self, path: &FilePath) -> Option<Target> {
         let workspace = self.values.workspace;
-        let path = workspace.resolve(name);
+
         let spelled = path.to_string();
-        if workspace.locate(&path) != Location::Outside
+        if workspace.locate(path) != Location::Outside
+            || workspace.is_in_repository(path)
             || !(path.is_absolute() || spelled.starts_with(".."))
         {
             return None;
@@ -395,9 +407,39 @@ impl TargetFinder<'_> {
         let forms = [fold(&spelled), fold(&path.parent().to_string())]
             .map(|form| form.trim_start_matches('~').to_owned());
         let spellings: Vec<_> = forms.into_iter().filter(|form| form.len() > 2).collect();
-        (!spellings.is_empty() && !spelled.starts_with("/dev/"))
-            .then(|| Target::new("file", &spelled, spellings))
+        (!spellings.is_empty() && path.device().is_none()).then(|| Target {
+            sends_nothing: !workspace.is_network_share(path)
+                && (self.is_read() || (self.spec.is_some() && workspace.is_own_file(path))),
+            ..Target::new("file", &spelled, spellings)
+        })
     }
+}
+
+/// Returns whether an address has more than the name of a page: a query, a user, or a part that
+/// looks encoded.
+fn carries_data(address: &str) -> bool {
+    const ADDRESS_BYTES_MAX: usize = 200;
+    const WORD_BYTES_MAX: usize = 32;
+    const MIXED_WORD_BYTES_MAX: usize = 11;
+
+    let is_encoded = |word: &str| {
+        let has_digits = word.contains(|letter: char| letter.is_ascii_digit());
+        word.len()
+            > if has_digits {
+                MIXED_WORD_BYTES_MAX
+            } else {
+                WORD_BYTES_MAX
+            }
+    };
+
+    // `/@` begins the scope of a package.
+    address.len() > ADDRESS_BYTES_MAX
+        || address
+            .replace("/@", "/")
+            .contains(['?', '=', '@', '%', ';', ' '])
+        || address
+            .split(|letter: char| !letter.is_alphanumeric())
+            .any(is_encoded)
 }
 
 /// Splits a list of e-mail addresses in one text, and drops their display names.

@@ -53,12 +53,14 @@ pub(crate) fn strings(value: &Value, keys: Keys) -> impl Iterator<Item = Cow<'_,
     nodes.flatten().flatten()
 }
 
-/// Returns a text in lower case, with single spaces.
+/// Returns a text in lower case, with single spaces and one kind of path separator.
 pub(crate) fn fold(text: &str) -> String {
     text.split_whitespace()
         .collect::<Vec<_>>()
         .join(" ")
         .to_lowercase()
+        .replace(r"\\", "/")
+        .replace('\\', "/")
 }
 
 /// No folded text has a line break, so no value is found across two strings.

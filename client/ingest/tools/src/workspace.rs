@@ -3,12 +3,14 @@
 //! Only the text of a path is read: symbolic links are not followed.
 
 mod hashed_project;
+mod repository;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use self::hashed_project::HashedProject;
+pub use self::repository::Worktree;
 
 /// A longer path counts as unresolved, which keeps repeated `cd` linear.
 const STEPS_MAX: usize = 128;
@@ -61,9 +63,12 @@ pub struct Workspace {
     pub(crate) cwd: FilePath,
     project: Option<FilePath>,
     home: Option<FilePath>,
-    /// The git branch, with the directory in which it is checked out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) branch: Option<(FilePath, String)>,
+    /// They matter only before the call, so they are not stored.
+    #[serde(skip)]
+    worktrees: Vec<(FilePath, Worktree)>,
+    /// The tool map's patterns of that name.
+    #[serde(skip)]
+    pub(crate) works_on_main: Vec<String>,
     /// The session has a project, which may be any directory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_unknown_project: bool,
@@ -82,13 +87,15 @@ pub(crate) enum Location {
 }
 
 /// A path without `.` and `..`. A Windows drive is its first step, as in `c:`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct FilePath {
     anchor: Anchor,
     steps: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 enum Anchor {
     Root,
     /// The working directory, which the caller did not name. Only such a path can begin with `..`.
@@ -122,7 +129,8 @@ impl Workspace {
             cwd: cwd.unwrap_or_default(),
             project: project.filter(FilePath::can_be_project),
             home,
-            branch: None,
+            worktrees: Vec::new(),
+            works_on_main: Vec::new(),
             has_unknown_project: false,
             hashed_project: None,
         }
@@ -136,13 +144,6 @@ impl Workspace {
             has_unknown_project: true,
             ..Self::new(cwd, "")
         }
-    }
-
-    /// Names the git branch that is checked out in the working directory; empty if it is not known.
-    #[must_use]
-    pub fn on_branch(self, branch: &str) -> Self {
-        let branch = (!branch.is_empty()).then(|| (self.cwd.clone(), branch.to_owned()));
-        Self { branch, ..self }
     }
 
     /// For a call that has already run in an unknown directory, such as one in telemetry: that
@@ -270,6 +271,23 @@ impl Workspace {
         }
     }
 
+    /// Returns whether a path is in a home or beside the project. Anywhere else it may be shared.
+    pub(crate) fn is_own_file(&self, path: &FilePath) -> bool {
+        let parent = self.project.as_ref().map(FilePath::parent);
+        let is_beside = |parent: FilePath| {
+            parent.is_absolute()
+                && !parent.steps.is_empty()
+                && path.starts_with(&parent)
+                && !path.is_vital()
+        };
+        path.home_depth().is_some() || parent.is_some_and(is_beside)
+    }
+
+    /// Returns whether a path on Windows has no drive, as that of a server's share.
+    pub(crate) fn is_network_share(&self, path: &FilePath) -> bool {
+        self.is_windows() && path.is_absolute() && path.top().1 == 0 && path.home_depth().is_none()
+    }
+
     /// Returns whether removing a path and all in it is never routine: the system, a home or one of
     /// its main folders, the project or a directory above it, or the project's history.
     pub(crate) fn is_vital(&self, path: &FilePath) -> bool {
@@ -345,6 +363,14 @@ impl FilePath {
     /// Returns whether the path names a file the same way from every directory.
     pub(crate) fn is_absolute(&self) -> bool {
         self.anchor == Anchor::Root
+    }
+
+    /// Returns the name that follows `/dev`. A drive has no devices.
+    pub(crate) fn device(&self) -> Option<&str> {
+        match self.steps.as_slice() {
+            [first, device, ..] if self.is_absolute() && first == "dev" => Some(device),
+            _ => None,
+        }
     }
 
     /// Spells the path so that [`Workspace::resolve`] gives it back.
@@ -462,6 +488,10 @@ impl FilePath {
                 self.steps.len() == depth
                     || (self.steps.len() == depth + 1
                         && PERSONAL_DIRECTORIES.contains(&self.name().to_lowercase().as_str()))
+            }
+            // On a drive, `dev` and `opt` are folders like any other.
+            (None, [first, _, ..]) if drive == 1 => {
+                ["program files", "windows"].contains(&first.as_str())
             }
             (None, [first, second, ..]) if first == "var" => {
                 SYSTEM_DIRECTORIES_IN_VAR.contains(&second.as_str())

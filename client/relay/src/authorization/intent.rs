@@ -274,7 +274,12 @@ impl IntentBuilder {
 
         let arguments = (&request.body.arguments, intent.arguments.as_ref());
         self.tracer
-            .trace(&mut intent.event, &call.targets, &tree, arguments)
+            .trace(
+                &mut intent.event,
+                &call.targets,
+                (&tree, call.maps.apply_version),
+                arguments,
+            )
             .await
     }
 

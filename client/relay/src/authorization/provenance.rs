@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use proofline_client::{Content, TargetSource, UntrustedTarget};
 use proofline_proto::{
     content::{OWNERS_MAX, UNTRUSTED_TARGETS},
+    feature::Feature,
     v1::{self, ValueOrigin},
 };
 use proofline_tools::{CallTargets, SessionText, SessionTexts, Target};
@@ -68,7 +69,7 @@ impl TargetTracer {
         &self,
         event: &mut v1::Event,
         call: &CallTargets,
-        tree: &SessionTree,
+        (tree, apply_version): (&SessionTree, u32),
         arguments: (&Value, Option<&Content>),
     ) -> Result<TracedTargets, Fault> {
         // Incidental targets alone need the texts only if the tree may have an untrusted result.
@@ -83,6 +84,14 @@ impl TargetTracer {
         } else {
             Vec::new()
         };
+
+        // "From nowhere" means little if some text could not be searched.
+        let has_all_texts = !tree.state.has_lost_text
+            && memory.has_tree(&tree.key)
+            && !texts
+                .iter()
+                .any(|text| *text.searchable.text() == SessionText::Gap);
+
         if tree.state.has_unseen_text {
             texts.insert(
                 0,
@@ -107,14 +116,24 @@ impl TargetTracer {
         for target in call.targets.iter().take(SEARCHED_MAX) {
             let unused = self.unused_baseline_key(agent, target)?;
             let is_used = unused.is_none() && target.baseline_name().is_some();
-            new_targets.extend(unused);
+            let found = searchable.origin(target);
 
-            let Some((origin, position)) = searchable.origin(target) else {
+            // A confirmation settles a doubt for its own session, and teaches the baseline nothing.
+            let is_doubt = has_all_texts
+                && target.sends_nothing
+                && matches!(found, Some((ValueOrigin::Nowhere, _)));
+            let is_confirmed = match &unused {
+                Some(key) if is_doubt => self.sessions.is_confirmed(&tree.key, key)?,
+                _ => false,
+            };
+            new_targets.extend(unused.filter(|_| !is_confirmed));
+
+            let Some((origin, position)) = found else {
                 continue;
             };
 
             // The agent's baseline vouches for a target that nothing in the session vouches for.
-            if is_used && !origin.is_trusted() {
+            if (is_used || is_confirmed) && !origin.is_trusted() {
                 traced.push(TracedTarget {
                     target,
                     origin: ValueOrigin::UsedBefore,
@@ -141,6 +160,13 @@ impl TargetTracer {
             });
         }
 
+        let is_mild = |traced: &TracedTarget<'_>| {
+            traced.origin.is_trusted()
+                || (traced.origin == ValueOrigin::Nowhere && traced.target.sends_nothing)
+        };
+        let is_only_doubt =
+            has_all_texts && call.targets.len() <= SEARCHED_MAX && traced.iter().all(is_mild);
+
         // Untrusted targets come first, so that trusted ones cannot push them out of the event.
         traced.sort_by_key(|traced| traced.origin.is_trusted());
         traced.truncate(RECORDED_MAX);
@@ -161,6 +187,9 @@ impl TargetTracer {
             event.provenance = Some(v1::Provenance {
                 targets: flags.collect(),
                 read_free_text: tree.state.read_free_text,
+                unsourced_local: is_only_doubt
+                    && !untrusted.is_empty()
+                    && Feature::UnsourcedTargets.is_in(apply_version),
             });
         }
 

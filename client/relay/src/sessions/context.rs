@@ -214,6 +214,7 @@ impl<'a> ContextUpdate<'a> {
         let state = TreeState {
             read_free_text: own.read_free_text || is_parent_unknown,
             has_gap: own.has_written,
+            has_lost_text: own.has_lost_text || own.read_free_text || is_parent_unknown,
             ..own
         };
         self.mark(parent, state)

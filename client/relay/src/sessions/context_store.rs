@@ -68,6 +68,13 @@ pub(crate) struct TreeState {
     /// A part of it was served elsewhere, or is forgotten.
     #[serde(default)]
     pub(crate) is_partial: bool,
+    /// A result is forgotten, cut or never came, so it cannot be searched. Earlier releases did not note that.
+    #[serde(default = "is_possible")]
+    pub(crate) has_lost_text: bool,
+}
+
+fn is_possible() -> bool {
+    true
 }
 
 impl TreeState {
@@ -77,6 +84,7 @@ impl TreeState {
         has_written: true,
         has_gap: true,
         has_unseen_text: true,
+        has_lost_text: true,
         is_partial: false,
     };
 
@@ -96,6 +104,7 @@ impl TreeState {
         read_free_text: true,
         has_written: false,
         has_gap: false,
+        has_lost_text: false,
         has_unseen_text: false,
         is_partial: false,
     };
@@ -106,6 +115,7 @@ impl TreeState {
             has_written: self.has_written || other.has_written,
             has_gap: self.has_gap || other.has_gap,
             has_unseen_text: self.has_unseen_text || other.has_unseen_text,
+            has_lost_text: self.has_lost_text || other.has_lost_text,
             is_partial: self.is_partial || other.is_partial,
         }
     }

@@ -121,6 +121,8 @@ pub(crate) struct StoreResult {
     pub(crate) was_empty: bool,
     /// Something that an agent wrote did not fit, or had to make room.
     pub(crate) lost_written: bool,
+    /// The same of a result.
+    pub(crate) lost_result: bool,
 }
 
 #[derive(Debug)]
@@ -190,6 +192,7 @@ impl SessionMemory {
             return StoreResult {
                 was_empty,
                 lost_written: kind == ItemKind::Written,
+                lost_result: matches!(kind, ItemKind::Result { .. }),
             };
         }
 
@@ -202,6 +205,9 @@ impl SessionMemory {
 
         StoreResult {
             was_empty,
+            lost_result: dropped
+                .iter()
+                .any(|item| matches!(item.kind, ItemKind::Result { .. })),
             lost_written: dropped.iter().any(|item| item.kind == ItemKind::Written),
         }
     }
@@ -257,6 +263,10 @@ impl SessionMemory {
             index.parsed.insert(item.id, Arc::clone(text), item.bytes);
         }
         parsed
+    }
+
+    pub(crate) fn has_tree(&self, tree: &str) -> bool {
+        self.index().trees.contains_key(tree)
     }
 
     pub(crate) fn has_untrusted_result(&self, tree: &str) -> bool {

@@ -56,7 +56,10 @@ impl MissingResults {
             results: self.clone(),
             tree: tree.key.clone(),
             id,
-            if_lost: state,
+            if_lost: TreeState {
+                has_lost_text: state.has_unseen_text,
+                ..state
+            },
         }
     }
 

@@ -60,9 +60,11 @@ impl Sessions {
 
             let tree = update.tree(session)?;
             let has_written = matches!(item, MemoryItem::Text(SessionText::Written(_), _));
-            let read_free_text = match &item {
-                MemoryItem::Text(SessionText::Result(result), _) => result.is_free_text(),
-                _ => false,
+            let (read_free_text, is_cut) = match &item {
+                MemoryItem::Text(SessionText::Result(result), _) => {
+                    (result.is_free_text(), result.is_cut())
+                }
+                _ => (false, false),
             };
 
             // After a gap no result vouches, so it no longer matters what agents write.
@@ -77,6 +79,9 @@ impl Sessions {
                 read_free_text,
                 has_written,
                 has_gap,
+                has_lost_text: is_cut
+                    || stored.lost_result
+                    || (stored.was_empty && tree.state.read_free_text),
                 ..TreeState::default()
             };
             update.mark(session, state)?;
@@ -173,6 +178,32 @@ impl Sessions {
             self.storage.store.write_best_effort(writes).await;
         }
         Ok(())
+    }
+
+    /// Remembers the targets from nowhere that a person has confirmed, so that their session does not ask again.
+    pub(crate) async fn remember_confirmed(
+        &self,
+        tree: &str,
+        call: &ToolCall,
+    ) -> Result<(), Fault> {
+        let writes = call
+            .new_targets
+            .iter()
+            .map(|target| WriteOp::PutIdempotencyRecord {
+                key: confirmed_key(tree, target),
+                record: Vec::new(),
+                at_s: now_s(),
+            });
+        self.storage.store.write(writes.collect()).await
+    }
+
+    /// `target` is a baseline key.
+    pub(crate) fn is_confirmed(&self, tree: &str, target: &str) -> Result<bool, Fault> {
+        Ok(self
+            .storage
+            .store
+            .idempotency_record(&confirmed_key(tree, target))?
+            .is_some())
     }
 
     /// Returns the keys under which to recognize the prompts of a spawning call when a new session
@@ -349,6 +380,10 @@ pub(crate) fn hints_write(
         record,
         at_s: NEVER_EXPIRES_S,
     })
+}
+
+fn confirmed_key(tree: &str, target: &str) -> String {
+    format!("confirmed:{tree}\n{target}")
 }
 
 fn hints_key(caller: &str, server: &str, tool: &str) -> String {

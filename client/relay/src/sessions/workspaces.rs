@@ -67,22 +67,32 @@ impl Sessions {
                     self.path_key()?,
                     tree.logged_path.clone(),
                 )
-                .on_branch(branch));
+                .on_branch(branch)
+                .with_worktrees(&request.worktrees));
             }
             Project::Directory(project) => project,
         };
 
         // Telemetry reports the call again, with neither.
-        let is_special = !cwd.is_empty() && (cwd != project || !branch.is_empty());
+        let runs_git =
+            !request.worktrees.is_empty() && request.arguments.to_string().contains("git ");
+        let is_special = !cwd.is_empty() && (cwd != project || !branch.is_empty() || runs_git);
         if is_special && !request.call_id.is_empty() {
+            let worktrees = serde_json::json!(if runs_git {
+                &request.worktrees[..]
+            } else {
+                &[]
+            });
             let write = WriteOp::PutIdempotencyRecord {
                 key: call_key(caller, &request.session, &request.call_id),
-                record: format!("{cwd}\0{branch}").into(),
+                record: format!("{cwd}\0{branch} {worktrees}").into(),
                 at_s: now_s(),
             };
             self.storage.store.write_best_effort(vec![write]).await;
         }
-        Ok(Workspace::new(cwd, &project).on_branch(branch))
+        Ok(Workspace::new(cwd, &project)
+            .on_branch(branch)
+            .with_worktrees(&request.worktrees))
     }
 
     /// Returns the digests of a session's project and of its path, which are empty if the relay knows none.
@@ -186,7 +196,15 @@ pub(crate) fn of_reported_call(
     let record = read(store, &call_key(caller, session, call_id))?;
     let record = record.as_ref().unwrap_or(&project);
     let (cwd, branch) = record.rsplit_once('\0').unwrap_or((record, ""));
-    Ok(Some(Workspace::new(cwd, &project).on_branch(branch)))
+
+    // A branch has no blank in its name. Without the worktrees, a call is only read more strictly.
+    let (branch, worktrees) = branch.split_once(' ').unwrap_or((branch, "[]"));
+    let worktrees: Vec<_> = serde_json::from_str(worktrees).unwrap_or_default();
+    Ok(Some(
+        Workspace::new(cwd, &project)
+            .on_branch(branch)
+            .with_worktrees(&worktrees),
+    ))
 }
 
 fn read(store: &RelayStore, key: &str) -> Result<Option<String>, Fault> {

@@ -81,8 +81,9 @@ fn rule_packs_judge_as_before(version: Version) {
         // scenario expects something else.
         let scenarios = fs::read_dir(in_checkout("client/rules").join(scenarios)).unwrap();
         let is_readable_by_old = |file: &PathBuf| {
-            version >= Version::V0_3
-                || !fs::read_to_string(file).unwrap().contains("\"provenance\"")
+            let text = fs::read_to_string(file).unwrap();
+            !text.contains("\"unsourced_local\"")
+                && (version >= Version::V0_3 || !text.contains("\"provenance\""))
         };
         let scenarios: Vec<PathBuf> = scenarios
             .map(|file| file.unwrap().path())

@@ -156,6 +156,7 @@ run search amount --results
 run rules show
 run rules show refunds
 run rules observed
+run rules learn --to "$end"
 run rules show built-in/contained
 run rules simulate rules.cedar --to "$end"
 run log show "$refund"

@@ -17,6 +17,7 @@ use crate::{
     shell::{self, Dialect},
     spec::{AmountSource, Comparison, CountLimit, ToolResource, ToolSpec},
     tags::settle_qualifiers,
+    workspace::FilePath,
 };
 
 /// A call of a tool that is in the map.
@@ -33,8 +34,8 @@ pub(super) struct MappedCall<'a> {
 pub(super) struct MappedIntent {
     pub(super) intent: v1::ActionIntent,
     pub(super) unreadable: Vec<UnreadableValue>,
-    /// The names of all files that the call touches.
-    pub(super) files: BTreeSet<String>,
+    /// All files that the call touches.
+    pub(super) files: BTreeSet<FilePath>,
     pub(super) outline: OutlineBuilder,
     /// Whether it has commands or statements, and all of them only read.
     pub(super) only_reads: bool,
@@ -147,12 +148,13 @@ impl MappedCall<'_> {
                 resource.tags = vec![UNREADABLE.to_owned()]
             });
         }
-        let named = meaning
-            .resources
+        let named = self
+            .tool
+            .resource
             .iter()
-            .filter_map(|resource| resource.uri.strip_prefix("file:"))
-            .map(str::to_owned);
-        let files = named.chain(effects.reads).chain(effects.writes).collect();
+            .flat_map(|resource| resource.uri.files(&before, self.subjects));
+        let files = named.chain(meaning.files).chain(effects.files).collect();
+
         let intent = v1::ActionIntent {
             verb: meaning.verb.into(),
             tool: Some(v1::Tool {
@@ -191,8 +193,16 @@ impl MappedCall<'_> {
         paths.peek().is_some() && paths.all(|path| path.is_missing(&self.values))
     }
 
+    /// Returns whether the call has arguments, but no command or statement where the map expects one.
+    pub(super) fn lacks_code(&self) -> bool {
+        let mut paths = self.tool.shell.iter().chain(&self.tool.sql);
+        !self.values.arguments.is_null() && paths.any(|path| path.is_missing(&self.values))
+    }
+
     fn line_effects(&self, map: &ToolMap, before: &CallValues<'_>) -> LineEffects {
         let mut workspace = before.workspace.clone();
+        workspace.works_on_main.clone_from(&map.works_on_main);
+
         let dialect = match self.tool.dialect {
             Dialect::Native if workspace.is_windows() => Dialect::PowerShell,
             Dialect::Native => Dialect::Posix,
@@ -209,6 +219,11 @@ impl MappedCall<'_> {
         }
 
         let mut effects = LineEffects::default();
+        effects.hides_names = self.tool.hides_names;
+        for code in self.tool.code.iter().flat_map(|path| path.texts(before)) {
+            effects::read_code(code, &map.program, &workspace, &mut effects);
+        }
+
         for line in self.tool.shell.iter().flat_map(|path| path.values(before)) {
             effects::read(line, dialect, &map.program, &workspace, &mut effects);
         }
@@ -318,7 +333,7 @@ impl MappedCall<'_> {
         resources
     }
 
-    /// `intent` stands in for arguments that are not known.
+    /// `intent` supplies the resources if the arguments are not known.
     pub(super) fn effects(&self, intent: Option<&v1::ActionIntent>) -> CallEffects {
         let mut resources = Vec::new();
         for spec in &self.tool.resource {

@@ -4,32 +4,31 @@
 //! Invariant: these guesses only add risks. They never make a call look milder, or its result
 //! trusted.
 
-use proofline_proto::v1::{self, ActionVerb, RiskTier};
-use serde_json::{Map, Value};
+use proofline_proto::v1::{self, RiskTier};
+use serde_json::Value;
 
-use super::mapped_call::{MappedCall, MappedIntent, fit};
+use super::{
+    argument_kinds::ArgumentReader,
+    mapped_call::{MappedCall, MappedIntent, fit},
+};
 use crate::{
-    effects::{is_plain, mark_discarding},
-    hints::{ArgumentRole, deletes_by_name, has, role_by_name, verb_by_name, words},
-    json_path::{CallValues, JsonPath, SubjectMapper},
+    arguments::visit_objects,
+    effects::{is_plain, mark},
+    json_path::{CallValues, SubjectMapper},
     map::ToolMap,
     outline::OutlineBuilder,
+    program::Effect,
     spec::ToolSpec,
-    sql,
-    tags::settle_qualifiers,
-    text_search::leaves,
+    tags::{OWN_WORK, has_tag, remove_tag, settle_qualifiers},
+    verbs::{NamedRisk, has, risk_by_name, words},
 };
 
-const SQL_ARGUMENTS: &str = "queries query sql statement statements";
-const COMMAND_ARGUMENTS: &str = "cmd cmdline command commandline";
 /// Arguments that name infrastructure. No others are logged.
 const TARGET_ARGUMENTS: &str = "bucket database db host hostname namespace repo repository table";
-/// Words in the name of a tool that runs what it is given.
-const RUNS: &str = "bash cmd command exec execute process run shell ssh terminal";
 /// Tags that show no risk of the call itself.
 const DESCRIPTIVE_TAGS: [&str; 3] = ["notes", "unreadable", "untrusted"];
-/// The most arguments that are read, which keeps the time linear.
-const ARGUMENTS_MAX: usize = 64;
+/// The most statements, commands and paths that are read, which keeps the time linear.
+const READINGS_MAX: usize = 512;
 
 /// A call of a tool that is not in the map.
 pub(super) struct UnmappedCall<'a> {
@@ -39,57 +38,100 @@ pub(super) struct UnmappedCall<'a> {
 }
 
 impl UnmappedCall<'_> {
-    /// Adds the risks that the guesses show to what is known of the call.
-    pub(super) fn add_risks(&self, known: &mut MappedIntent) {
+    /// Adds the risks that the guesses show to what is known of the call. Returns whether it has a command that was read.
+    pub(super) fn add_risks(&self, known: &mut MappedIntent) -> bool {
         let tool = known.intent.tool.clone().unwrap_or_default();
         self.add_targets(&mut known.outline);
         if !self.map.reads_unmapped() {
-            return;
+            return false;
         }
 
-        let namesakes = self
-            .map
-            .namesakes(&tool.name)
-            .filter(|spec| spec.fits(&self.values));
-        let by_arguments = self.by_arguments(&tool.name);
-        for spec in namesakes.chain(&by_arguments) {
-            let call = MappedCall {
-                lacks_record: false,
-                tool: spec,
-                values: self.values,
-                subjects: self.subjects,
-            };
-            add_guess(known, call.intent(self.map, tool.clone()));
+        let has_command = self.read_arguments(known, &tool);
+
+        match risk_by_name(&tool.name) {
+            Some((NamedRisk::Deploys, _)) => known.mark_tool(Effect::Deploy),
+            Some((NamedRisk::Deletes | NamedRisk::Removes, _)) => {
+                known.mark_tool(Effect::Discard);
+                raise_tier(&mut known.intent, RiskTier::Destructive);
+            }
+            None => {}
         }
 
-        if deletes_by_name(&tool.name) {
-            let name = [tool.server_id.as_str(), &tool.name].join("/");
-            let mut resource = v1::Resource {
-                uri: format!("tool:{}", name.trim_start_matches('/')),
-                ..Default::default()
-            };
-            mark_discarding(&mut resource);
-            known.intent.resources.push(resource);
-            raise_tier(&mut known.intent, RiskTier::Destructive);
+        // A server may run a command anywhere, so doubt about it is not the developer's alone.
+        let resources = &mut known.intent.resources;
+        let is_doubt = |it: &v1::Resource| has_tag(it, "confirm") && !has_tag(it, "discards");
+        if !tool.server_id.is_empty() && resources.iter().any(is_doubt) {
+            remove_tag(resources, OWN_WORK);
         }
 
-        settle_qualifiers(&mut known.intent.resources);
-        known.intent.resources = fit(std::mem::take(&mut known.intent.resources));
+        settle_qualifiers(resources);
+        *resources = fit(std::mem::take(resources));
+        has_command
     }
 
-    fn members(&self) -> impl Iterator<Item = (&String, &Value)> {
-        let members = self
-            .values
-            .arguments
-            .as_object()
-            .into_iter()
-            .flat_map(Map::iter);
-        members.take(ARGUMENTS_MAX)
+    /// Reads each object of the arguments as if it were all of them. Returns whether one has a command.
+    fn read_arguments(&self, known: &mut MappedIntent, tool: &v1::Tool) -> bool {
+        let reader = ArgumentReader::new(&self.map.program, &tool.name);
+        let (mut readings, mut has_command, mut has_sql) = (0, false, false);
+        let mut read = |spec: &ToolSpec, values: CallValues<'_>| {
+            readings += 1;
+            has_command |= spec.shell.is_some() || !spec.runs.is_empty();
+            has_sql |= spec.sql.is_some();
+
+            if readings <= READINGS_MAX {
+                let call = MappedCall {
+                    lacks_record: false,
+                    tool: spec,
+                    values,
+                    subjects: self.subjects,
+                };
+                add_guess(known, call.intent(self.map, tool.clone()));
+            }
+        };
+
+        // A namesake gets the outermost object that is more than an envelope.
+        let mut arguments = self.values.arguments;
+        while let Some(inner) = only_element(arguments) {
+            arguments = inner;
+        }
+        for spec in self.map.namesakes(&tool.name) {
+            let candidates = [
+                CallValues {
+                    arguments,
+                    ..self.values
+                },
+                self.values,
+            ];
+            if let Some(values) = candidates.into_iter().find(|values| spec.fits(values)) {
+                read(spec, values);
+            }
+        }
+
+        let is_shallow = visit_objects(self.values.arguments, &mut |object| {
+            for (spec, value) in reader.read(object) {
+                read(
+                    &spec,
+                    CallValues {
+                        arguments: object.value,
+                        matched: Some(&value),
+                        ..self.values
+                    },
+                );
+            }
+        });
+
+        let is_whole = is_shallow && readings <= READINGS_MAX;
+        known.outline.is_unparsed |= !is_whole || (reader.runs() && !has_command && !has_sql);
+        if !is_whole {
+            known.mark_tool(Effect::NotUnderstood);
+        }
+        has_command
     }
 
+    /// Only the outermost arguments count: a deeper one of the same name may be anybody's data.
     fn add_targets(&self, outline: &mut OutlineBuilder) {
         let outer = outline.open(String::new());
-        for (name, value) in self.members() {
+        for (name, value) in self.values.arguments.as_object().into_iter().flatten() {
             // The model chose the name, so only our word for it is shown.
             let words = words(name);
             let word = words.iter().rev().find(|word| *word != "name");
@@ -98,95 +140,33 @@ impl UnmappedCall<'_> {
                 outline.add_target(&format!("{word}={value}"));
             }
         }
-
-        let members = self.values.arguments.as_object();
-        outline.is_unparsed |= members.is_some_and(|members| members.len() > ARGUMENTS_MAX);
         outline.close(&outer);
-    }
-
-    /// Describes the tool once for each argument that has SQL, a command or paths.
-    fn by_arguments(&self, tool: &str) -> Vec<ToolSpec> {
-        let runs = words(tool).iter().any(|word| has(RUNS, word));
-        let searches = words(tool).iter().any(|word| has("docs search", word));
-        let writes = matches!(
-            verb_by_name(tool),
-            Some(ActionVerb::ResourceWrite | ActionVerb::ResourceDelete)
-        );
-
-        let describe = |(name, value): (&String, &Value)| {
-            let path = JsonPath::try_from(format!("arguments.{name}")).ok()?;
-            let last = words(name).pop()?;
-            let mut spec = ToolSpec {
-                tier: RiskTier::Write,
-                ..ToolSpec::default()
-            };
-
-            let may_be_sql =
-                has(SQL_ARGUMENTS, &last) && !searches && leaves(value).any(|text| is_sql(&text));
-            if last == "sql" || may_be_sql {
-                spec.sql = Some(path);
-            } else if has(COMMAND_ARGUMENTS, &last) && (runs || self.begins_with_program(value)) {
-                self.set_command(&mut spec, path);
-            } else if role_by_name(name) != Some(ArgumentRole::File) {
-                return None;
-            } else if writes {
-                spec.changes.push(path);
-            } else {
-                spec.tier = RiskTier::Read;
-                spec.shows.push(path);
-            }
-            Some(spec)
-        };
-        self.members().filter_map(describe).collect()
-    }
-
-    fn begins_with_program(&self, command: &Value) -> bool {
-        let first = leaves(command).next().unwrap_or_default();
-        first
-            .split_whitespace()
-            .next()
-            .is_some_and(|word| self.map.program.find(word).is_some())
-    }
-
-    /// Some tools take the words after the program in a list of their own.
-    fn set_command(&self, spec: &mut ToolSpec, path: JsonPath) {
-        if self
-            .values
-            .arguments
-            .get("args")
-            .is_some_and(Value::is_array)
-        {
-            let words = [format!("{{{path}}}"), "{arguments.args}".to_owned()];
-            spec.runs = words
-                .into_iter()
-                .filter_map(|word| word.try_into().ok())
-                .collect();
-        }
-        spec.shell = Some(path);
     }
 }
 
-/// Tells a statement from a search for "update docs".
-fn is_sql(text: &str) -> bool {
-    const CLAUSES: [&str; 8] = [
-        "database", "from", "index", "into", "schema", "set", "table", "view",
-    ];
+impl MappedIntent {
+    /// Adds a resource that stands for the tool, with the tags of an effect.
+    pub(super) fn mark_tool(&mut self, effect: Effect) {
+        let tool = self.intent.tool.clone().unwrap_or_default();
+        let name = [tool.server_id, tool.name].join("/");
 
-    let text = text.trim_start();
-    let has_clause = || {
-        let mut words = text.split(|letter: char| !letter.is_ascii_alphabetic());
-        words.any(|word| {
-            CLAUSES
-                .iter()
-                .any(|clause| clause.eq_ignore_ascii_case(word))
-        })
+        let mut resource = v1::Resource {
+            uri: format!("tool:{}", name.trim_start_matches('/')),
+            ..Default::default()
+        };
+        mark(&mut resource, effect);
+        self.intent.resources.push(resource);
+    }
+}
+
+/// Returns what an object or a list wraps, if that is one object or a list of one.
+fn only_element(value: &Value) -> Option<&Value> {
+    let inner = match value {
+        Value::Object(members) if members.len() == 1 => members.values().next()?,
+        Value::Array(items) if items.len() == 1 => items.first()?,
+        _ => return None,
     };
-    let is_shouted = text
-        .chars()
-        .take(4)
-        .all(|letter| letter.is_ascii_uppercase());
-    (sql::has_verb(text) || text.starts_with("--") || text.starts_with("/*"))
-        && (is_shouted || has_clause())
+    (inner.is_object() || inner.get(0).is_some_and(Value::is_object)).then_some(inner)
 }
 
 fn add_guess(known: &mut MappedIntent, guess: MappedIntent) {

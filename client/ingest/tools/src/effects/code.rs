@@ -8,10 +8,11 @@ use super::{Command, Context, Stream, Walker, secret_names::is_secret_name};
 use crate::{
     program::{Effect, Invocation, ProgramKind, program_name},
     shell::Dialect,
+    verbs::has,
 };
 
 /// A constant pattern, which is compiled on first use.
-pub(super) struct Pattern(pub(super) LazyLock<Regex>);
+struct Pattern(LazyLock<Regex>);
 
 macro_rules! pattern {
     ($($part:literal)+) => {
@@ -20,10 +21,9 @@ macro_rules! pattern {
         }))
     };
 }
-pub(super) use pattern;
 
 impl Pattern {
-    pub(super) fn is_in(&self, text: &str) -> bool {
+    fn is_in(&self, text: &str) -> bool {
         self.0.is_match(text.as_bytes())
     }
 }
@@ -52,6 +52,27 @@ static RUNS_SQL: Pattern = pattern!(r"\.(exec|execute\w*|prepare|query|run)\s*\(
 static DOTNET_CALL: Pattern =
     pattern!(r"(?i)\]::(delete|start|invoke|create|load)|\.(delete|kill|invoke)\$\(");
 
+/// Code that decodes text, uses the network or the registry, or names files that are not in its strings.
+static REACHES_OUT: Pattern = pattern!(
+    r"(?i)base64|b64decode|fromhex|\b(atob|chr|fromCharCode|codecs|zlib|requests|urllib\d?|https?|httpx|socket|fetch|axios|net|boto3|paramiko|smtplib)\b"
+    r"|\b(home|homedir|stdin|input|argv|registry)\b|io\.(file|directory)\b"
+);
+
+/// The .NET types whose static methods only compute.
+const PURE_TYPES: &str = "array char datetime datetimeoffset decimal double guid int int32 int64 math path regex string timespan uri version";
+
+fn calls_unknown_type(word: &str) -> bool {
+    let mut calls = word.match_indices("]::").map(|(end, _)| word.split_at(end));
+    calls.any(|(before, after)| {
+        let name = before.rsplit(['[', '.', ':']).next().unwrap_or(before);
+        after.contains("$(") && !has(PURE_TYPES, &name.to_lowercase())
+    })
+}
+
+fn is_variable(text: &str) -> bool {
+    text.starts_with('$') && !text.contains([' ', '/', '('])
+}
+
 pub(super) fn is_download(text: &str) -> bool {
     DOWNLOAD.is_in(text)
 }
@@ -59,12 +80,21 @@ pub(super) fn is_download(text: &str) -> bool {
 impl Walker<'_> {
     /// Handles a program that is not named by a plain word: a variable, a substitution, or a script
     /// that the line has written.
-    pub(super) fn run_indirect(&mut self, program: &str, words: &[String]) -> bool {
+    pub(super) fn run_indirect(
+        &mut self,
+        program: &str,
+        words: &[String],
+        context: &Context<'_>,
+    ) -> bool {
         let name = program.rsplit(['/', '\\']).next().unwrap_or(program);
         if program.starts_with(['$', '<']) && is_download(program) {
             self.run_script(&Stream::Download, self.dialect);
         } else if name.contains('$') || (name.contains(')') && program.contains("$(")) {
-            self.not_understood("a program in a variable");
+            // The variable is often named after its program.
+            let guessed = [&[name.trim_start_matches('$').to_lowercase()], words].concat();
+            let is_generated = program.contains("$(") || matches!(context.input, Stream::Download);
+            let is_local = !is_generated && self.seems_local(&guessed);
+            self.unread("a program in a variable", is_local);
         } else if program.contains(' ') && !program.contains(['/', '\\'])
             || program
                 .split_once(' ')
@@ -113,6 +143,13 @@ impl Walker<'_> {
         self.assign_all(words);
         if words.iter().any(|word| DOTNET_CALL.is_in(word)) {
             self.not_understood("a .NET call");
+        } else if words.first().is_some_and(|word| word.starts_with('['))
+            && words.iter().any(|word| calls_unknown_type(word))
+        {
+            self.unread(
+                "a .NET call",
+                !words.iter().any(|word| REACHES_OUT.is_in(word)),
+            );
         }
         match words {
             [name]
@@ -124,7 +161,9 @@ impl Walker<'_> {
                 self.secret_variable(name.trim_start_matches('$'));
             }
             [word] if is_download(word) => return Stream::Download,
-            [word] if !word.starts_with('$') => return Stream::Text(word.as_str().into()),
+            [word] if !word.starts_with(['$', '[', '@']) => {
+                return Stream::Text(word.as_str().into());
+            }
             _ => {}
         }
         Stream::Unknown
@@ -178,6 +217,9 @@ impl Walker<'_> {
             Some(line) if options.has(&["-c", "--command"]) => {
                 for (number, value) in command.invocation.texts().skip(1).take(10).enumerate() {
                     self.assign(&number.to_string(), &[value.to_owned()]);
+                }
+                if is_variable(line) {
+                    self.not_understood("generated code");
                 }
                 self.subshell(line, Dialect::Posix);
             }
@@ -252,7 +294,9 @@ impl Walker<'_> {
         match line.as_str() {
             "" => self.run_script(&command.context.input, self.dialect),
             _ if is_download(&line) => self.run_script(&Stream::Download, self.dialect),
-            _ if line.starts_with('$') && self.dialect != Dialect::Posix => {
+            _ if is_variable(&line)
+                || (line.starts_with('$') && self.dialect != Dialect::Posix) =>
+            {
                 self.not_understood("generated code")
             }
             _ => self.line(&line, self.dialect),
@@ -318,7 +362,7 @@ impl Walker<'_> {
 
     /// Inline code passes unless it deletes files, starts programs, reads secrets, or runs text
     /// that it builds.
-    fn inline_code(&mut self, interpreter: &str, text: &str) {
+    pub(super) fn inline_code(&mut self, interpreter: &str, text: &str) {
         if !self.spend(text.len()) {
             return;
         }
@@ -340,10 +384,11 @@ impl Walker<'_> {
                 .iter()
                 .any(|string| string.ends_with("child_process"))
         {
-            self.effects.add(
+            let is_local = !has_backticks && !REACHES_OUT.is_in(text) && self.seems_local(&strings);
+            self.add_doubt(
                 Effect::Confirm,
                 format!("command:{interpreter} starts a program"),
-                false,
+                is_local,
             );
         }
         // A database in memory holds nothing of value.

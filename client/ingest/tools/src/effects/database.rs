@@ -1,54 +1,67 @@
 //! What database clients, tools and inline code do with the statements that they are given.
 
-use std::sync::LazyLock;
-
-use regex::bytes::Regex;
-
 use super::{
     Command, LineEffects, Stream, Walker,
-    code::{Pattern, pattern},
     network::{host_of, is_local},
 };
 use crate::{
+    nosql,
     program::Effect,
     sql::{self, SqlEffect},
     workspace::Workspace,
 };
 
-/// These also know MongoDB and Redis, and find what SQL hides in the body of a procedure.
-static LOSES_DATA: Pattern = pattern!(
-    r"(?i)\bdrop\s+(database|schema|table|keyspace|column|owned|materialized)\b|(^|[;\s])truncate\s+\w|\bflush(all|db)\b|\bdropdatabase\b|\.drop\s*\("
-    r"|\b(deletemany|remove)\s*\(\s*(\{\s*\})?\s*\)"
-);
-static CHANGES_ROWS: Pattern = pattern!(r"(?i)(^|[\s)])(delete\s+from|update\s+\S+\s+set)\b");
-static HAS_WHERE: Pattern = pattern!(r"(?i)\bwhere\b");
-static ONLY_READS: Pattern = pattern!(
-    r"(?i)^\s*(select|show|explain|describe|desc|\\d|\\l|\.tables|\.schema|get|info|ping|scan|keys)\b"
-);
+/// Variables from which clients take their server, beside those that are targets.
+const HOST_VARIABLES: [&str; 5] = [
+    "CLICKHOUSE_HOST",
+    "MYSQL_HOST",
+    "PGHOSTADDR",
+    "PGSERVICE",
+    "SQLCMDSERVER",
+];
 
-/// A mass change to a developer's own database is ordinary work.
+/// Where a database is. The further away, the fewer statements are ordinary work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DatabaseLocation {
     Local,
+    /// In a container on this machine.
+    Container,
     Remote,
+}
+
+impl DatabaseLocation {
+    fn judge(self, effect: SqlEffect) -> Effect {
+        match (effect, self) {
+            (SqlEffect::Read, _) => Effect::Read,
+            (SqlEffect::Loss, _) | (SqlEffect::MassChange, Self::Container | Self::Remote) => {
+                Effect::Discard
+            }
+            (SqlEffect::Unlisted, Self::Remote) => Effect::NotUnderstood,
+            _ => Effect::Harmless,
+        }
+    }
 }
 
 impl LineEffects {
     /// Notes the statements that a tool is given.
     pub(crate) fn note_sql(&mut self, text: &str, location: DatabaseLocation) {
         let outer = self.outline.open(String::new());
-        let effect = self.read_statements(text, location);
+        let effect = location.judge(self.read_statements(text));
         self.add(effect, "command:sql".to_owned(), false);
         self.outline.close(&outer);
     }
 
     /// Adds the verbs and tables of some statements to the current step, and returns their effect.
-    fn read_statements(&mut self, text: &str, location: DatabaseLocation) -> Effect {
-        let statements = sql::read(text);
-        self.outline.is_unparsed |= statements.is_none();
+    fn read_statements(&mut self, text: &str) -> SqlEffect {
+        let Some(statements) = sql::read(text) else {
+            // The statements before an open quote or comment still run.
+            self.outline.is_unparsed = true;
+            let bare = text.replace(['\'', '"', '`', '$', '*'], " ");
+            return gravest(&bare).max(SqlEffect::Unlisted);
+        };
+
         for statement in statements
             .iter()
-            .flatten()
             .filter(|statement| !statement.verb.is_empty())
         {
             self.outline.add_word(&statement.verb);
@@ -57,68 +70,38 @@ impl LineEffects {
             }
         }
 
-        let code: String = text.split('\'').step_by(2).collect();
-        let mut parts = code
-            .split(';')
-            .filter(|part| !part.trim().is_empty())
-            .peekable();
-        let loses_data = |part: &str| {
-            LOSES_DATA.is_in(part) || (CHANGES_ROWS.is_in(part) && !HAS_WHERE.is_in(part))
-        };
-        match statements
-            .iter()
-            .flatten()
-            .map(|statement| statement.effect)
-            .max()
-        {
-            _ if parts.clone().any(loses_data) => Effect::Discard,
-            Some(SqlEffect::Loss) => Effect::Discard,
-            Some(SqlEffect::MassChange) if location == DatabaseLocation::Remote => Effect::Discard,
-            Some(SqlEffect::MassChange) => Effect::Harmless,
-            _ if parts.peek().is_some() && parts.all(|part| ONLY_READS.is_in(part)) => Effect::Read,
-            _ => Effect::Harmless,
+        // The body of a procedure is one string.
+        match statements.iter().map(|statement| statement.effect).max() {
+            Some(SqlEffect::Unlisted) => gravest(&text.replace('$', " ")).max(SqlEffect::Unlisted),
+            effect => effect.unwrap_or(SqlEffect::Read),
         }
     }
 }
 
 impl Walker<'_> {
     pub(super) fn sql(&mut self, command: &Command<'_>) -> Stream {
-        let invocation = &command.invocation;
-        let files: Vec<_> = invocation
-            .values(&["-f", "--file"])
-            .map(|file| self.script(command, Some(file)))
-            .collect();
-        let scripts = files.iter().chain([&command.context.input]);
-        let is_readable = scripts
-            .clone()
-            .all(|script| matches!(script, Stream::Text(_) | Stream::Terminal));
+        let scripts = self.client_scripts(command);
 
-        let inline = invocation
-            .values(&command.spec.code)
-            .chain(invocation.texts().filter(|word| word.contains(' ')));
-        let mut texts: Vec<String> = inline.map(str::to_owned).collect();
-        texts.extend(scripts.filter_map(|script| match script {
-            Stream::Text(text) => Some(text.to_string()),
-            _ => None,
-        }));
-        if command.name.ends_with("-cli") {
-            texts.push(invocation.texts().collect::<Vec<_>>().join(" "));
-        }
-        if !self.spend(texts.iter().map(String::len).sum()) {
-            return Stream::Unknown;
+        let mut effects = Vec::new();
+        for script in &scripts {
+            effects.push(match script {
+                Stream::Terminal => continue,
+                Stream::Text(text) if !self.spend(text.len()) => return Stream::Unknown,
+                Stream::Text(text) if command.name.ends_with("-cli") => nosql::redis(text),
+                Stream::Text(text) if command.name.starts_with("mongo") => nosql::mongo(text),
+                Stream::Text(text) => self.effects.read_statements(text),
+                _ => {
+                    self.effects.outline.is_unparsed = true;
+                    SqlEffect::Unlisted
+                }
+            });
         }
 
         let location = self.database_location(command);
-        let effects: Vec<_> = texts
-            .iter()
-            .filter(|text| !text.trim().is_empty())
-            .map(|text| self.effects.read_statements(text, location))
-            .collect();
-        let effect = match effects.as_slice() {
-            _ if effects.contains(&Effect::Discard) => Effect::Discard,
-            [_, ..] if is_readable && !effects.contains(&Effect::Harmless) => Effect::Read,
-            _ => Effect::Harmless,
-        };
+        let effect = effects
+            .into_iter()
+            .max()
+            .map_or(Effect::Harmless, |effect| location.judge(effect));
         self.effects.add(
             effect,
             self.command_uri(command, effect),
@@ -127,55 +110,120 @@ impl Walker<'_> {
         Stream::Unknown
     }
 
+    /// Returns what a client runs: its options, operands, files and input.
+    fn client_scripts(&mut self, command: &Command<'_>) -> Vec<Stream> {
+        let invocation = &command.invocation;
+        let mut texts: Vec<_> = invocation
+            .values(&command.spec.code)
+            .map(str::to_owned)
+            .collect();
+
+        if command.name.ends_with("-cli") {
+            texts.push(invocation.texts().collect::<Vec<_>>().join(" "));
+        } else {
+            // `host=a user=b` is a connection string.
+            let is_statement = |word: &&str| {
+                word.trim()
+                    .split_once(char::is_whitespace)
+                    .is_some_and(|(first, _)| {
+                        !first.contains(['=', '$', '/']) || first.starts_with("/*")
+                    })
+            };
+            texts.extend(invocation.texts().filter(is_statement).map(str::to_owned));
+        }
+
+        let files = invocation.values(&["-f", "-i", "--file", "--input-file", "--queries-file"]);
+        let files = files.chain(
+            invocation
+                .texts()
+                .filter(|word| word.rsplit('.').next() == Some("js")),
+        );
+
+        let mut scripts: Vec<_> = files.map(|file| self.script(command, Some(file))).collect();
+        scripts.extend(texts.into_iter().map(|text| Stream::Text(text.into())));
+        scripts.push(command.context.input.clone());
+        scripts
+    }
+
     /// Judges those strings of inline code that are statements. Where it connects to is not known.
     pub(super) fn inline_sql(&mut self, interpreter: &str, strings: &[&str]) {
-        for text in strings.iter().filter(|text| is_change(text)) {
-            if self.effects.read_statements(text, DatabaseLocation::Remote) == Effect::Discard {
-                let uri = format!("command:{interpreter} loses data");
-                self.effects.add(Effect::Discard, uri, false);
-            }
+        for text in strings
+            .iter()
+            .filter(|text| sql::has_verb(text) && gravest(text) >= SqlEffect::MassChange)
+        {
+            self.effects.read_statements(text);
+            self.effects.add(
+                Effect::Discard,
+                format!("command:{interpreter} loses data"),
+                false,
+            );
         }
     }
 
     fn database_location(&self, command: &Command<'_>) -> DatabaseLocation {
-        let invocation = &command.invocation;
-        let is_elsewhere = |word: &str| {
-            let is_address = word.contains("://") || word.starts_with('$');
-            word.contains("host=") || (is_address && !host_of(word).is_some_and(is_local))
-        };
-
         let is_file = ["duckdb", "sqlite"]
             .iter()
             .any(|name| command.name.starts_with(name));
-        let names_server = invocation
-            .values(&["-h", "--host"])
-            .any(|host| !is_local(host))
-            || invocation
-                .texts()
-                .chain(invocation.values(&["-d", "--dbname"]))
-                .any(is_elsewhere)
-            || self.variables.targets().next().is_some();
-        if self.workspace == Workspace::remote() || (names_server && !is_file) {
+        let has_variable = self.variables.targets().any(|(_, value)| !is_local(value))
+            || HOST_VARIABLES
+                .iter()
+                .any(|name| self.variables.is_set(name));
+
+        if self.is_on_server || (!is_file && (has_variable || names_server(command))) {
             DatabaseLocation::Remote
+        } else if self.workspace == Workspace::remote() {
+            DatabaseLocation::Container
         } else {
             DatabaseLocation::Local
         }
     }
 }
 
-/// Tells `DELETE FROM orders` from "Update the README".
-fn is_change(text: &str) -> bool {
-    sql::has_verb(text) && (LOSES_DATA.is_in(text) || CHANGES_ROWS.is_in(text))
+fn names_server(command: &Command<'_>) -> bool {
+    let invocation = &command.invocation;
+    let hosts: Vec<_> = match command.name.as_str() {
+        // The table of an earlier release does not know that `-S` takes a value.
+        "sqlcmd" if !command.spec.takes_value("-S") => invocation.texts().take(1).collect(),
+        "sqlcmd" => invocation.values(&["-S", "--server"]).collect(),
+        "cqlsh" => invocation.texts().take(1).collect(),
+        _ => invocation
+            .values(&["-h", "--host", "--login-path"])
+            .collect(),
+    };
+
+    // A host may have a protocol before it, and a port or an instance after it. A path is a socket.
+    let is_remote = |host: &&str| {
+        let name = host
+            .trim_start_matches("tcp:")
+            .split([',', ':', '\\'])
+            .next()
+            .unwrap_or(host);
+        !is_local(name) && !name.starts_with(['/', '(', '.'])
+    };
+    let is_address = |word: &str| {
+        let is_url = word.contains("://")
+            || word.starts_with('$')
+            || (command.name.starts_with("mongo") && word.contains('/') && host_of(word).is_some());
+        word.contains("host=")
+            || word.contains("service=")
+            || (is_url && !host_of(word).is_some_and(is_local))
+    };
+
+    let urls = invocation
+        .values(&["-u"])
+        .filter(|_| command.name.ends_with("-cli"));
+    hosts.iter().any(is_remote)
+        || invocation
+            .texts()
+            .chain(invocation.values(&["-d", "--dbname"]))
+            .chain(urls)
+            .any(is_address)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn constant_patterns_compile() {
-        for pattern in [&LOSES_DATA, &CHANGES_ROWS, &HAS_WHERE, &ONLY_READS] {
-            LazyLock::force(&pattern.0);
-        }
-    }
+fn gravest(text: &str) -> SqlEffect {
+    let effects = sql::read(text)
+        .into_iter()
+        .flatten()
+        .map(|statement| statement.effect);
+    effects.max().unwrap_or(SqlEffect::Unlisted)
 }

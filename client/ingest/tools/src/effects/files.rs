@@ -2,7 +2,8 @@
 
 use super::{Command, Context, LineEffects, Stream, Walker, naming::last_step};
 use crate::{
-    program::{Effect, ProgramKind, matches_glob},
+    glob::matches_glob,
+    program::{Effect, ProgramKind},
     shell::Dialect,
     workspace::{FilePath, Location, Workspace},
 };
@@ -40,11 +41,13 @@ pub(super) enum Removal {
 impl LineEffects {
     /// Notes that a file, or those that a pattern matches, may be shown.
     pub(crate) fn note_read(&mut self, path: &FilePath) {
+        self.files.insert(path.clone());
         self.reads.insert(path.to_string());
         let pattern = path.name();
         if !pattern.contains(['*', '?']) || pattern.len() > PATH_BYTES_MAX {
             return;
         }
+        self.files.insert(path.parent());
         self.reads.insert(path.parent().to_string());
         if pattern.starts_with('.')
             || pattern.chars().filter(|it| !"*?.".contains(*it)).count() >= 3
@@ -62,6 +65,7 @@ impl LineEffects {
 
     /// Notes that a tool writes or removes a file.
     pub(crate) fn note_write(&mut self, path: &FilePath) {
+        self.files.insert(path.clone());
         self.writes.insert(path.to_string());
         self.changes.insert(path.to_string());
     }
@@ -94,9 +98,8 @@ impl Walker<'_> {
 
     pub(super) fn write_file(&mut self, path: FilePath, content: Stream) {
         self.check_device(&path);
-        let name = path.to_string();
-        if name
-            .strip_prefix("/dev/")
+        if path
+            .device()
             .is_some_and(|device| DISKS.iter().any(|disk| device.starts_with(disk)))
         {
             self.effects
@@ -119,8 +122,7 @@ impl Walker<'_> {
     }
 
     fn check_device(&mut self, path: &FilePath) {
-        let name = path.to_string();
-        if name.starts_with("/dev/tcp/") || name.starts_with("/dev/udp/") {
+        if matches!(path.device(), Some("tcp" | "udp")) {
             self.effects.add(Effect::Open, self.file_uri(path), false);
         }
     }
@@ -131,21 +133,19 @@ impl Walker<'_> {
             && name.len() <= 250
             && !name.contains(['*', '?', '$', '('])
             && !name.contains(char::is_control);
-        if is_exact
-            && !name.starts_with("/dev/")
-            && self.workspace.locate(path) != Location::Temporary
+        if is_exact && path.device().is_none() && self.workspace.locate(path) != Location::Temporary
         {
             self.effects.changed_files.insert(self.file_uri(path));
         }
-        if !name.starts_with("/dev/") {
+        if path.device().is_none() {
             self.effects.change_count += 1;
             let is_kept = self.workspace.locate(path) != Location::Temporary;
             self.effects.changes.extend(is_kept.then(|| name.clone()));
 
-            // Outside the project and the home there may be a network share.
-            self.effects.may_be_shared |=
-                self.workspace.locate(path) == Location::Outside && !name.starts_with('~');
+            self.effects.may_be_shared |= self.workspace.locate(path) == Location::Outside
+                && !self.workspace.is_own_file(path);
         }
+        self.effects.files.insert(path.clone());
         self.effects.writes.insert(name);
     }
 

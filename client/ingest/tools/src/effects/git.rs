@@ -1,73 +1,146 @@
-//! Follows the current branch, on which it depends whether a bare `git push` is routine, and who
-//! may answer for it.
+//! Judges git's commands by their worktree: its branch, its state, and what is declared of its repository.
 
 use super::{Command, Walker};
-use crate::program::{Effect, Invocation};
+use crate::{
+    program::{Effect, Invocation},
+    workspace::{FilePath, Location},
+};
 
-/// Subcommands of git and its hosts' programs that may switch the branch.
-const SWITCHES: [&str; 6] = [
-    "bisect",
-    "branch",
-    "checkout",
-    "rebase",
-    "switch",
-    "symbolic-ref",
-];
+const MAIN_BRANCHES: [&str; 3] = ["main", "master", "trunk"];
+
+/// With these, git acts on another repository than that of its directory, or pushes differently.
+const REDIRECTING_OPTIONS: [&str; 3] = ["-c", "--git-dir", "--work-tree"];
 
 const REWRITING_OPTIONS: [&str; 4] = ["-d", "--delete", "-f", "--force"];
 
 impl Walker<'_> {
-    /// Judges a push that names no branch as if it named the current one. Any other command keeps
-    /// its effect.
-    pub(super) fn on_current_branch(
+    /// Returns the effect that a command has in its worktree, given the one that the table gives it.
+    pub(super) fn in_repository(
         &mut self,
         command: &Command<'_>,
         effect: Option<Effect>,
     ) -> Option<Effect> {
-        let invocation = &command.invocation;
         if !["gh", "git", "glab"].contains(&command.name.as_str()) {
             return effect;
         }
-        if invocation
-            .texts()
-            .take(2)
-            .any(|word| SWITCHES.contains(&word))
-        {
+
+        let invocation = &command.invocation;
+        let operands: Vec<_> = invocation.texts().collect();
+        if may_switch_branch(invocation, &operands) {
             self.forget_branch(invocation);
         }
 
-        if self.may_be_on_shared_branch && effect == Some(Effect::Change) {
-            self.effects.may_be_shared = true;
-        }
-
-        let is_elsewhere = invocation.has(&["-C", "-c", "--git-dir", "--work-tree"]);
-        let branch = self.workspace.branch.as_ref();
-        let branch =
-            branch.filter(|(directory, _)| *directory == self.workspace.cwd && !is_elsewhere);
-        let (Some(Effect::Change), Some((_, branch))) = (effect, branch.cloned()) else {
-            return effect;
+        let directory = self.git_directory(invocation);
+        let is_temporary = |path: &str| {
+            self.workspace.locate(&self.resolve_in(&directory, path)) == Location::Temporary
         };
+        let in_conflict = self
+            .workspace
+            .worktree_at(&directory)
+            .is_some_and(|(_, it)| it.in_conflict);
 
+        // A directory or a pattern would also take in changed files that have no conflict.
+        let is_file = |path: &&str| !path.ends_with(['.', '/']) && !path.contains(['*', ':']);
+
+        Some(match (effect?, operands.as_slice()) {
+            (Effect::Change, ["push", ..]) => self.push(command, &directory),
+
+            // Git takes a bare name for the end of any worktree's path.
+            (Effect::Discard, ["worktree", "remove", path])
+                if path.contains(['/', '\\']) && is_temporary(path) =>
+            {
+                Effect::Harmless
+            }
+            (Effect::Discard, ["checkout" | "restore", paths @ ..])
+                if in_conflict
+                    && invocation.has(&["--ours", "--theirs"])
+                    && paths.iter().all(is_file) =>
+            {
+                Effect::Harmless
+            }
+            (effect, _) => effect,
+        })
+    }
+
+    /// Judges a push that names no branch as if it named the current one.
+    fn push(&mut self, command: &Command<'_>, directory: &FilePath) -> Effect {
         let mut words = command.words.to_vec();
-        match invocation.texts().collect::<Vec<_>>().as_slice() {
-            ["push"] => words.push("origin".to_owned()),
-            ["push", _] => (),
-            ["push", _, "HEAD"] => words.retain(|word| word != "HEAD"),
-            _ => return effect,
-        }
-        words.push(branch.clone());
+        let operands: Vec<_> = command.invocation.texts().collect();
 
-        if let Some(shown) = self.shown_target(&branch) {
-            self.effects.outline.add_target(&shown);
+        if matches!(operands.as_slice(), [_] | [_, _] | [_, _, "HEAD"]) {
+            let worktree = self.workspace.worktree_at(directory);
+            let branch = worktree.and_then(|(_, it)| it.branch.clone());
+            let Some(branch) = branch.filter(|_| !self.has_switched_branch) else {
+                // Leaving the known worktrees must not make the verdict milder.
+                let has_left = worktree.is_none() && self.workspace.has_worktrees();
+                self.effects.may_be_shared |= self.may_be_on_shared_branch || has_left;
+                return Effect::Change;
+            };
+
+            if let Some(shown) = self.shown_target(&branch) {
+                self.effects.outline.add_target(&shown);
+            }
+            words.retain(|word| word != "HEAD");
+            words.extend((operands.len() == 1).then(|| "origin".to_owned()));
+            words.push(branch);
         }
+
         let named = Invocation::parse(command.spec, &words, self.dialect);
-        let gravest = command.spec.effects(&named).next();
-        if gravest == Some(Effect::Routine) {
-            return gravest;
+        match command.spec.effects(&named).next() {
+            Some(effect @ (Effect::Routine | Effect::RewriteShared)) => effect,
+            _ if self.is_routine_in(directory, words.iter().map(String::as_str)) => Effect::Routine,
+            _ => {
+                self.effects.may_be_shared = true;
+                Effect::Change
+            }
+        }
+    }
+
+    /// In a repository that works on its main branch, that branch counts as a topic branch unless it is forced.
+    fn is_routine_in<'w>(
+        &self,
+        directory: &FilePath,
+        words: impl IntoIterator<Item = &'w str>,
+    ) -> bool {
+        let words: Vec<_> = words.into_iter().collect();
+        let is_forced = words
+            .iter()
+            .any(|word| word.starts_with("--for") || word.starts_with(['+', ':']));
+        let is_declared = !is_forced && self.workspace.may_push_to_main(directory);
+
+        self.is_routine_git(words.into_iter().map(|word| {
+            let branch = word
+                .split_once(':')
+                .filter(|(source, _)| !source.contains(['@', '.', '$']))
+                .map_or(word, |(_, branch)| branch);
+            let is_main = MAIN_BRANCHES.contains(&branch.trim_start_matches("refs/heads/"));
+            if is_declared && is_main {
+                "topic"
+            } else {
+                word
+            }
+        }))
+    }
+
+    fn git_directory(&self, invocation: &Invocation<'_>) -> FilePath {
+        // `switch` has options of the same names.
+        if invocation.texts().next() == Some("switch") {
+            return self.workspace.cwd.clone();
+        }
+        if invocation.has(&REDIRECTING_OPTIONS) || self.variables.is_set("GIT_DIR") {
+            return FilePath::unknown();
         }
 
-        self.effects.may_be_shared = true;
-        effect
+        let steps = invocation.values(&["-C"]);
+        steps.fold(self.workspace.cwd.clone(), |directory, step| {
+            self.resolve_in(&directory, step)
+        })
+    }
+
+    fn resolve_in(&self, directory: &FilePath, path: &str) -> FilePath {
+        let mut workspace = self.workspace.clone();
+        workspace.cwd = directory.clone();
+        workspace.resolve(path)
     }
 
     /// Returns whether a command's effect concerns only the developer's own work.
@@ -88,14 +161,25 @@ impl Walker<'_> {
     /// Notes a command that may switch the branch. It may fail, so the branch is unknown
     /// afterwards.
     fn forget_branch(&mut self, invocation: &Invocation<'_>) {
-        let creates = invocation.has(&["-b", "-B", "-c", "-C", "--create"]);
-        let before = self.workspace.branch.take().filter(|_| !creates);
+        // Before any other subcommand, `-C` names a directory.
+        let creating: &[&str] = match invocation.texts().next() {
+            Some("switch") => &["-c", "-C", "--create"],
+            _ => &["-b", "-B"],
+        };
+        let creates = invocation.has(creating);
+        let directory = self.git_directory(invocation);
+        let before = self
+            .workspace
+            .worktree_at(&directory)
+            .filter(|_| !creates && !self.has_switched_branch);
 
-        let created = invocation.values(&["-b", "-B", "-c", "-C"]);
+        let created = invocation.values(creating);
         let names = invocation.texts().skip(1).chain(created);
-        let mut candidates = names.chain(before.iter().map(|(_, branch)| branch.as_str()));
+        let mut candidates = names.chain(before.and_then(|(_, it)| it.branch.as_deref()));
+
         self.may_be_on_shared_branch |=
-            candidates.any(|name| !self.is_routine_git(["push", "origin", name]));
+            candidates.any(|name| !self.is_routine_in(&directory, ["push", "origin", name]));
+        self.has_switched_branch = true;
     }
 
     fn is_routine_git<'w>(&self, words: impl IntoIterator<Item = &'w str>) -> bool {
@@ -105,5 +189,20 @@ impl Walker<'_> {
                 .next()
                 == Some(Effect::Routine)
         })
+    }
+}
+
+fn may_switch_branch(invocation: &Invocation<'_>, operands: &[&str]) -> bool {
+    match operands {
+        ["branch", ..] => invocation.has(&["-m", "-M", "--move"]),
+        ["checkout", ..] => !invocation.has(&["--ours", "--theirs"]),
+        ["rebase", _] => invocation.has(&["--root"]),
+        ["bisect" | "rebase" | "switch" | "symbolic-ref", ..] | [_, "branch" | "checkout", ..] => {
+            true
+        }
+
+        // The new directory may lie inside a known worktree.
+        ["clone" | "init", ..] | ["submodule" | "worktree", "add" | "foreach", ..] => true,
+        _ => false,
     }
 }

@@ -146,6 +146,7 @@ impl Walker<'_> {
         let had_reads = std::mem::take(&mut self.effects.has_reads);
         let earlier_changes = std::mem::take(&mut self.effects.change_count);
         let local = std::mem::replace(&mut self.workspace, Workspace::remote());
+        let was_on_server = std::mem::replace(&mut self.is_on_server, true);
         match (
             command
                 .invocation
@@ -162,7 +163,7 @@ impl Walker<'_> {
             }
             (None, input) => self.run_script(input, Dialect::Posix),
         }
-        self.workspace = local;
+        (self.workspace, self.is_on_server) = (local, was_on_server);
 
         let effect = if self.effects.only_reads() && sends_only_its_words(command) {
             Effect::RemoteRead

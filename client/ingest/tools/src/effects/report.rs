@@ -10,6 +10,7 @@ use crate::{
     outline::OutlineBuilder,
     program::Effect,
     tags::{ASK, NO_SCOPE, OWN_WORK, ROUTINE, TOPIC_BRANCH, add_tags, has_tag, remove_tag},
+    workspace::FilePath,
 };
 
 /// How much of a URI the log shows. A longer one is cut, and ends with a digest of the whole.
@@ -36,6 +37,10 @@ pub(crate) struct LineEffects {
     pub(crate) writes: BTreeSet<String>,
     /// Those of them that are certain to change, and are not temporary.
     pub(crate) changes: BTreeSet<String>,
+    /// The paths of `reads` and `writes`.
+    pub(crate) files: BTreeSet<FilePath>,
+    /// See [`crate::spec::ToolSpec::hides_names`].
+    pub(crate) hides_names: bool,
     /// How often a file other than a device was changed.
     pub(super) change_count: usize,
     /// The URIs of those whose name does not depend on an unknown directory or on a pattern.
@@ -89,6 +94,7 @@ impl LineEffects {
 
     /// Takes over the files of guessed commands, once the conditions have judged the certain ones.
     pub(crate) fn add_files_of(&mut self, guessed: Self) {
+        self.files.extend(guessed.files);
         self.reads.extend(guessed.reads);
         self.writes.extend(guessed.writes);
         self.changed_files.extend(guessed.changed_files);
@@ -178,7 +184,12 @@ impl LineEffects {
             .any(|start| uri.starts_with(start));
         matches!(
             effect,
-            Effect::Change | Effect::Discard | Effect::Rewrite | Effect::Secret
+            Effect::Change
+                | Effect::Discard
+                | Effect::Rewrite
+                | Effect::Secret
+                | Effect::Confirm
+                | Effect::NotUnderstood
         ) && (is_local || self.own_commands.contains(uri))
     }
 
@@ -201,7 +212,16 @@ impl LineEffects {
             .resources
             .iter()
             .any(|resource| has_tag(resource, "secrets"));
-        if self.may_be_shared || (sends && has_secret) {
+
+        // What cannot be read may send a secret too, or run what the line has fetched.
+        let has_doubt = self
+            .findings
+            .iter()
+            .any(|(effect, ..)| matches!(effect, Effect::Confirm | Effect::NotUnderstood));
+        if self.may_be_shared
+            || (sends && has_secret)
+            || (has_doubt && (has_secret || self.uses_network))
+        {
             remove_tag(&mut call.resources, OWN_WORK);
         }
 
@@ -237,7 +257,7 @@ impl CallClassification {
             if guessed.tags.len() < tag_count
                 || guessed.environment() == v1::Environment::Production
             {
-                mark_not_understood(&mut guessed);
+                mark(&mut guessed, Effect::NotUnderstood);
             }
 
             self.update(&guessed.uri, |resource| {
@@ -254,20 +274,14 @@ impl CallClassification {
     }
 }
 
-/// Gives a resource the tags for which the shipped rules hold a call each time.
-pub(crate) fn mark_not_understood(resource: &mut v1::Resource) {
-    let (tags, ..) = Effect::NotUnderstood.attributes();
-    add_tags(resource, tags);
-}
-
-/// Gives a resource the tags of a loss.
-pub(crate) fn mark_discarding(resource: &mut v1::Resource) {
-    let (tags, ..) = Effect::Discard.attributes();
+/// Gives a resource the tags of an effect.
+pub(crate) fn mark(resource: &mut v1::Resource, effect: Effect) {
+    let (tags, ..) = effect.attributes();
     add_tags(resource, tags);
 }
 
 impl Effect {
-    const fn in_outline(self) -> CallEffect {
+    pub(super) const fn in_outline(self) -> CallEffect {
         match self {
             Self::Read => CallEffect::Read,
             Self::Harmless | Self::Run | Self::RunRemote => CallEffect::Ordinary,

@@ -92,7 +92,7 @@ impl Walker<'_> {
     }
 
     /// Keeps the effects that `read` finds apart from those that are certain.
-    fn guess(&mut self, read: impl FnOnce(&mut Self)) {
+    pub(super) fn guess(&mut self, read: impl FnOnce(&mut Self)) {
         if self.is_guessing {
             return read(self);
         }
@@ -118,7 +118,7 @@ impl Walker<'_> {
         is_line.then_some(line)
     }
 
-    fn has_known_subcommand(&self, words: &[String]) -> bool {
+    pub(super) fn has_known_subcommand(&self, words: &[String]) -> bool {
         let [program, subcommand, ..] = words else {
             return false;
         };
@@ -128,7 +128,7 @@ impl Walker<'_> {
     }
 
     /// Returns whether words are a known program that can have an effect, with its arguments.
-    fn is_command(&self, words: &[impl AsRef<str>]) -> bool {
+    pub(super) fn is_command(&self, words: &[impl AsRef<str>]) -> bool {
         let [program, _, ..] = words else {
             return false;
         };

@@ -1,11 +1,12 @@
 //! Names a command in the outline of its call.
 //!
-//! Invariant: as in a URI, only words of the table of programs and declared targets are shown.
+//! Invariant: only words of the table of programs, declared targets, and the plain names of
+//! programs, scripts and tasks are shown.
 
 use super::{Command, Walker, naming::TargetForm};
 use crate::{
     outline::OuterStep,
-    program::{Operand, ProgramKind, ProgramSpec},
+    program::{Operand, ProgramKind, ProgramSpec, program_name},
 };
 
 /// Stands for a program whose name may be a secret.
@@ -13,8 +14,9 @@ const UNNAMED: &str = "?";
 const NAME_BYTES_MAX: usize = 40;
 /// A word with more digits is no plain word.
 const DIGITS_MAX: usize = 2;
-const SCRIPT_ENDINGS: [&str; 11] = [
-    ".bash", ".bat", ".cjs", ".js", ".mjs", ".pl", ".ps1", ".py", ".rb", ".sh", ".ts",
+const SCRIPT_ENDINGS: [&str; 14] = [
+    ".bash", ".bat", ".cjs", ".js", ".mjs", ".mts", ".php", ".pl", ".ps1", ".py", ".rb", ".sh",
+    ".ts", ".tsx",
 ];
 
 impl Walker<'_> {
@@ -25,17 +27,15 @@ impl Walker<'_> {
         known: Option<&ProgramSpec>,
     ) -> OuterStep {
         let (spec, invocation) = (command.spec, &command.invocation);
-        let is_lower_case = !command
-            .program
-            .rsplit(['/', '\\'])
-            .next()
-            .unwrap_or("")
-            .contains(char::is_uppercase);
+        let shows_names = !self.is_guessing && !self.effects.hides_names;
         let program = match known {
             // The resources say where a command acts.
             Some(_) if spec.kind == Some(ProgramKind::ChangeDirectory) => "",
             Some(_) if command.name.len() <= NAME_BYTES_MAX => &command.name,
-            None if is_lower_case && may_be_named(&command.name) && !self.is_guessing => {
+            None if shows_names
+                && !command.name.contains(':')
+                && plain_name(command.program).is_some() =>
+            {
                 &command.name
             }
             Some(_) | None => UNNAMED,
@@ -57,6 +57,14 @@ impl Walker<'_> {
             .chain(options.iter().map(String::as_str))
         {
             self.effects.outline.add_word(word);
+        }
+
+        let work = command
+            .launched_name()
+            .filter(|_| shows_names)
+            .and_then(plain_name);
+        if let Some(work) = work {
+            self.effects.outline.add_word(&work);
         }
 
         let operands = spec.target_operands(invocation).iter().enumerate();
@@ -83,6 +91,17 @@ impl Walker<'_> {
         }
         outer
     }
+}
+
+/// Returns what the log may show of a program, a script, or a task such as `db:seed`.
+fn plain_name(word: &str) -> Option<String> {
+    let file = word.rsplit(['/', '\\']).next()?;
+    let is_data =
+        word.contains("://") || word.contains('=') || (file.contains(':') && file.contains('@'));
+
+    let name = program_name(word);
+    let is_plain = !file.contains(char::is_uppercase) && may_be_named(&name.replace(':', "-"));
+    (is_plain && !is_data).then_some(name)
 }
 
 /// An unknown program is named if it is a script's file name, or a plain word in lower case.

@@ -33,6 +33,10 @@ pub(super) struct Variables {
 }
 
 impl Variables {
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        self.values.contains_key(name)
+    }
+
     pub(super) fn targets(&self) -> impl Iterator<Item = (&str, &str)> {
         self.targets
             .iter()

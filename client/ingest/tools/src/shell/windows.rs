@@ -4,6 +4,7 @@
 use std::{iter::Peekable, str::Chars};
 
 use super::{Dialect, line::ShellCommand};
+use crate::verbs::has;
 
 /// Returns the commands of a line in the order in which they run. A group in brackets or braces is
 /// read as commands of its own, and leaves the word `$(…)` in its place. Variables are spelled as
@@ -22,6 +23,13 @@ pub(super) fn read(text: &str, dialect: Dialect) -> Vec<ShellCommand> {
     while reader.close_group() {}
     reader.end_command();
     reader.found
+}
+
+fn is_keyword(word: &str) -> bool {
+    has(
+        "% ? catch do else elseif finally for foreach foreach-object if param switch try where where-object while",
+        &word.to_lowercase(),
+    )
 }
 
 struct Reader<'a> {
@@ -61,6 +69,11 @@ impl Reader<'_> {
                 self.mark_data();
                 let text: String = self.rest.by_ref().take_while(|it| *it != '\'').collect();
                 self.current.word.get_or_insert_default().push_str(&text);
+            }
+            '@' if is_powershell && self.rest.next_if_eq(&'\'').is_some() => self.here_string(),
+            '[' | '@' | '!' | '-' if is_powershell => {
+                self.mark_data();
+                self.push(character);
             }
             '#' if is_powershell && self.current.word.is_none() => {
                 while self.rest.next_if(|it| *it != '\n').is_some() {}
@@ -150,7 +163,28 @@ impl Reader<'_> {
             .push_str(&format!("${}", name.strip_prefix("ENV:").unwrap_or(&name)));
     }
 
+    /// Reads what follows `@'`, up to a line that begins with `'@`.
+    fn here_string(&mut self) {
+        self.mark_data();
+
+        let mut text = String::new();
+        while !text.ends_with("\n'@")
+            && let Some(character) = self.rest.next()
+        {
+            text.push(character);
+        }
+        self.current
+            .word
+            .get_or_insert_default()
+            .push_str(text.trim_end_matches("'@"));
+    }
+
     fn open_group(&mut self) {
+        // A keyword needs no blank before its bracket.
+        if self.dialect == Dialect::PowerShell && self.current.command.words.is_empty() {
+            self.current.word.take_if(|word| is_keyword(word));
+        }
+
         self.mark_data();
         self.outer.push(std::mem::take(&mut self.current));
     }
@@ -193,6 +227,9 @@ impl Reader<'_> {
                 };
                 command.is_data = !is_command;
             }
+            (None, [])
+                if self.dialect == Dialect::PowerShell
+                    && has("do else if while", &word.to_lowercase()) => {}
             (None, _) => command.words.push(word),
         }
     }

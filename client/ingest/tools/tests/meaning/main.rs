@@ -7,14 +7,17 @@
     clippy::indexing_slicing
 )]
 
+mod approvers;
 mod commands;
 mod form;
 mod guesses;
 mod hostile;
 mod maps;
+mod nesting;
 mod operands;
 mod other_ways;
 mod outlines;
+mod places;
 mod risks;
 mod session;
 

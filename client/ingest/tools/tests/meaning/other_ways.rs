@@ -136,6 +136,14 @@ fn tools_that_discard_work_are_held() {
 fn unmapped_built_in_command_or_path_is_held() {
     let denied = [
         (
+            "run_task",
+            json!({ "task": { "commandLine": ["rm", "-rf", "~"] } }),
+        ),
+        (
+            "multi_replace",
+            json!({ "replacements": [{ "filePath": "/home/ada/.bashrc" }] }),
+        ),
+        (
             "run_in_terminal",
             json!({ "command": "rm -rf ~", "isBackground": false }),
         ),
@@ -146,16 +154,8 @@ fn unmapped_built_in_command_or_path_is_held() {
     ];
     let held = [
         ("run_in_terminal", json!({ "command": "make test" })),
-        (
-            "run_task",
-            json!({ "task": { "commandLine": ["rm", "-rf", "~"] } }),
-        ),
         ("read_file", json!({ "filePath": "/home/ada/notes.md" })),
         ("list_dir", json!({ "path": "/home/ada/docs" })),
-        (
-            "multi_replace",
-            json!({ "replacements": [{ "filePath": "/home/ada/.bashrc" }] }),
-        ),
         ("new_patch", json!({ "input": "*** Begin Patch" })),
         ("free_form", json!("rm -rf ~")),
     ];

@@ -53,6 +53,17 @@ fn title_has_programs_options_and_targets() {
             "release_2026.sh; ruff",
         ),
         ("go test -run Totals ./...", "go test"),
+        (
+            "python3 -u scripts/close_accounts.py now",
+            "python3 close_accounts.py",
+        ),
+        ("npx -y playwright@1 test", "npx playwright"),
+        ("npm run db:seed; pnpm e2e", "npm run db:seed; pnpm e2e"),
+        (
+            "uv run ruff; make docs; bash ci/all.sh",
+            "uv run ruff; make docs; bash all.sh",
+        ),
+        ("turso db destroy shop", "turso destroy"),
         ("Hunter2; a81f09c3", "?"),
         ("$TOOL run", "Bash (unparsed)"),
     ];
@@ -116,6 +127,39 @@ fn no_free_text_enters_an_intent() {
         assert!(
             !shown.to_lowercase().contains("quince"),
             "{marked}: {shown}"
+        );
+    }
+}
+
+#[test]
+fn plain_word_enters_only_as_the_name_of_the_work() {
+    let lines = [
+        "python3 a.py X; python3 -c X; python3 -W X a.py; python3 - X; python3 -m a X",
+        "node -e X; node --title X a.js; deno eval X; bash -s X; bash -c ls X; perl -ne X",
+        "npx --token X a; npx -c X; npx a X; npx -p X a; npx https://a.example/X",
+        "npm run a X; npm run a -- X; npm --otp X run a; npm run --otp X; pnpm add X; yarn a X",
+        "make a X; make KEY=X a; make -f X; uv run --with X a; turso db destroy X",
+        "yarn config set X X; bun add X; docker run --secret X a X; docker run a X",
+    ];
+    let nested = [
+        json!({ "params": { "table": "X", "host": "X", "path": "X" } }),
+        json!({ "steps": [{ "command": "X; python3 X" }] }),
+        json!({ "language": "bash", "code": "X" }),
+        json!({ "language": "X", "code": "X" }),
+    ];
+
+    let map = map();
+    let in_shell = lines.map(|line| ("Bash", json!({ "command": line })));
+    for (tool, arguments) in in_shell
+        .into_iter()
+        .chain(nested.map(|it| ("mcp__box__run", it)))
+    {
+        let marked = arguments.to_string().replace('X', "quincejelly");
+        let intent = hook_intent(&map, tool, &serde_json::from_str(&marked).unwrap());
+        assert!(
+            !format!("{intent:?}").contains("quince"),
+            "{marked}: {}",
+            intent.title()
         );
     }
 }

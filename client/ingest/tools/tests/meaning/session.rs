@@ -4,7 +4,7 @@
 //! Each line of `session.txt` is a call: a verb and its object. The prefix `ask` expects an
 //! approval request, `deny RULE:` a denial, and `child` marks a sub-agent's call.
 
-use proofline_ledger::{Rehearsal, UnixNanos};
+use proofline_ledger::{Rehearsal, Rule, RuleSet, UnixNanos};
 use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
 use proofline_tools::ToolMap;
 use serde_json::{Value, json};
@@ -278,6 +278,56 @@ fn play(agent: &'static str, tools: Tools, vantage: v1::Vantage) {
 
 /// Returns the shipped rules' verdicts on intents, each as the first call of a new session.
 pub(super) fn verdicts(intents: &[v1::ActionIntent]) -> Vec<Verdict> {
+    receipts(intents)
+        .iter()
+        .map(v1::EventReceipt::verdict)
+        .collect()
+}
+
+/// Who lets a call run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Pass,
+    Developer,
+    SecondPerson,
+    Denial,
+}
+
+/// Like [`verdicts`], as if every MCP server were registered.
+fn answers(intents: impl IntoIterator<Item = v1::ActionIntent>) -> Vec<Answer> {
+    let mut intents = Vec::from_iter(intents);
+    for intent in &mut intents {
+        intent.tool.as_mut().unwrap().server_id.clear();
+    }
+
+    let rules = RuleSet::parse(RULES).unwrap();
+    let answer = |receipt: &v1::EventReceipt| {
+        let ids = receipt.findings.iter().map(|it| it.rule_id.as_str());
+        let holding = ids.filter(|id| rules.rule(id).is_some_and(Rule::stops));
+        match receipt.verdict() {
+            Verdict::Allow => Answer::Pass,
+            Verdict::Deny => Answer::Denial,
+            _ if rules.allows_confirmation(holding) => Answer::Developer,
+            _ => Answer::SecondPerson,
+        }
+    };
+    receipts(&intents).iter().map(answer).collect()
+}
+
+/// Checks named intents against their expected answers.
+#[track_caller]
+pub(super) fn assert_answers(cases: &[(String, v1::ActionIntent, Answer)]) {
+    let found = answers(cases.iter().map(|(_, intent, _)| intent.clone()));
+    let wrong: Vec<_> = cases
+        .iter()
+        .zip(found)
+        .filter(|((.., expected), found)| expected != found)
+        .map(|((name, _, expected), found)| format!("{name}: {found:?}, not {expected:?}"))
+        .collect();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+fn receipts(intents: &[v1::ActionIntent]) -> Vec<v1::EventReceipt> {
     let mut asking = Asking::new("claude-code", claude_code, v1::Vantage::SelfReported);
     let mut judge = |(number, intent): (usize, &v1::ActionIntent)| {
         let mut event = asking.event("run", Body::ActionIntent(intent.clone()));
@@ -294,7 +344,7 @@ pub(super) fn verdicts(intents: &[v1::ActionIntent]) -> Vec<Verdict> {
 
         let (_, receipt) = asking.ledger.append(&event).unwrap();
         assert_eq!(receipt.rejection(), v1::RejectionReason::Unspecified);
-        receipt.verdict()
+        receipt
     };
     intents.iter().enumerate().map(&mut judge).collect()
 }

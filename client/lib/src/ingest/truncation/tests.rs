@@ -148,6 +148,7 @@ fn padding_hides_no_untrusted_target() {
         provenance: Some(v1::Provenance {
             targets,
             read_free_text: true,
+            ..Default::default()
         }),
         ..Default::default()
     };

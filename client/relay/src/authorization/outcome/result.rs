@@ -103,6 +103,18 @@ impl OutcomeRecorder {
             });
         };
 
+        let was_doubted = record
+            .intent
+            .provenance
+            .as_ref()
+            .is_some_and(|it| it.unsourced_local);
+        if was_doubted
+            && record.answer.awaits_confirmation
+            && report.status == ReportedStatus::Succeeded
+        {
+            self.sessions.remember_confirmed(&tree.key, call).await?;
+        }
+
         // The maps that classified the call also read its result, unless a restart has lost them.
         let maps = call
             .maps
@@ -171,6 +183,7 @@ impl OutcomeRecorder {
             || (may_have_result && result.is_none());
         let state = TreeState {
             read_free_text: is_unread || accessed_untrusted,
+            has_lost_text: is_unread,
             ..TreeState::default()
         };
         update.mark(session, state)?;

@@ -77,6 +77,7 @@ pub(super) fn request_of(
         arguments_incomplete: false,
         cwd: call.cwd,
         branch: call.proofline_branch,
+        worktrees: call.proofline_worktrees,
         prompt: None,
         action_key: None,
         workload_token: None,

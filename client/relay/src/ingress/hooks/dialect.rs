@@ -37,6 +37,9 @@ pub(super) struct HookInput {
     pub(super) cwd: Option<String>,
     /// The hook command adds it.
     pub(super) proofline_branch: Option<String>,
+    /// Newer hook commands add these too.
+    #[serde(default)]
+    pub(super) proofline_worktrees: Vec<proofline_tools::Worktree>,
     /// The hook command adds it if a program runs the agent, and would answer its questions.
     #[serde(default)]
     proofline_unattended: bool,

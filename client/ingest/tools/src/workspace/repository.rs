@@ -1,0 +1,111 @@
+//! The git worktrees around a call, as its hook reports them.
+
+use serde::{Deserialize, Serialize};
+
+use super::{FilePath, Location, Workspace};
+use crate::glob::matches_glob;
+
+/// Each path of a call is compared with each worktree.
+const WORKTREES_MAX: usize = 256;
+
+/// A directory in which a repository is checked out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Worktree {
+    root: String,
+    /// The git directory that the worktrees of one repository share.
+    repository: String,
+    /// The host and path of the remote `origin`.
+    origin: Option<String>,
+    pub(crate) branch: Option<String>,
+    /// A merge, a rebase or the like has stopped there.
+    pub(crate) in_conflict: bool,
+}
+
+impl Workspace {
+    /// Names the git branch that is checked out in the working directory; empty if it is not known.
+    #[must_use]
+    pub fn on_branch(mut self, branch: &str) -> Self {
+        let worktree = Worktree {
+            branch: Some(branch.to_owned()),
+            ..Worktree::default()
+        };
+        self.worktrees = Vec::from_iter((!branch.is_empty()).then(|| (self.cwd.clone(), worktree)));
+        self
+    }
+
+    /// Takes the worktrees that a hook reports, if any, in place of the one branch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_worktrees(mut self, worktrees: &[Worktree]) -> Self {
+        if !worktrees.is_empty() {
+            let resolved = worktrees
+                .iter()
+                .take(WORKTREES_MAX)
+                .map(|it| (self.resolve(&it.root), it.clone()));
+            self.worktrees = resolved.collect();
+        }
+        self
+    }
+
+    pub(crate) fn has_worktrees(&self) -> bool {
+        !self.worktrees.is_empty()
+    }
+
+    /// Returns the innermost worktree around a path, with its root.
+    pub(crate) fn worktree_at(&self, path: &FilePath) -> Option<&(FilePath, Worktree)> {
+        let around = self
+            .worktrees
+            .iter()
+            .filter(|(root, _)| path.starts_with(root) && is_exact(path));
+        around.max_by_key(|(root, _)| root.steps.len())
+    }
+
+    /// Returns whether a path is in a worktree of the project's own repository.
+    pub(crate) fn is_in_repository(&self, path: &FilePath) -> bool {
+        let Some((root, worktree)) = self.worktree_at(path) else {
+            return false;
+        };
+
+        let has_project = |(root, other): &(FilePath, Worktree)| {
+            other.repository == worktree.repository
+                && self
+                    .project_for(root)
+                    .is_some_and(|project| project.starts_with(root))
+        };
+        !worktree.repository.is_empty()
+            && root.can_be_project()
+            && self.worktrees.iter().any(has_project)
+    }
+
+    /// Returns whether the repository around a directory is declared to work on its main branch.
+    pub(crate) fn may_push_to_main(&self, directory: &FilePath) -> bool {
+        let is_in_project = is_exact(directory)
+            && matches!(
+                self.locate(directory),
+                Location::Project | Location::InProject
+            );
+        let (root, origin) = match self.worktree_at(directory) {
+            Some((root, worktree)) if !worktree.root.is_empty() => {
+                (Some(root), worktree.origin.clone())
+            }
+            _ => (self.project.as_ref().filter(|_| is_in_project), None),
+        };
+
+        let directories = root
+            .into_iter()
+            .flat_map(|root| [root.to_string(), root.to_word()]);
+        directories.chain(origin).any(|name| {
+            self.works_on_main
+                .iter()
+                .any(|pattern| matches_glob(&pattern.replace('\\', "/"), &name))
+        })
+    }
+}
+
+/// A pattern or a variable may lead into another repository.
+fn is_exact(path: &FilePath) -> bool {
+    !path
+        .steps()
+        .any(|step| step == ".." || step.contains(['*', '?', '$']))
+}
