@@ -64,11 +64,11 @@ class SignIn(unittest.TestCase):
         self.guard("login")
         self.assertLess(json.loads(self.login_file().read_text())["renew_at_s"], time.time() + LIFE_S - 30)
 
-        call = shell_hook("work", "ls")
-        for agent, event in [("claude-code", "PreToolUse"), ("claude-code", "PostToolUse"), ("gemini-cli", "BeforeTool")]:
+        call = json.loads(shell_hook("work", "ls")) | {"prompt": "List the files"}
+        for agent, event in [("claude-code", "PreToolUse"), ("claude-code", "UserPromptSubmit"), ("gemini-cli", "BeforeTool")]:
             self.change_login(token=self.provider.token(left_s=-120))
             issued = self.provider.issued
-            self.assertNotIn("expired", self.guard("hook", agent, stdin=call.replace("PreToolUse", event)))
+            self.assertNotIn("expired", self.guard("hook", agent, stdin=json.dumps(call | {"hook_event_name": event})))
             self.assertEqual(self.provider.issued, issued + 1)
 
     def test_only_a_refusal_ends_a_sign_in(self) -> None:
