@@ -212,7 +212,7 @@ impl Screen for IncidentScreen {
                     ))
                 }
                 @if let Some(report) = &self.targets {
-                    (panel("At the targets", html! {}, targets::report(at, report)))
+                    (panel("At the targets", self.containment.basis(), targets::report(at, report)))
                 }
                 @if lineage_query.is_some() {
                     (self.lineage.problems())
