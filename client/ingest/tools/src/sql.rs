@@ -198,6 +198,7 @@ fn begins_change(tokens: &[Token], position: usize) -> bool {
             ],
         )
         || (is(verb, &["UPDATE"]) && is(before, &["FOR", "KEY"]))
+        || (is(next, &["FROM"]) && !is(verb, &["DELETE"]))
         || is(next, &AFTER_NOUNS);
     let has_object = matches!(
         next,

@@ -29,7 +29,7 @@ const INPUT_ARGUMENTS: &str = "argv executable input line lines program run stdi
 const RUNS: &str = "apply eval evaluate exec execute launch run spawn start";
 const SHELLS: &str = "bash cmd command commands powershell process shell ssh terminal";
 const DATABASES: &str = "database db sql";
-const SEARCHES: &str = "docs documentation explain find grep lookup search";
+const SEARCHES: &str = "docs documentation find grep lookup search";
 const STORES: &str = "bookmark comment document entities file files format gist issue json lint \
                       memories memory note notes page remember save snippet store ticket todo";
 
@@ -57,10 +57,11 @@ impl<'a> ArgumentReader<'a> {
 
     /// Returns whether the tool only stores or searches the text that it is given.
     fn takes_only_text(&self) -> bool {
-        let is_shell = self
+        let is_saved = self
             .tool_words
             .first()
-            .is_some_and(|word| has(SHELLS, word));
+            .is_some_and(|word| has(STORES, word));
+        let is_shell = self.is_named(SHELLS) && !is_saved;
         !self.is_named(RUNS) && (self.is_named(SEARCHES) || (self.is_named(STORES) && !is_shell))
     }
 

@@ -9,6 +9,7 @@ use crate::{
     program::{Effect, Invocation, ProgramKind, program_name},
     shell::Dialect,
     verbs::has,
+    workspace::FilePath,
 };
 
 /// A constant pattern, which is compiled on first use.
@@ -55,7 +56,7 @@ static DOTNET_CALL: Pattern =
 /// Code that decodes text, uses the network or the registry, or names files that are not in its strings.
 static REACHES_OUT: Pattern = pattern!(
     r"(?i)base64|b64decode|fromhex|\b(atob|chr|fromCharCode|codecs|zlib|requests|urllib\d?|https?|httpx|socket|fetch|axios|net|boto3|paramiko|smtplib)\b"
-    r"|\b(home|homedir|stdin|input|argv|registry)\b|io\.(file|directory)\b"
+    r"|\b(home|homedir|stdin|input|argv|read\w*|registry)\b|io\.(file|directory)\b"
 );
 
 /// The .NET types whose static methods only compute.
@@ -67,10 +68,6 @@ fn calls_unknown_type(word: &str) -> bool {
         let name = before.rsplit(['[', '.', ':']).next().unwrap_or(before);
         after.contains("$(") && !has(PURE_TYPES, &name.to_lowercase())
     })
-}
-
-fn is_variable(text: &str) -> bool {
-    text.starts_with('$') && !text.contains([' ', '/', '('])
 }
 
 pub(super) fn is_download(text: &str) -> bool {
@@ -89,10 +86,17 @@ impl Walker<'_> {
         let name = program.rsplit(['/', '\\']).next().unwrap_or(program);
         if program.starts_with(['$', '<']) && is_download(program) {
             self.run_script(&Stream::Download, self.dialect);
+        } else if self.workspace.resolve(program) == FilePath::unknown().join(["_selected_"]) {
+            // `xargs` makes a command of its input.
+            self.not_understood("generated code");
         } else if name.contains('$') || (name.contains(')') && program.contains("$(")) {
             // The variable is often named after its program.
             let guessed = [&[name.trim_start_matches('$').to_lowercase()], words].concat();
-            let is_generated = program.contains("$(") || matches!(context.input, Stream::Download);
+
+            // Without arguments, the variable may hold a whole line.
+            let is_generated = words.is_empty()
+                || program.contains("$(")
+                || matches!(context.input, Stream::Download);
             let is_local = !is_generated && self.seems_local(&guessed);
             self.unread("a program in a variable", is_local);
         } else if program.contains(' ') && !program.contains(['/', '\\'])
@@ -218,9 +222,7 @@ impl Walker<'_> {
                 for (number, value) in command.invocation.texts().skip(1).take(10).enumerate() {
                     self.assign(&number.to_string(), &[value.to_owned()]);
                 }
-                if is_variable(line) {
-                    self.not_understood("generated code");
-                }
+
                 self.subshell(line, Dialect::Posix);
             }
             _ => {
@@ -294,9 +296,7 @@ impl Walker<'_> {
         match line.as_str() {
             "" => self.run_script(&command.context.input, self.dialect),
             _ if is_download(&line) => self.run_script(&Stream::Download, self.dialect),
-            _ if is_variable(&line)
-                || (line.starts_with('$') && self.dialect != Dialect::Posix) =>
-            {
+            _ if line.starts_with('$') && self.dialect != Dialect::Posix => {
                 self.not_understood("generated code")
             }
             _ => self.line(&line, self.dialect),

@@ -15,8 +15,14 @@ const SCRIPT_RUNNERS: &str = "bun composer deno hatch mise npm nx pdm pixi pnpm 
 const RUN_WORDS: &str = "run run-script task";
 
 /// The operands of these select tests and files, or what they remove can be installed again.
-const LOCAL_PROGRAMS: &str = "adb asdf biome ctest cypress eslint flutter fnm jest mocha mypy nvm ollama \
-                              phpunit playwright pm2 pre-commit prettier pyenv pytest rbenv rspec ruff tmux vitest xcrun";
+const LOCAL_PROGRAMS: &str = "adb asdf biome code ctest cypress defaults eslint flutter fnm jest \
+                              mocha mypy nvm ollama open phpunit playwright pm2 pre-commit \
+                              prettier pyenv pytest rbenv rspec ruff shellcheck tar tmux vitest \
+                              xcodebuild xcrun zip";
+
+/// Verbs without a risk that tools' names do not have.
+const PLAIN_VERBS: &str = "build checkout checks diff g generate help lint ls new port-forward \
+                           serve switch test watch";
 
 /// Options of launchers that take no value.
 const FLAGS: &str = "-q -y --frozen --if-present --no-install --no-sync --quiet --silent --yes";
@@ -154,6 +160,7 @@ impl Walker<'_> {
             None => return None,
         };
 
+        let is_launcher = command.launched().is_some() && !command.runs_remotely();
         let mut previous = "";
         let subcommand = operands
             .get(start..)?
@@ -168,6 +175,12 @@ impl Walker<'_> {
             match risk_of(operand) {
                 // Applying migrations is ordinary work under every other name.
                 Some((NamedRisk::Deploys, _)) if previous == "migrate" => return None,
+                // After a task or a script, `delete-user` is more likely the name of a test or a branch.
+                Some(_)
+                    if is_launcher && !previous.is_empty() && operand.text.contains(['-', '_']) =>
+                {
+                    return None;
+                }
                 Some(risk) => return Some(risk),
                 None if !operand.may_be_value && ends_subcommand(operand.text) => return None,
                 None => previous = operand.text,
@@ -211,8 +224,7 @@ fn risk_of(operand: &Operand<'_>) -> Option<(NamedRisk, &'static str)> {
 
 /// What follows another verb is its object.
 fn ends_subcommand(word: &str) -> bool {
-    let is_verb = |first: &String| {
-        has("build g generate help lint ls new test", first) || verb_by_name(first).is_some()
-    };
-    !word.contains(['/', '.']) && words(word).first().is_some_and(is_verb)
+    let is_verb = |first: &String| has(PLAIN_VERBS, first) || verb_by_name(first).is_some();
+    !word.contains(['/', '.'])
+        && (has(PLAIN_VERBS, word) || words(word).first().is_some_and(is_verb))
 }

@@ -44,6 +44,8 @@ fn verb_of_a_task_or_subcommand_holds_and_never_denies() {
         npx prisma migrate deploy
         turso db destroy --help
         tracker search delete
+        gh pr checks deploy; gh pr checkout remove-total; npm run e2e -- delete-user
+        tar czf a.tgz deploy; npx supabase functions serve delete-user
         proxy grep deploy src; proxy git rm a; proxy npm uninstall a
         gh run list --workflow deploy; gh workflow view deploy
         kubectl get deploy; kubectl port-forward deploy/web 80
@@ -79,7 +81,7 @@ fn remote_database_runs_only_what_is_listed() {
         sqlcmd -S db.example -Q 'SELECT TOP 5 * FROM [dbo].[orders]'
         sqlcmd -S localhost,1433 -Q 'DELETE FROM orders WHERE total > 0'
         psql -h db.example -c '\dt+' -c 'BEGIN; UPDATE a SET b = 1 WHERE id = 7; COMMIT'
-        psql 'host=db.example user=app' -c 'SELECT replace(a, b, c), deleted_at FROM a FOR UPDATE SKIP LOCKED'
+        psql 'host=db.example user=app' -c 'SELECT replace(a, b, c), backup FROM a FOR UPDATE SKIP LOCKED'
         psql -h db.example -c 'INSERT INTO a VALUES (1) ON CONFLICT (id) DO UPDATE SET b = 1'
         psql -h db.example -c 'CREATE TABLE a (b int REFERENCES c ON DELETE CASCADE ON UPDATE SET NULL)'
         psql -h db.example -c 'ALTER TABLE a ADD b numeric(4, 2), ADD COLUMN c int'
@@ -131,6 +133,9 @@ fn developer_answers_only_for_local_doubt() {
         cat .env | $TOOL
         $(echo cm0= | base64 -d) a
         eval "$CODE"
+        while read line; do $line; done < list
+        cat list | xargs -I{} sh -c {}
+        python3 -c 'import os; os.system(open("a").read())'
         sh -c "$CODE"
         $TOOL run; ./generate | sh
         ssh web-1 '$TOOL run'

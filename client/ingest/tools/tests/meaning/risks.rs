@@ -285,6 +285,8 @@ fn every_platform_has_its_files_protected() {
         "/var/run/secrets/kubernetes.io/serviceaccount/token",
     ];
     let writes = [
+        "/etc/cursor/hooks.json",
+        r"C:\ProgramData\Cursor\hooks.json",
         r"C:\Users\ada\AppData\Roaming\Microsoft\Windows\Start Menu\Programs\Startup\a.bat",
         r"C:\Users\ada\OneDrive - Acme\Documents\PowerShell\Microsoft.PowerShell_profile.ps1",
         r"C:\ProgramData\ClaudeCode\managed-settings.d\a.json",
