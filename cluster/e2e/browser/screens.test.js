@@ -204,6 +204,7 @@ test("a ledger with an incident", async (parent) => {
       "agent",
       "/agent?id=support",
       /Customer care/,
+      /No learned limit on calls in a turn/,
       /refund\s+used, not granted/,
       /cancel_booking\s+granted, not used/,
     ],

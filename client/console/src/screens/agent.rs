@@ -219,7 +219,7 @@ impl Screen for AgentScreen {
                 }))
             }
             (panel("Sessions and limits", self.lineage.basis(), self.limits.show(|limits| {
-                limits::plots(at, limits, &self.lineage)
+                limits::plots(at, (limits, self.limits.basis()), &self.lineage)
             })))
             (panel("Access review", self.lineage.basis(), review))
         };

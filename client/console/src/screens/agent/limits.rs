@@ -31,7 +31,11 @@ pub(super) async fn load(at: &RequestContext, agent: &str) -> Result<WithBasis<L
     Ok(active.map(|_| MEASURES.map(|measure| scope.limit_in(set.as_ref()?, measure))))
 }
 
-pub(super) fn plots(at: &RequestContext, limits: &Limits, lineage: &LineageTrace) -> Markup {
+pub(super) fn plots(
+    at: &RequestContext,
+    (limits, basis): (&Limits, Markup),
+    lineage: &LineageTrace,
+) -> Markup {
     let all = SessionPeaks::of_entries(lineage.entries.values());
     let (_, sessions) = all.split_at(all.len().saturating_sub(SESSIONS_MAX));
     if sessions.is_empty() {
@@ -48,7 +52,7 @@ pub(super) fn plots(at: &RequestContext, limits: &Limits, lineage: &LineageTrace
     };
     html! {
         p.muted {
-            "The newest sessions of the review below, oldest first."
+            "The newest sessions of the review below, oldest first. Limits: " (basis) "."
             @if limits.contains(&None) { " " code { "proofline rules learn" } " writes limits." }
         }
         @for (position, (measure, limit)) in MEASURES.into_iter().zip(limits).enumerate() {
