@@ -56,6 +56,9 @@ pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
     PreparedGroup, PreparedItem, PreparedOpenLane,
 };
+#[doc(hidden)]
+pub use reads::batch_proof::BatchTree;
+pub use reads::batch_proof::SignedBatch;
 pub use reads::completeness::received as received_index;
 pub use reads::completeness::{
     CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, TenantRecord,
@@ -67,7 +70,7 @@ pub use reads::log_proof::LogTree;
 pub use reads::newest::find_sessions;
 pub use reads::outlets::{OutletAt, QueuedMessage};
 pub use reads::payloads::{CommittedPayload, Erasure, Retention, RetentionStatus, WrongPayload};
-pub use reads::session_proof::{SessionAt, SignedBatch, session_at, session_entries, session_path};
+pub use reads::session_proof::{SessionAt, session_at, session_entries, session_path};
 pub use reads::{listing, outlets, payloads};
 pub use renamed::*;
 pub use rules::{

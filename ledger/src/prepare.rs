@@ -23,6 +23,7 @@ use crate::limits::{
 use crate::model::event::EventRejection;
 use crate::model::refusal::Refusal;
 use crate::signed::{self, SignatureCheck};
+use crate::storage::row::{self, BATCH_GROUP_EVENTS};
 
 /// One parsed Raft entry. Parsing is total: unreadable input becomes an item that will be refused.
 #[derive(Clone, Debug)]
@@ -67,6 +68,8 @@ pub struct PreparedBatch {
     pub(crate) previous: Hash,
     pub(crate) digest: Hash,
     pub(crate) events: Vec<PreparedEvent>,
+    /// See [`crate::storage::row::StatementRow::group_roots`].
+    pub(crate) group_roots: Vec<u8>,
 }
 
 /// One event of a batch.
@@ -339,6 +342,7 @@ impl PreparedBatch {
             previous: Hash::from_slice(&statement.previous)
                 .ok_or(Refusal::Malformed("previous is not 32 bytes"))?,
             digest: Hash::ZERO,
+            group_roots: group_roots(&events),
             statement,
             events,
         })
@@ -371,6 +375,22 @@ pub(crate) fn events_root(events: &[PreparedEvent]) -> Hash {
         |_, _, _| (),
     );
     tree.root()
+}
+
+/// Returns the root of each group of a batch that has more than two, joined.
+fn group_roots(events: &[PreparedEvent]) -> Vec<u8> {
+    let size = usize::try_from(BATCH_GROUP_EVENTS).unwrap_or(usize::MAX);
+    if events.len().div_ceil(size) <= 2 {
+        return Vec::new();
+    }
+
+    // The full groups are hashed together, level by level.
+    let (full, rest) = events.split_at(events.len() - events.len() % size);
+    let leaves: Vec<_> = full.iter().map(|event| event.leaf).collect();
+    let mut roots = (0..size.ilog2()).fold(leaves, |level, _| ContentHash::nodes(&level));
+
+    roots.extend((!rest.is_empty()).then(|| events_root(rest)));
+    row::join(&roots)
 }
 
 impl PreparedEvent {

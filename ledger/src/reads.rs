@@ -1,5 +1,6 @@
 //! Reads and proofs. The code that decides on submissions never reads through this module.
 
+pub(crate) mod batch_proof;
 pub(crate) mod completeness;
 mod erasure_scope;
 pub mod listing;

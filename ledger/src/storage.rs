@@ -5,6 +5,7 @@ pub(crate) mod agent_sets;
 pub(crate) mod fact_rows;
 pub(crate) mod key;
 pub(crate) mod lists;
+pub(crate) mod person_sessions;
 pub(crate) mod prefixes;
 pub(crate) mod row;
 pub(crate) mod row_map;

@@ -156,6 +156,8 @@ features! {
         /// A decision states how its event relates to earlier ones, and links have keys of their
         /// own. A successor log inherits blocked calls by their age.
         Relations,
+        /// The ledger lists each person's sessions.
+        PersonSessions,
         /// Rules can read the person, and whether a token verified them.
         PersonFacts,
         /// A containment, a hold or a registration of `NAME` also covers each agent `NAME~SUFFIX`.

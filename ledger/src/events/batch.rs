@@ -273,7 +273,9 @@ impl BatchApplier<'_> {
             first_index: ledger.log.next(),
             ordinal: &mut ledger.log.next_session,
         };
-        let entered = ledger.sessions.enter(writes, claim, &mut next)?;
+        let entered = ledger
+            .sessions
+            .enter(writes, claim, &mut next, ledger.log.version)?;
         self.quota.sessions += ledger.log.next_session - ordinal_before;
 
         let admitted = entered.map(|slot| AdmittedEvent {
@@ -515,6 +517,7 @@ impl BatchApplier<'_> {
             statement: Some(batch.statement.clone()),
             digest,
             first_index: first_index.0,
+            group_roots: batch.group_roots.clone(),
         };
         let key = statement_key(batch);
         // Not digested: the signature is evidence outside the log, and the rest is derived from the

@@ -106,7 +106,9 @@ pub struct Replay<S = MapStore> {
     /// The number of entries pushed. The ledger may be ahead, because some submissions append
     /// derived entries.
     pushed: u64,
-    deferred: Option<(RecentKeys, Vec<MapCheck>)>,
+    /// The keys of the entries that the key index does not have yet.
+    keys: RecentKeys,
+    deferred: Option<Vec<MapCheck>>,
     /// False while the store has only the starting state of the next log.
     has_key_index: bool,
 }
@@ -137,8 +139,12 @@ impl<S: WritableStore> Replay<S> {
     /// # Errors
     /// [`Divergence::Store`] when the store fails.
     pub fn over(store: S) -> Result<Self, Divergence> {
+        let mut ledger = Ledger::open(&store)?;
+        ledger.note_keys();
+
         Ok(Self {
-            ledger: Ledger::open(&store)?,
+            ledger,
+            keys: RecentKeys::default(),
             store,
             origin: String::new(),
             batch: None,
@@ -200,15 +206,15 @@ impl<S: WritableStore> Replay<S> {
     /// run every check that [`Self::take_map_checks`] returns, in order, before it pushes the next
     /// log's genesis or finishes. `keys` gets the keys of new entries.
     pub fn defer_map_checks(&mut self, keys: RecentKeys) {
-        self.ledger.note_keys();
-        self.deferred = Some((keys, Vec::new()));
+        self.keys = keys;
+        self.deferred = Some(Vec::new());
     }
 
     /// Returns the checks that are due since the last call.
     pub fn take_map_checks(&mut self) -> Vec<MapCheck> {
         self.deferred
             .as_mut()
-            .map(|(_, checks)| std::mem::take(checks))
+            .map(std::mem::take)
             .unwrap_or_default()
     }
 
@@ -349,11 +355,11 @@ impl<S: WritableStore> Replay<S> {
 
                 let map = self.states.check(index, &claimed)?;
                 return match &mut self.deferred {
-                    Some((_, checks)) => {
+                    Some(checks) => {
                         checks.push(map);
                         Ok(())
                     }
-                    None => map.run(&mut self.store, &RecentKeys::default()),
+                    None => map.run(&mut self.store, &self.keys),
                 };
             }
             // The previous submission already produced this entry.
@@ -561,8 +567,8 @@ impl<S: WritableStore> Replay<S> {
         };
 
         self.store.write(applied.changes)?;
-        if let Some(((keys, _), found)) = self.deferred.as_ref().zip(self.ledger.take_keys()) {
-            keys.push(found);
+        if let Some(found) = self.ledger.take_keys() {
+            self.keys.push(found);
         }
         self.states
             .reached(self.ledger.tree_size(), self.ledger.state_digest());

@@ -4,13 +4,13 @@
 //! not full yet is hashed from its entries: so a proof reads a handful of rows, and an append adds a
 //! 256th of a row.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, hash_map::Entry};
 
 use crate::crypto::hash::{Hash, LogHash, TreeHash};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::reads::listing;
 use crate::reads::set_proof::{Subtree, set_proof};
-use crate::state::log::{TILE_HASHES, leaf_hashes};
+use crate::state::log::{INNER_HEIGHT, TILE_HASHES, leaf_hashes};
 use crate::storage::key;
 use crate::storage::row;
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
@@ -24,6 +24,8 @@ pub struct LogTree<'a, S> {
     /// Leaves.
     size: u64,
     tiles: HashMap<(u8, u64), Vec<Hash>>,
+    /// The inner roots of level-0 tiles. Those that an earlier release wrote have none.
+    inner: HashMap<u64, Vec<Hash>>,
 }
 
 /// A run of leaves, `begin` included and `end` not.
@@ -64,6 +66,7 @@ impl<'a, S: Store> LogTree<'a, S> {
             first: size.start().0,
             size: size.leaves(),
             tiles: HashMap::new(),
+            inner: HashMap::new(),
         }
     }
 
@@ -274,8 +277,40 @@ impl<'a, S: Store> LogTree<'a, S> {
         Ok(LogHash::node(&left, &self.subtree(right)?))
     }
 
+    /// Like [`Self::full_subtree`], from the inner roots of a level-0 tile if it has them.
+    fn inner_subtree(&mut self, height: u32, number: u64) -> Result<Option<Hash>, StoreFault> {
+        let first = number << height;
+        let tile = first / TILE_HASHES;
+        if tile >= self.size / TILE_HASHES {
+            return Ok(None);
+        }
+
+        let roots = match self.inner.entry(tile) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => {
+                let stored = self.store.get(Table::LogHashes, &key::log_hash(0, tile))?;
+                unknown.insert(
+                    stored
+                        .and_then(|bytes| row::split(&bytes))
+                        .unwrap_or_default(),
+                )
+            }
+        };
+
+        let from = usize::try_from((first % TILE_HASHES) >> INNER_HEIGHT).unwrap_or(usize::MAX);
+        Ok(roots
+            .get(from..from + (1 << (height - INNER_HEIGHT)))
+            .and_then(fold))
+    }
+
     /// Returns the root of the `number`th full subtree of 2^`height` leaves.
     fn full_subtree(&mut self, height: u32, number: u64) -> Result<Hash, StoreFault> {
+        if (INNER_HEIGHT..8).contains(&height)
+            && let Some(root) = self.inner_subtree(height, number)?
+        {
+            return Ok(root);
+        }
+
         let level = u8::try_from(height / 8).unwrap_or(u8::MAX);
         let within = height % 8;
         let first = number << within;

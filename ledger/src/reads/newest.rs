@@ -3,7 +3,7 @@
 
 mod candidates;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use proofline_proto::v1::{self, Dimension, Verdict, event::Body};
 
@@ -16,11 +16,15 @@ use crate::limits::LOOKED_AT_MAX;
 use crate::reads::completeness::{KeyIndex, KeyList};
 use crate::reads::session_proof::{SessionAt, session_at, session_entries};
 use crate::storage::key;
+use crate::storage::person_sessions;
 use crate::storage::row::{SessionHeadRow, decode};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// A page ends with the session in which it has read this many entries.
 const READ_MAX: usize = 10_000;
+/// A short page still looks at this many of a person's sessions, because other conditions may rule most out.
+const LISTED_MIN: usize = 256;
+
 /// What an overview reads of a long session.
 const FIRST_ENTRIES: u64 = 100;
 const LAST_ENTRIES: u64 = 400;
@@ -72,12 +76,29 @@ pub fn find_sessions(
         lists,
         size,
         read: 0,
+        summaries_only: request.summaries_only,
     };
     let mut before = if request.before == 0 {
         u64::MAX
     } else {
         request.before
     };
+
+    // A person's own list comes first. It lacks the sessions of earlier apply versions.
+    if !filter.subjects.is_empty()
+        && let Some(from) = person_sessions::listed_from(store)?
+    {
+        if let Some(next_before) = search.look_at_listed(from..before, limit, &mut page.sessions)? {
+            return Ok(v1::FindSessionsResponse {
+                next_before,
+                ..page
+            });
+        }
+        before = before.min(from);
+    }
+    if before == 0 {
+        return Ok(page);
+    }
 
     // Use the key lists for as long as they can tell which session is next.
     if let Some(mut candidates) =
@@ -131,9 +152,37 @@ struct Search<'a, S> {
     lists: Vec<KeyList<'a, S>>,
     size: TreeSize,
     read: usize,
+    summaries_only: bool,
 }
 
 impl<S: Store> Search<'_, S> {
+    /// Adds the listed sessions of the filter's persons. Returns the ordinal at which the page ends, if it does.
+    fn look_at_listed(
+        &mut self,
+        ordinals: Range<u64>,
+        limit: usize,
+        found: &mut Vec<v1::SessionOverview>,
+    ) -> Result<Option<u64>, StoreFault> {
+        let most = limit.max(LISTED_MIN);
+        let listed = person_sessions::newest(
+            self.store,
+            self.tenant,
+            &self.filter.subjects,
+            ordinals,
+            most,
+        )?;
+
+        for (looked_at, (ordinal, id)) in (1..).zip(listed) {
+            if let Some(session) = session_at(self.store, self.tenant, &id, self.size)? {
+                found.extend(self.check(&session)?);
+            }
+            if found.len() >= limit || self.read >= READ_MAX || looked_at == most {
+                return Ok(Some(ordinal));
+            }
+        }
+        Ok(None)
+    }
+
     fn look_at(
         &mut self,
         head: &SessionHeadRow,
@@ -200,11 +249,16 @@ impl<S: Store> Search<'_, S> {
             return Ok(None);
         }
 
+        let overview = if self.summaries_only {
+            v1::SessionOverview::default()
+        } else {
+            self.overview(session)?
+        };
         Ok(Some(v1::SessionOverview {
             session: Some(summary),
             first_unix_ns,
             last_unix_ns,
-            ..self.overview(session)?
+            ..overview
         }))
     }
 

@@ -1,20 +1,17 @@
-//! Reads session trees and batch trees: paths by `rs_merkle`, inside one stored chunk and over the
+//! Reads session trees: paths by `rs_merkle`, inside one stored chunk and over the
 //! chunk roots.
 //!
 //! Of `rs_merkle` only the building is used. Its `verify` accepts forged proofs; verification is
 //! the verifier's own.
 
 use proofline_proto::v1;
-use prost::bytes::Bytes;
 use rs_merkle::{Hasher, MerkleTree};
-use v1::entry_core::Body;
 
 use crate::crypto::hash::{ContentHash, Hash, TreeHash};
-use crate::ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeSize};
+use crate::ids::{EntryIndex, Position, SessionOrdinal, TreeSize};
 use crate::limits::SESSION_CHUNK_LEAVES;
-use crate::reads::set_proof::{Subtree, root_over, set_proof};
 use crate::storage::key;
-use crate::storage::row::{self, SessionHeadRow, SessionRow, StatementRow};
+use crate::storage::row::{self, SessionHeadRow, SessionRow};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// Adapts our hashes to `rs_merkle`.
@@ -45,7 +42,7 @@ fn root(leaves: &[Hash]) -> Hash {
 }
 
 /// Returns the path of one leaf, leaf side first, or `None` beyond the leaves.
-fn path(leaves: &[Hash], index: usize) -> Option<Vec<Hash>> {
+pub(super) fn path(leaves: &[Hash], index: usize) -> Option<Vec<Hash>> {
     (index < leaves.len()).then(|| {
         tree(leaves)
             .proof(&[index])
@@ -325,98 +322,4 @@ fn chunk_roots(store: &impl Store, session: &SessionAt) -> Result<Vec<Hash>, Sto
         roots.push(root(&chunk_leaves(store, session, full)?));
     }
     Ok(roots)
-}
-
-/// What a collector signed about a batch, with the leaves of its events.
-#[derive(Clone, Debug)]
-pub struct SignedBatch {
-    /// What the signature covers.
-    pub statement: v1::BatchStatement,
-    leaves: Vec<Hash>,
-}
-
-impl SignedBatch {
-    /// Finds the batch of a recorded event.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails, or lacks the statement of a batch whose events it has.
-    pub fn find(store: &impl Store, at: &v1::BatchPosition) -> Result<Self, StoreFault> {
-        let key = key::statement(
-            &at.collector_id,
-            Lane(at.lane),
-            Epoch(at.epoch),
-            Sequence(at.sequence),
-        );
-        let damaged = || StoreFault::Damaged {
-            table: Table::Statements,
-            key: key.to_vec(),
-        };
-        let row: StatementRow = row::read(store, Table::Statements, &key)?.ok_or_else(damaged)?;
-        let statement = row.statement.ok_or_else(damaged)?;
-
-        let from = row.first_index;
-        let to = row.first_index + u64::from(statement.event_count);
-        let range = KeyRange {
-            from: &key::entry(EntryIndex(from)),
-            to: &key::entry(EntryIndex(to)),
-        };
-        let entries = store.scan(Table::Entries, range, Direction::Ascending, usize::MAX)?;
-
-        let leaves = entries
-            .into_iter()
-            .map(|row| event_leaf(row.value.into()))
-            .collect::<Option<Vec<_>>>()
-            .ok_or_else(damaged)?;
-        Ok(Self { statement, leaves })
-    }
-
-    /// Returns the path of one event to the root that the collector signed, or `None` beyond the
-    /// batch.
-    #[must_use]
-    pub fn path(&self, offset: u32) -> Option<Vec<Hash>> {
-        path(&self.leaves, usize::try_from(offset).ok()?)
-    }
-
-    /// Returns the set proof from the events at the ascending `offsets` to the root that the
-    /// collector signed.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the batch has fewer events than its statement says.
-    pub fn set_path(&self, offsets: &[u64]) -> Result<Vec<Hash>, StoreFault> {
-        let damaged = || StoreFault::Damaged {
-            table: Table::Statements,
-            key: self.statement.collector_id.as_bytes().to_vec(),
-        };
-
-        set_proof(self.leaves.len() as u64, offsets, &mut |span: Subtree| {
-            let first = usize::try_from(span.first).ok();
-            let count = usize::try_from(span.count).ok();
-            let leaves = first
-                .zip(count)
-                .and_then(|(first, count)| self.leaves.get(first..first.checked_add(count)?));
-            leaves.and_then(root_over).ok_or_else(damaged)
-        })
-    }
-}
-
-/// Returns the batch leaf of an entry that came in a batch.
-fn event_leaf(entry: Bytes) -> Option<Hash> {
-    // Avoid copying the event: a page may need many thousands of leaves.
-    match v1::EntryCore::of_entry(entry).ok()?.body? {
-        Body::Event(event) => Some(ContentHash::leaf(&event.event)),
-        Body::Rejection(rejection) => Hash::from_slice(&rejection.event_leaf),
-        Body::Genesis(_)
-        | Body::Command(_)
-        | Body::Equivocation(_)
-        | Body::LaneOpened(_)
-        | Body::LaneClosed(_)
-        | Body::Containment(_)
-        | Body::OutletDelivery(_)
-        | Body::StateCommitment(_)
-        | Body::AccessRecorded(_)
-        | Body::ErasureDeferred(_)
-        | Body::LogEnded(_)
-        | Body::InheritedCollector(_)
-        | Body::InheritedPasskey(_) => None,
-    }
 }

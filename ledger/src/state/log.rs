@@ -26,6 +26,9 @@ use crate::storage::writes::WriteSet;
 /// Hashes in a tile row: C2SP tlog-tiles.
 pub(crate) const TILE_HASHES: u64 = 256;
 
+/// The height of the subtrees of a level-0 tile whose roots are stored beside it.
+pub(crate) const INNER_HEIGHT: u32 = 4;
+
 const _: () = assert!(
     logs::SPAN.is_multiple_of(TILE_HASHES),
     "every log begins at the edge of a tile"
@@ -63,6 +66,8 @@ pub(crate) struct Log {
     tree: Frontier<LogHash>,
     /// Leaf hashes of the level-0 tile that is not full yet.
     edge: Vec<Hash>,
+    /// The roots of its full subtrees of [`INNER_HEIGHT`].
+    inner: Vec<Hash>,
     digest: Hash,
     now: UnixNanos,
     /// The leader's clock at the group that is being applied. No replay knows it, unless an entry
@@ -142,6 +147,10 @@ impl Log {
             return Err(damaged());
         }
 
+        let edge = edge(store, head.size)?;
+        let (full, _) = edge.split_at(edge.len() >> INNER_HEIGHT << INNER_HEIGHT);
+        let inner = (0..INNER_HEIGHT).fold(full.to_vec(), |level, _| LogHash::nodes(&level));
+
         Ok(Self {
             origin: head.origin,
             version: head.apply_version,
@@ -156,7 +165,8 @@ impl Log {
             kept_from: head.kept_from,
             misdated: head.misdated,
             first: logs::start(head.size),
-            edge: edge(store, head.size)?,
+            edge,
+            inner,
             tree: Frontier::restore(logs::within(head.size), peaks).ok_or_else(damaged)?,
             digest: digest.unwrap_or_default(),
             now: UnixNanos(head.last_unix_ns),
@@ -193,6 +203,7 @@ impl Log {
         self.end = None;
         self.now = now;
         self.edge.clear();
+        self.inner.clear();
         self.keys = self.keys.take().map(|_| KeyPostings::default());
     }
 
@@ -409,6 +420,8 @@ impl Log {
         let size = self.tree.size() + 1;
         self.edge.push(leaf);
         self.tree.push(leaf, |height, root| {
+            self.inner.extend((height == INNER_HEIGHT).then_some(root));
+
             // A tile spans 8 levels of the tree, so only every eighth level is stored.
             if let (Ok(level @ 1..), 0) = (u8::try_from(height / 8), height % 8) {
                 let number = (size >> height) - 1;
@@ -419,7 +432,13 @@ impl Log {
         if size.is_multiple_of(TILE_HASHES) {
             let tile = size / TILE_HASHES - 1;
             writes.add(Table::LogTiles, tile.to_be_bytes(), row::join(&self.edge));
+            writes.add(
+                Table::LogHashes,
+                key::log_hash(0, tile),
+                row::join(&self.inner),
+            );
             self.edge.clear();
+            self.inner.clear();
         }
     }
 

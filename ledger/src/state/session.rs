@@ -4,6 +4,7 @@ mod binding;
 mod identities;
 
 use foldhash::{HashMap, HashMapExt as _};
+use proofline_proto::feature::Feature;
 
 use proofline_proto::{logs, v1};
 
@@ -15,6 +16,7 @@ use crate::ids::{EntryIndex, Position, SessionOrdinal};
 use crate::limits::{SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX};
 use crate::storage::fact_rows::CachedTraits;
 use crate::storage::key::{self, RowKey};
+use crate::storage::person_sessions;
 use crate::storage::row::{self, AwaitedRow, SessionHeadRow, SessionRow, UsesRow};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -364,15 +366,25 @@ impl SessionCache {
         writes: &mut WriteSet<'_, S>,
         claim: SessionClaim<'_>,
         next: &mut NextSession<'_>,
+        version: u32,
     ) -> Result<Result<Slot, v1::RejectionReason>, StoreFault> {
         let key = key::scoped(claim.tenant, claim.id);
+        let next_ordinal = *next.ordinal;
+        let save = |writes: &mut WriteSet<'_, S>, binding: &SessionRow| {
+            writes.put(Table::Sessions, &key, binding);
+            if Feature::PersonSessions.is_in(version) {
+                person_sessions::enter(writes, (claim.tenant, claim.id), binding, next_ordinal)?;
+            }
+            Ok::<_, StoreFault>(())
+        };
+
         let mut slot = self.slot(writes, &key)?;
         if slot.is_none() {
             if let Err(reason) = self.place_below_parent(writes, claim, &key)? {
                 return Ok(Err(reason));
             }
             let binding = next.bind(claim);
-            writes.put(Table::Sessions, &key, &binding);
+            save(writes, &binding)?;
             slot = Some(self.hold(&key, OpenSession::new(binding)));
         }
 
@@ -385,7 +397,7 @@ impl SessionCache {
         Ok(match session.admit(claim) {
             Ok(BindingChange::Nothing) => Ok(session.slot),
             Ok(BindingChange::Late) => {
-                writes.put(Table::Sessions, key, &session.binding);
+                save(writes, &session.binding)?;
                 Ok(session.slot)
             }
             Err(reason) => Err(reason),

@@ -30,6 +30,9 @@ pub(crate) enum ListKind {
     LossReports = 7,
     /// The logs that a collector has reported on, under [`session`] of its tenant and its id.
     LossReporters = 8,
+    /// Sessions by ordinal, under [`session`] of their tenant and their initiator's subject. The
+    /// value is the session's id.
+    PersonSessions = 9,
 }
 
 /// Returns a session's scope, used in place of a tenant. It is unambiguous because ids have no

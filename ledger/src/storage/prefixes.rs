@@ -62,6 +62,8 @@ pub(crate) enum Set {
     RequestQueue = 27,
     /// The calls of a tenant that await a confirmation in their agent.
     OpenPrompts = 28,
+    /// One row without a member: the ordinal from which each person's sessions are listed.
+    PersonSessionsFrom = 29,
 }
 
 /// Returns whether the set with this number has its rows under a session's scope.

@@ -78,6 +78,9 @@ pub(crate) struct OpeningRow {
     pub(crate) answer: Option<v1::OpenLaneResponse>,
 }
 
+/// How many events of a batch share a stored root.
+pub(crate) const BATCH_GROUP_EVENTS: u64 = 8;
+
 /// A row of [`Table::Statements`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct StatementRow {
@@ -87,6 +90,9 @@ pub(crate) struct StatementRow {
     pub(crate) digest: Vec<u8>,
     #[prost(uint64, tag = "3")]
     pub(crate) first_index: u64,
+    /// The root of each [`BATCH_GROUP_EVENTS`] events. Small batches and older rows have none.
+    #[prost(bytes = "vec", tag = "4")]
+    pub(crate) group_roots: Vec<u8>,
 }
 
 /// A row of [`Table::Collectors`].

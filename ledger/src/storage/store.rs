@@ -108,7 +108,8 @@ tables! {
     Entries = 1 "entries" Omitted Present Read Swept;
     /// Tile number -> the 256 leaf hashes of a full level-0 tile of the log tree.
     LogTiles = 2 "log_tiles" Omitted Present Read Left;
-    /// Level (from 1) and number -> one hash of a higher tile row.
+    /// Level (from 1) and number -> one hash of a higher tile row. Also level 0 and the number of
+    /// a full tile -> the root of each 16 of its leaves.
     LogHashes = 3 "log_hashes" Omitted Present Read Left;
     /// Collector, lane, epoch, sequence -> what was signed, and where its events begin.
     Statements = 4 "statements" Omitted Absent Read Left;

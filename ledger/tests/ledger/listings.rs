@@ -15,14 +15,14 @@ use crate::deciding::{activate, rule};
 use crate::world::*;
 
 /// Counts what is read.
-struct Counted<'a> {
+pub struct Counted<'a> {
     store: &'a MapStore,
-    rows: Cell<usize>,
-    entries: Cell<usize>,
+    pub rows: Cell<usize>,
+    pub entries: Cell<usize>,
 }
 
 impl<'a> Counted<'a> {
-    fn new(store: &'a MapStore) -> Self {
+    pub fn new(store: &'a MapStore) -> Self {
         Self {
             store,
             rows: Cell::new(0),

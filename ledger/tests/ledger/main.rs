@@ -33,6 +33,7 @@ mod outlets;
 mod passkeys;
 mod pinned;
 mod proofs;
+mod read_costs;
 mod received_index;
 mod replays;
 mod row_cache;

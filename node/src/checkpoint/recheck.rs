@@ -10,7 +10,7 @@
 use std::ops::Range;
 
 use proofline_ledger::{
-    EntryIndex, LogTree, SignedBatch, Store, StoreFault, TreeSize, listing, next_commitment,
+    BatchTree, EntryIndex, LogTree, Store, StoreFault, TreeSize, listing, next_commitment,
     signed::{self, SignatureCheck},
 };
 use proofline_proto::logs;
@@ -472,7 +472,7 @@ impl SnapshotRecheck {
         at: Option<&v1::BatchPosition>,
     ) -> Result<OpenBatch, RecheckError> {
         let at = at.ok_or(RecheckError::OtherBatch(self.next))?;
-        let statement = SignedBatch::find(store, at)?.statement;
+        let statement = BatchTree::open(store, at)?.statement;
         if !is_of(at, &statement) {
             return Err(RecheckError::OtherBatch(self.next));
         }

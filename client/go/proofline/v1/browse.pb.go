@@ -286,8 +286,9 @@ type FindSessionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
 	Filter        *SessionFilter         `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
-	Before        uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                     // `next_before` of the last page; 0 for the first
-	PageSize      uint32                 `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // 1..=1000; 0 means 100
+	Before        uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                                    // `next_before` of the last page; 0 for the first
+	PageSize      uint32                 `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`                // 1..=1000; 0 means 100
+	SummariesOnly bool                   `protobuf:"varint,5,opt,name=summaries_only,json=summariesOnly,proto3" json:"summaries_only,omitempty"` // fill in only `session` and the two times of each overview, which is much cheaper
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -348,6 +349,13 @@ func (x *FindSessionsRequest) GetPageSize() uint32 {
 		return x.PageSize
 	}
 	return 0
+}
+
+func (x *FindSessionsRequest) GetSummariesOnly() bool {
+	if x != nil {
+		return x.SummariesOnly
+	}
+	return false
 }
 
 // The work per page is bounded, so a page may be short or empty without being the last.
@@ -1123,12 +1131,13 @@ const file_proofline_v1_browse_proto_rawDesc = "" +
 	"\ffrom_unix_ns\x18\x06 \x01(\x06R\n" +
 	"fromUnixNs\x12\x1c\n" +
 	"\n" +
-	"to_unix_ns\x18\a \x01(\x06R\btoUnixNs\"\x9c\x01\n" +
+	"to_unix_ns\x18\a \x01(\x06R\btoUnixNs\"\xc3\x01\n" +
 	"\x13FindSessionsRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x123\n" +
 	"\x06filter\x18\x02 \x01(\v2\x1b.proofline.v1.SessionFilterR\x06filter\x12\x16\n" +
 	"\x06before\x18\x03 \x01(\x04R\x06before\x12\x1b\n" +
-	"\tpage_size\x18\x04 \x01(\rR\bpageSize\"\x86\x01\n" +
+	"\tpage_size\x18\x04 \x01(\rR\bpageSize\x12%\n" +
+	"\x0esummaries_only\x18\x05 \x01(\bR\rsummariesOnly\"\x86\x01\n" +
 	"\x14FindSessionsResponse\x129\n" +
 	"\bsessions\x18\x01 \x03(\v2\x1d.proofline.v1.SessionOverviewR\bsessions\x12\x1f\n" +
 	"\vnext_before\x18\x02 \x01(\x04R\n" +

@@ -38,6 +38,7 @@ impl SessionCursor {
                 filter: Some(filter.clone()),
                 before,
                 page_size,
+                summaries_only: true,
             };
             async move { link.browse_api().find_sessions(request).await }
         };

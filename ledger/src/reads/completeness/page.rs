@@ -12,8 +12,8 @@ use crate::crypto::hash::Hash;
 use crate::entry;
 use crate::ids::{EntryIndex, TreeSize};
 use crate::index::entry_keys::Key;
+use crate::reads::batch_proof::BatchTree;
 use crate::reads::log_proof::LogTree;
-use crate::reads::session_proof::SignedBatch;
 use crate::storage::store::{Store, StoreFault};
 
 /// Approximate size limit of a page, including its proofs.
@@ -188,7 +188,7 @@ fn statements(
             epoch,
             sequence,
         } = batch_id;
-        let batch = SignedBatch::find(
+        let mut batch = BatchTree::open(
             store,
             &v1::BatchPosition {
                 collector_id,
@@ -200,7 +200,7 @@ fn statements(
         )?;
 
         let batch_path = batch
-            .set_path(&offsets)?
+            .set_path(store, &offsets)?
             .iter()
             .map(|hash| hash.0.to_vec())
             .collect();

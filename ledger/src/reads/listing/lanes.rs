@@ -47,6 +47,7 @@ pub fn lane_events(
             statement,
             digest,
             first_index,
+            ..
         } = decode(Table::Statements, &row.key, &row.value)?;
         let statement = statement.ok_or(StoreFault::Damaged {
             table: Table::Statements,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, pin::Pin};
 
 use futures::{Stream, StreamExt as _, stream};
 use proofline_ledger::{
-    EntryIndex, Position, SessionAt, SignedBatch, TreeSize, entry,
+    BatchTree, EntryIndex, Position, SessionAt, TreeSize, entry,
     limits::PASSKEY_OPERATORS_PER_REQUEST_MAX, listing, session_at, session_entries, session_path,
 };
 use proofline_proto::{
@@ -533,7 +533,7 @@ fn session_page(
 /// The batches that the entries of one page came in.
 #[derive(Default)]
 struct PageBatches {
-    batches: Vec<SignedBatch>,
+    batches: Vec<BatchTree>,
     positions: BTreeMap<(String, u32, u64, u64), usize>,
 }
 
@@ -561,7 +561,7 @@ impl PageBatches {
             Some(position) => *position,
             None => {
                 self.batches
-                    .push(SignedBatch::find(&*view.state, &at).map_err(fault)?);
+                    .push(BatchTree::open(&*view.state, &at).map_err(fault)?);
                 self.positions.insert(key, self.batches.len() - 1);
                 self.batches.len() - 1
             }
@@ -569,8 +569,10 @@ impl PageBatches {
 
         let path = self
             .batches
-            .get(position)
-            .and_then(|batch| batch.path(at.offset))
+            .get_mut(position)
+            .map(|batch| batch.path(&*view.state, at.offset))
+            .transpose()
+            .map_err(fault)?
             .unwrap_or_default();
         let statement = u32::try_from(position).unwrap_or(u32::MAX);
         Ok(SessionMember {

@@ -32,7 +32,7 @@ except AttributeError:
 from proofline.v1 import event_pb2 as proofline_dot_v1_dot_event__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19proofline/v1/browse.proto\x12\x0cproofline.v1\x1a\x16proofline/v1/api.proto\x1a\x1fproofline/v1/completeness.proto\x1a\x18proofline/v1/entry.proto\x1a\x18proofline/v1/event.proto\"^\n\x0bNamedReader\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x12\n\ntenant_ids\x18\x03 \x03(\t\x12\x1a\n\x12\x63ontent_tenant_ids\x18\x04 \x03(\t\"\x14\n\x12GetOwnRolesRequest\"e\n\x13GetOwnRolesResponse\x12\x0e\n\x06\x63\x61ller\x18\x01 \x01(\t\x12\'\n\x06grants\x18\x02 \x03(\x0b\x32\x17.proofline.v1.RoleGrant\x12\x15\n\rapply_version\x18\x03 \x01(\r\"\xa5\x01\n\rSessionFilter\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x10\n\x08subjects\x18\x02 \x03(\t\x12\x0c\n\x04tool\x18\x03 \x01(\t\x12\x10\n\x08resource\x18\x04 \x01(\t\x12&\n\x07verdict\x18\x05 \x01(\x0e\x32\x15.proofline.v1.Verdict\x12\x14\n\x0c\x66rom_unix_ns\x18\x06 \x01(\x06\x12\x12\n\nto_unix_ns\x18\x07 \x01(\x06\"x\n\x13\x46indSessionsRequest\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12+\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1b.proofline.v1.SessionFilter\x12\x0e\n\x06\x62\x65\x66ore\x18\x03 \x01(\x04\x12\x11\n\tpage_size\x18\x04 \x01(\r\"j\n\x14\x46indSessionsResponse\x12/\n\x08sessions\x18\x01 \x03(\x0b\x32\x1d.proofline.v1.SessionOverview\x12\x13\n\x0bnext_before\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\"\x8b\x02\n\x0fSessionOverview\x12-\n\x07session\x18\x01 \x01(\x0b\x32\x1c.proofline.v1.SessionSummary\x12\x15\n\rfirst_unix_ns\x18\x02 \x01(\x06\x12\x14\n\x0clast_unix_ns\x18\x03 \x01(\x06\x12\x0f\n\x07partial\x18\x04 \x01(\x08\x12\x0f\n\x07purpose\x18\x05 \x01(\t\x12,\n\x07outcome\x18\x06 \x01(\x0e\x32\x1b.proofline.v1.OutcomeStatus\x12\x0f\n\x07refused\x18\x07 \x01(\x04\x12\x12\n\nunresolved\x18\x08 \x01(\x04\x12\'\n\x08vantages\x18\t \x03(\x0e\x32\x15.proofline.v1.Vantage\"J\n\x10\x43ountKeysRequest\x12\x1f\n\x04keys\x18\x01 \x03(\x0b\x32\x11.proofline.v1.Key\x12\x15\n\rsince_unix_ns\x18\x02 \x01(\x06\"I\n\x11\x43ountKeysResponse\x12&\n\x06\x63ounts\x18\x01 \x03(\x0b\x32\x16.proofline.v1.KeyCount\x12\x0c\n\x04size\x18\x02 \x01(\x04\"U\n\x08KeyCount\x12\x0f\n\x07\x65ntries\x18\x01 \x01(\x04\x12\x0e\n\x06recent\x18\x02 \x01(\x04\x12\x12\n\nlast_index\x18\x03 \x01(\x04\x12\x14\n\x0clast_unix_ns\x18\x04 \x01(\x06\"H\n\x12\x46indIssuersRequest\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x10\n\x08subjects\x18\x02 \x03(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\"V\n\x13\x46indIssuersResponse\x12+\n\ninitiators\x18\x01 \x03(\x0b\x32\x17.proofline.v1.Principal\x12\x12\n\nnext_after\x18\x02 \x01(\t\"<\n\x13\x46ollowTenantRequest\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x12\n\nfrom_index\x18\x02 \x01(\x04\";\n\x14\x46ollowTenantResponse\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x12\x12\n\nnext_index\x18\x02 \x01(\x04\"h\n\x15ListLaneEventsRequest\x12\x14\n\x0c\x63ollector_id\x18\x01 \x01(\t\x12\x0c\n\x04lane\x18\x02 \x01(\r\x12\x13\n\x0b\x61\x66ter_epoch\x18\x03 \x01(\x04\x12\x16\n\x0e\x61\x66ter_sequence\x18\x04 \x01(\x04\"g\n\x16ListLaneEventsResponse\x12\'\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x17.proofline.v1.LaneEvent\x12$\n\x04last\x18\x02 \x01(\x0b\x32\x16.proofline.v1.LaneHead\"r\n\tLaneEvent\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x10\n\x08\x65vent_id\x18\x02 \x01(\x0c\x12\x17\n\x0fintent_event_id\x18\x03 \x01(\x0c\x12+\n\x06status\x18\x04 \x01(\x0e\x32\x1b.proofline.v1.OutcomeStatus2\x8b\x04\n\x06\x42rowse\x12R\n\x0bGetOwnRoles\x12 .proofline.v1.GetOwnRolesRequest\x1a!.proofline.v1.GetOwnRolesResponse\x12U\n\x0c\x46indSessions\x12!.proofline.v1.FindSessionsRequest\x1a\".proofline.v1.FindSessionsResponse\x12L\n\tCountKeys\x12\x1e.proofline.v1.CountKeysRequest\x1a\x1f.proofline.v1.CountKeysResponse\x12R\n\x0b\x46indIssuers\x12 .proofline.v1.FindIssuersRequest\x1a!.proofline.v1.FindIssuersResponse\x12W\n\x0c\x46ollowTenant\x12!.proofline.v1.FollowTenantRequest\x1a\".proofline.v1.FollowTenantResponse0\x01\x12[\n\x0eListLaneEvents\x12#.proofline.v1.ListLaneEventsRequest\x1a$.proofline.v1.ListLaneEventsResponseB7\n\x0cproofline.v1B\x0b\x42rowseProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19proofline/v1/browse.proto\x12\x0cproofline.v1\x1a\x16proofline/v1/api.proto\x1a\x1fproofline/v1/completeness.proto\x1a\x18proofline/v1/entry.proto\x1a\x18proofline/v1/event.proto\"^\n\x0bNamedReader\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x12\n\ntenant_ids\x18\x03 \x03(\t\x12\x1a\n\x12\x63ontent_tenant_ids\x18\x04 \x03(\t\"\x14\n\x12GetOwnRolesRequest\"e\n\x13GetOwnRolesResponse\x12\x0e\n\x06\x63\x61ller\x18\x01 \x01(\t\x12\'\n\x06grants\x18\x02 \x03(\x0b\x32\x17.proofline.v1.RoleGrant\x12\x15\n\rapply_version\x18\x03 \x01(\r\"\xa5\x01\n\rSessionFilter\x12\x10\n\x08\x61gent_id\x18\x01 \x01(\t\x12\x10\n\x08subjects\x18\x02 \x03(\t\x12\x0c\n\x04tool\x18\x03 \x01(\t\x12\x10\n\x08resource\x18\x04 \x01(\t\x12&\n\x07verdict\x18\x05 \x01(\x0e\x32\x15.proofline.v1.Verdict\x12\x14\n\x0c\x66rom_unix_ns\x18\x06 \x01(\x06\x12\x12\n\nto_unix_ns\x18\x07 \x01(\x06\"\x90\x01\n\x13\x46indSessionsRequest\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12+\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1b.proofline.v1.SessionFilter\x12\x0e\n\x06\x62\x65\x66ore\x18\x03 \x01(\x04\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x16\n\x0esummaries_only\x18\x05 \x01(\x08\"j\n\x14\x46indSessionsResponse\x12/\n\x08sessions\x18\x01 \x03(\x0b\x32\x1d.proofline.v1.SessionOverview\x12\x13\n\x0bnext_before\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\"\x8b\x02\n\x0fSessionOverview\x12-\n\x07session\x18\x01 \x01(\x0b\x32\x1c.proofline.v1.SessionSummary\x12\x15\n\rfirst_unix_ns\x18\x02 \x01(\x06\x12\x14\n\x0clast_unix_ns\x18\x03 \x01(\x06\x12\x0f\n\x07partial\x18\x04 \x01(\x08\x12\x0f\n\x07purpose\x18\x05 \x01(\t\x12,\n\x07outcome\x18\x06 \x01(\x0e\x32\x1b.proofline.v1.OutcomeStatus\x12\x0f\n\x07refused\x18\x07 \x01(\x04\x12\x12\n\nunresolved\x18\x08 \x01(\x04\x12\'\n\x08vantages\x18\t \x03(\x0e\x32\x15.proofline.v1.Vantage\"J\n\x10\x43ountKeysRequest\x12\x1f\n\x04keys\x18\x01 \x03(\x0b\x32\x11.proofline.v1.Key\x12\x15\n\rsince_unix_ns\x18\x02 \x01(\x06\"I\n\x11\x43ountKeysResponse\x12&\n\x06\x63ounts\x18\x01 \x03(\x0b\x32\x16.proofline.v1.KeyCount\x12\x0c\n\x04size\x18\x02 \x01(\x04\"U\n\x08KeyCount\x12\x0f\n\x07\x65ntries\x18\x01 \x01(\x04\x12\x0e\n\x06recent\x18\x02 \x01(\x04\x12\x12\n\nlast_index\x18\x03 \x01(\x04\x12\x14\n\x0clast_unix_ns\x18\x04 \x01(\x06\"H\n\x12\x46indIssuersRequest\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x10\n\x08subjects\x18\x02 \x03(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\"V\n\x13\x46indIssuersResponse\x12+\n\ninitiators\x18\x01 \x03(\x0b\x32\x17.proofline.v1.Principal\x12\x12\n\nnext_after\x18\x02 \x01(\t\"<\n\x13\x46ollowTenantRequest\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x12\n\nfrom_index\x18\x02 \x01(\x04\";\n\x14\x46ollowTenantResponse\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x12\x12\n\nnext_index\x18\x02 \x01(\x04\"h\n\x15ListLaneEventsRequest\x12\x14\n\x0c\x63ollector_id\x18\x01 \x01(\t\x12\x0c\n\x04lane\x18\x02 \x01(\r\x12\x13\n\x0b\x61\x66ter_epoch\x18\x03 \x01(\x04\x12\x16\n\x0e\x61\x66ter_sequence\x18\x04 \x01(\x04\"g\n\x16ListLaneEventsResponse\x12\'\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x17.proofline.v1.LaneEvent\x12$\n\x04last\x18\x02 \x01(\x0b\x32\x16.proofline.v1.LaneHead\"r\n\tLaneEvent\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x10\n\x08\x65vent_id\x18\x02 \x01(\x0c\x12\x17\n\x0fintent_event_id\x18\x03 \x01(\x0c\x12+\n\x06status\x18\x04 \x01(\x0e\x32\x1b.proofline.v1.OutcomeStatus2\x8b\x04\n\x06\x42rowse\x12R\n\x0bGetOwnRoles\x12 .proofline.v1.GetOwnRolesRequest\x1a!.proofline.v1.GetOwnRolesResponse\x12U\n\x0c\x46indSessions\x12!.proofline.v1.FindSessionsRequest\x1a\".proofline.v1.FindSessionsResponse\x12L\n\tCountKeys\x12\x1e.proofline.v1.CountKeysRequest\x1a\x1f.proofline.v1.CountKeysResponse\x12R\n\x0b\x46indIssuers\x12 .proofline.v1.FindIssuersRequest\x1a!.proofline.v1.FindIssuersResponse\x12W\n\x0c\x46ollowTenant\x12!.proofline.v1.FollowTenantRequest\x1a\".proofline.v1.FollowTenantResponse0\x01\x12[\n\x0eListLaneEvents\x12#.proofline.v1.ListLaneEventsRequest\x1a$.proofline.v1.ListLaneEventsResponseB7\n\x0cproofline.v1B\x0b\x42rowseProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -48,32 +48,32 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETOWNROLESRESPONSE']._serialized_end=371
   _globals['_SESSIONFILTER']._serialized_start=374
   _globals['_SESSIONFILTER']._serialized_end=539
-  _globals['_FINDSESSIONSREQUEST']._serialized_start=541
-  _globals['_FINDSESSIONSREQUEST']._serialized_end=661
-  _globals['_FINDSESSIONSRESPONSE']._serialized_start=663
-  _globals['_FINDSESSIONSRESPONSE']._serialized_end=769
-  _globals['_SESSIONOVERVIEW']._serialized_start=772
-  _globals['_SESSIONOVERVIEW']._serialized_end=1039
-  _globals['_COUNTKEYSREQUEST']._serialized_start=1041
-  _globals['_COUNTKEYSREQUEST']._serialized_end=1115
-  _globals['_COUNTKEYSRESPONSE']._serialized_start=1117
-  _globals['_COUNTKEYSRESPONSE']._serialized_end=1190
-  _globals['_KEYCOUNT']._serialized_start=1192
-  _globals['_KEYCOUNT']._serialized_end=1277
-  _globals['_FINDISSUERSREQUEST']._serialized_start=1279
-  _globals['_FINDISSUERSREQUEST']._serialized_end=1351
-  _globals['_FINDISSUERSRESPONSE']._serialized_start=1353
-  _globals['_FINDISSUERSRESPONSE']._serialized_end=1439
-  _globals['_FOLLOWTENANTREQUEST']._serialized_start=1441
-  _globals['_FOLLOWTENANTREQUEST']._serialized_end=1501
-  _globals['_FOLLOWTENANTRESPONSE']._serialized_start=1503
-  _globals['_FOLLOWTENANTRESPONSE']._serialized_end=1562
-  _globals['_LISTLANEEVENTSREQUEST']._serialized_start=1564
-  _globals['_LISTLANEEVENTSREQUEST']._serialized_end=1668
-  _globals['_LISTLANEEVENTSRESPONSE']._serialized_start=1670
-  _globals['_LISTLANEEVENTSRESPONSE']._serialized_end=1773
-  _globals['_LANEEVENT']._serialized_start=1775
-  _globals['_LANEEVENT']._serialized_end=1889
-  _globals['_BROWSE']._serialized_start=1892
-  _globals['_BROWSE']._serialized_end=2415
+  _globals['_FINDSESSIONSREQUEST']._serialized_start=542
+  _globals['_FINDSESSIONSREQUEST']._serialized_end=686
+  _globals['_FINDSESSIONSRESPONSE']._serialized_start=688
+  _globals['_FINDSESSIONSRESPONSE']._serialized_end=794
+  _globals['_SESSIONOVERVIEW']._serialized_start=797
+  _globals['_SESSIONOVERVIEW']._serialized_end=1064
+  _globals['_COUNTKEYSREQUEST']._serialized_start=1066
+  _globals['_COUNTKEYSREQUEST']._serialized_end=1140
+  _globals['_COUNTKEYSRESPONSE']._serialized_start=1142
+  _globals['_COUNTKEYSRESPONSE']._serialized_end=1215
+  _globals['_KEYCOUNT']._serialized_start=1217
+  _globals['_KEYCOUNT']._serialized_end=1302
+  _globals['_FINDISSUERSREQUEST']._serialized_start=1304
+  _globals['_FINDISSUERSREQUEST']._serialized_end=1376
+  _globals['_FINDISSUERSRESPONSE']._serialized_start=1378
+  _globals['_FINDISSUERSRESPONSE']._serialized_end=1464
+  _globals['_FOLLOWTENANTREQUEST']._serialized_start=1466
+  _globals['_FOLLOWTENANTREQUEST']._serialized_end=1526
+  _globals['_FOLLOWTENANTRESPONSE']._serialized_start=1528
+  _globals['_FOLLOWTENANTRESPONSE']._serialized_end=1587
+  _globals['_LISTLANEEVENTSREQUEST']._serialized_start=1589
+  _globals['_LISTLANEEVENTSREQUEST']._serialized_end=1693
+  _globals['_LISTLANEEVENTSRESPONSE']._serialized_start=1695
+  _globals['_LISTLANEEVENTSRESPONSE']._serialized_end=1798
+  _globals['_LANEEVENT']._serialized_start=1800
+  _globals['_LANEEVENT']._serialized_end=1914
+  _globals['_BROWSE']._serialized_start=1917
+  _globals['_BROWSE']._serialized_end=2440
 # @@protoc_insertion_point(module_scope)

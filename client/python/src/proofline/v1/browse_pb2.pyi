@@ -55,16 +55,18 @@ class SessionFilter(_message.Message):
     def __init__(self, agent_id: _Optional[str] = ..., subjects: _Optional[_Iterable[str]] = ..., tool: _Optional[str] = ..., resource: _Optional[str] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., from_unix_ns: _Optional[int] = ..., to_unix_ns: _Optional[int] = ...) -> None: ...
 
 class FindSessionsRequest(_message.Message):
-    __slots__ = ("tenant_id", "filter", "before", "page_size")
+    __slots__ = ("tenant_id", "filter", "before", "page_size", "summaries_only")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
     BEFORE_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    SUMMARIES_ONLY_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     filter: SessionFilter
     before: int
     page_size: int
-    def __init__(self, tenant_id: _Optional[str] = ..., filter: _Optional[_Union[SessionFilter, _Mapping]] = ..., before: _Optional[int] = ..., page_size: _Optional[int] = ...) -> None: ...
+    summaries_only: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., filter: _Optional[_Union[SessionFilter, _Mapping]] = ..., before: _Optional[int] = ..., page_size: _Optional[int] = ..., summaries_only: bool = ...) -> None: ...
 
 class FindSessionsResponse(_message.Message):
     __slots__ = ("sessions", "next_before", "size")
