@@ -23,7 +23,7 @@ pub use proofline_verifier::model::targets::{AccessClass, INTENT_WINDOW_S, is_re
 
 /// A view about some agents reads up to this many records of everybody.
 const RECORDS_MAX: u64 = 100_000;
-/// How far before a silent collector's last entry its newest record is looked for, in entries.
+/// How far before a collector's last entry its silent sources are looked for, in entries.
 const LOOK_BACK: u64 = 10_000;
 
 /// A reconciliation of what a tenant's collectors have reported for targets.
@@ -124,9 +124,7 @@ impl<'a> TargetQuery<'a> {
 
         let mut sources = self.reconciler.sources();
         for collector in collectors {
-            if !sources.has_collector(&collector.value) {
-                self.add_earlier_sources(collector, &mut sources).await?;
-            }
+            self.add_earlier_sources(collector, &mut sources).await?;
         }
 
         // Fetched last, so that none is missing which began before a record.
@@ -189,7 +187,7 @@ impl<'a> TargetQuery<'a> {
         Ok((result, gap.or(of_rejected)))
     }
 
-    /// A source that has fallen silent matters most, so its last import is read.
+    /// A source that has fallen silent matters most, so the collector's last entries are read.
     async fn add_earlier_sources(
         &self,
         collector: &v1::Key,

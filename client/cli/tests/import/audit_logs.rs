@@ -121,6 +121,25 @@ fn every_delivery_gives_the_same_events() {
 }
 
 #[test]
+fn wrapped_login_keeps_its_token() {
+    let auth = json!({ "client_token": "new", "metadata": { "jti": "given" } });
+    let login = |response: Value| {
+        let request = json!({ "id": "1", "operation": "update", "path": "auth/jwt/login" });
+        let record = json!({
+            "type": "response", "time": TIME, "auth": auth, "request": request, "response": response,
+        });
+        read(record.to_string()).events
+    };
+
+    let plain = login(json!({ "auth": auth }));
+    let wrapped = login(json!({ "wrap_info": { "token": "wrapper" } }));
+
+    assert_eq!(wrapped.len(), 1);
+    assert!(plain[0]["attribution"]["credential"].is_object());
+    assert_eq!(wrapped[0]["attribution"], plain[0]["attribution"]);
+}
+
+#[test]
 fn directory_is_read_whole() {
     let files = Files::new();
     let [first, rest @ ..] = records();

@@ -88,7 +88,7 @@ impl AuditMapping {
         let common = self.without_body(request);
         let event = |(name, body): (&String, Body)| {
             let event = v1::Event {
-                event_id: event_id(request, name),
+                event_id: event_id(request, name, &self.digest_key),
                 body: Some(body),
                 ..common.clone()
             };
@@ -112,8 +112,9 @@ impl AuditMapping {
         };
 
         // A session has one credential, so lineage from a record reaches no bystander.
+        // The hash is keyed, because a later filter may still replace the user's name.
         let day = request.unix_ns / (24 * HOUR_NS);
-        let session = blake3::Hasher::new()
+        let session = blake3::Hasher::new_keyed(&self.digest_key)
             .update(
                 json!([request.format.name(), self.system, day])
                     .to_string()
@@ -243,8 +244,9 @@ impl AuditMapping {
 }
 
 /// Derives an id from the content, and from no option, so that a repeat is recognized.
-fn event_id(request: &Request, name: &str) -> Vec<u8> {
-    // The log shows this hash, so it covers a user's name only where no id tells requests apart.
+fn event_id(request: &Request, name: &str, key: &[u8; 32]) -> Vec<u8> {
+    // The log shows this hash, so it is keyed, and covers a user's name only where no id tells
+    // requests apart.
     let user = request
         .identity
         .as_ref()
@@ -263,7 +265,7 @@ fn event_id(request: &Request, name: &str) -> Vec<u8> {
     ]);
 
     let mut bits = [0; 10];
-    blake3::Hasher::new()
+    blake3::Hasher::new_keyed(key)
         .update(content.to_string().as_bytes())
         .finalize_xof()
         .fill(&mut bits);

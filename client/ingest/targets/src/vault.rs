@@ -55,11 +55,13 @@ pub(crate) fn read(entry: Fields<'_>) -> Result<AuditRecord, RecordError> {
 
     // A renewal also returns a token, which is not new.
     let token = entry.text("response.auth.client_token");
-    let is_login = token.is_some() && (is_auth_method(path) || path == "sys/mfa/validate");
+    let wrapper = entry.text("response.wrap_info.token");
+    let is_wrapped_login =
+        wrapper.is_some() && is_auth_method(path) && path.split('/').nth(2) == Some("login");
+    let is_login = is_wrapped_login
+        || (token.is_some() && (is_auth_method(path) || path == "sys/mfa/validate"));
     let creates = path.starts_with("auth/token/create") || path == "sys/wrapping/unwrap";
-    let new_token = token
-        .filter(|_| is_login || creates)
-        .or(entry.text("response.wrap_info.token"));
+    let new_token = token.filter(|_| is_login || creates).or(wrapper);
     let new_lease = entry
         .text("response.secret.lease_id")
         .filter(|_| !path.starts_with("sys/"));
@@ -117,8 +119,13 @@ fn login_token_id<'a>(entry: Fields<'a>, path: &str) -> Option<&'a str> {
     let method = entry
         .first_text(&["request.mount_type", "response.mount_type"])
         .or(path.split('/').nth(1));
+    let field = match entry.text("response.auth.client_token") {
+        Some(_) => "response.auth.metadata.jti",
+        // A wrapped response hides the login's result.
+        None => "auth.metadata.jti",
+    };
     entry
-        .text("response.auth.metadata.jti")
+        .text(field)
         .filter(|_| matches!(method, Some("jwt" | "oidc")))
 }
 

@@ -335,16 +335,18 @@ impl Reconciler {
         });
 
         // No prefix counts: the rules judged the named resource, not what lies below it. A call
-        // that names operations itself is compared with them.
+        // that names operations itself is compared with them, and none covers a blocked one.
+        let blocked = last_request.filter(|it| it.block.is_some());
         let is_named = allowed.is_some_and(|call| {
             let names_operations = call.resources.iter().any(|uri| uri.starts_with("api://"));
-            let is_comparable =
-                record.names_resource || (names_operations && record.issued.is_none());
+            let is_comparable = record.names_resource
+                || blocked.is_some()
+                || (names_operations && record.issued.is_none());
             call.permits(record.verb)
                 && (!is_comparable || call.resources.contains(&record.resource))
         });
 
-        let blocked = last_request.filter(|it| !is_named && it.block.is_some());
+        let blocked = blocked.filter(|_| !is_named);
         Origin {
             chain,
             has_token: true,

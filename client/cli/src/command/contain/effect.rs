@@ -142,6 +142,8 @@ fn summary(effect: &ContainmentEffect) -> String {
         .collect();
     let served = effect.served_accesses().count();
     verdicts.extend((served > 0).then(|| format!("{served} SEEN BY TARGET")));
+    let has_gap = effect.targets.as_ref().is_some_and(|it| it.gap.is_some());
+    verdicts.extend(has_gap.then(|| "targets not fully checked".to_owned()));
 
     let allowed = |first| {
         format!(
