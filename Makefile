@@ -54,8 +54,8 @@ test-stages:
 
 skip = $(addprefix --skip ,$(1))
 E2E := --test server --test clusters
-# Tests of elections, which run one at a time.
-SERIAL := cut_off:: membership::
+# These run one at a time: elections, and a restart that replays a full disk.
+SERIAL := cut_off:: membership:: damage::full_disk_stops_node
 # Tests that inject faults or load, or need planted bugs.
 FAULTS := catching_up:: crowd:: evil:: flood:: log_changes:: long_log:: planted:: relay::kills:: slow_link:: under_load::
 
