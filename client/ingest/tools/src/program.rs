@@ -169,6 +169,10 @@ impl From<BTreeMap<String, ProgramSpec>> for ProgramTable {
 }
 
 impl ProgramTable {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Adds another table. What it says of a known program is added to what is known.
     pub(crate) fn extend(&mut self, later: Self) {
         fn add<T: PartialEq>(known: &mut Vec<T>, more: Vec<T>) {

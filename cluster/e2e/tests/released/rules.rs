@@ -138,6 +138,9 @@ fn trace_for(text: &str) -> Value {
     let span = |(number, (name, command)): (u64, (&String, &&str))| {
         let (path, url) = ("/srv/app/../app/.env", "https://api.example/v1/orders");
         let mut arguments = json!({ "command": command, "cmd": command, "file_path": path, "path": path, "dir_path": "/srv", "url": url });
+        // A remote database's statement that is no SQL is now held.
+        arguments["sql"] = "SELECT 1".into();
+        arguments["query"] = "SELECT 1".into();
         // A call that lacks an argument of its map is now marked as unreadable.
         for rest in text.split("arguments.").skip(1) {
             let name = rest

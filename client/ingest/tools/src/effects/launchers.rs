@@ -102,6 +102,11 @@ impl Command<'_> {
 impl Walker<'_> {
     /// Holds a command that the table says nothing about, if a verb of its task or subcommand shows a risk.
     pub(super) fn guess_by_verb(&mut self, command: &Command<'_>, known: Option<&ProgramSpec>) {
+        // A map without programs, as in release 0.2, judges commands by its own conditions.
+        if self.programs.is_empty() {
+            return;
+        }
+
         let invocation = &command.invocation;
         let is_rehearsal = invocation.is_rehearsal()
             || command.words.last().is_some_and(|word| word == "-h")
