@@ -13,7 +13,7 @@ use crate::{
     targets::{TargetQuery, TargetReport},
 };
 
-/// No record leads to the call. It may have run all the same.
+/// No record leads to the call. It may still have run.
 pub const NOT_SEEN: &str = "not-seen";
 
 /// Returns `None` if there is no call, or no collector for a target. The log records its queries.

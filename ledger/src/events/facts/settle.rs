@@ -23,7 +23,7 @@ pub(crate) enum DeniedByContainment {
 /// What a decision means for the counters. The two are not opposites: an intent that waits for an
 /// approval is neither allowed nor denied.
 #[derive(Clone, Copy)]
-struct Counted {
+struct CounterUpdate {
     is_allowed: bool,
     is_denied: bool,
 }
@@ -42,7 +42,7 @@ impl Observation<'_> {
         contained: DeniedByContainment,
     ) -> Result<Box<v1::Facts>, StoreFault> {
         let index = ledger.log.next();
-        let counted = Counted {
+        let counted = CounterUpdate {
             // History has happened, whatever the rules say of it.
             is_allowed: decision.verdict() == v1::Verdict::Allow || self.event.history,
             is_denied: self.is_intent
@@ -95,8 +95,8 @@ impl Observation<'_> {
     }
 
     /// Updates the session's denials, requested amount, refused tools and turn.
-    fn count_in_session(&mut self, counted: Counted, version: u32) {
-        let Counted {
+    fn count_in_session(&mut self, counted: CounterUpdate, version: u32) {
+        let CounterUpdate {
             is_allowed,
             is_denied,
         } = counted;
@@ -137,7 +137,7 @@ impl Observation<'_> {
         &self,
         writes: &mut WriteSet<'_, S>,
         index: EntryIndex,
-        counted: Counted,
+        counted: CounterUpdate,
     ) {
         let granted = if counted.is_allowed {
             IntentAllowed::Yes
