@@ -8,12 +8,13 @@ from verify_tlog_proof import Undecided, Wrong
 
 CHECKOUT = pathlib.Path(__file__).resolve().parents[2]
 RELEASED_LAYOUT, TABLES_LAYOUT, RELATIONS_LAYOUT = 1, 2, 3
+NEWEST_LAYOUT = 4
 
 
 def check_layout(scope: Message, derived: set[str]) -> None:
     """Checks the names of the tables and the report. Those of layout 1 are not specified."""
     layout = scope["layout"]
-    if layout > RELATIONS_LAYOUT:
+    if layout > NEWEST_LAYOUT:
         raise Undecided("manifest", f"the layout {layout} is unknown")
     if layout == RELEASED_LAYOUT:
         return
@@ -27,7 +28,7 @@ def check_layout(scope: Message, derived: set[str]) -> None:
 
 def table_members(scope: Message) -> set[str]:
     tables = tables_by_topic()
-    if scope["layout"] == RELATIONS_LAYOUT:
+    if scope["layout"] >= RELATIONS_LAYOUT:
         for name, topic in added_tables():
             tables[topic].append(name)
         tables["pack"] = ["target-sources", "target-accesses"]

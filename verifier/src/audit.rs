@@ -2,7 +2,7 @@
 //! tables, figures and a report.
 //!
 //! Invariant: the tables depend on the file alone, and not on the policy or the clock. They are
-//! layouts 2 and 3 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
+//! layouts 2 to 4 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
 //! Figures and the report are in no file, and may change freely.
 
 mod builder;
@@ -10,6 +10,7 @@ mod concerns;
 mod extent;
 mod figures;
 mod layout3;
+mod layout4;
 mod relations;
 mod report;
 mod sample;
@@ -32,7 +33,7 @@ use crate::model::{
 };
 
 /// The version of the tables that an export writes.
-pub const AUDIT_LAYOUT: u32 = 3;
+pub const AUDIT_LAYOUT: u32 = 4;
 
 /// The tables and figures of an audit pack, or of the evidence for one control, rebuilt from the
 /// verified entries of its file.
@@ -54,9 +55,9 @@ pub struct Audit {
     incidents: Incidents,
     /// Only in layout 2.
     reach: ReachTally,
-    /// Only in layout 3.
+    /// From layout 3 on.
     relations: relations::Relations,
-    /// Only in a pack of layout 3.
+    /// Only in a pack, from layout 3 on.
     targets: targets::TargetLogs,
     gaps: Vec<Gap>,
     calls: CallRows,
@@ -224,7 +225,7 @@ impl Audit {
         &self,
         subjects: impl IntoIterator<Item = &'a v1::Target>,
     ) -> Option<Reach> {
-        if self.has_released_layout() {
+        if self.is_before_layout_3() {
             self.reach.of(subjects)
         } else {
             self.relations
@@ -233,14 +234,14 @@ impl Audit {
         }
     }
 
-    /// Returns whether the file is one of release 0.4.0 or earlier, whose tables are frozen.
-    pub(crate) fn has_released_layout(&self) -> bool {
+    /// Returns whether the file is one of release 0.4.0 or earlier.
+    pub(crate) fn is_before_layout_3(&self) -> bool {
         matches!(self.scope.layout, 1 | 2)
     }
 
     /// Returns how the layout chooses among the outcomes of a call.
     fn outcome_rank(&self) -> crate::explanation::OutcomeRank {
-        if self.has_released_layout() {
+        if self.is_before_layout_3() {
             |outcome| u8::from(outcome.status() != v1::OutcomeStatus::Unknown)
         } else {
             crate::model::call::outcome_rank
@@ -249,7 +250,7 @@ impl Audit {
 
     /// Returns how the layout counts what an event reports.
     fn quantities(&self) -> fn(&v1::event::Body) -> Quantities {
-        if self.has_released_layout() {
+        if self.is_before_layout_3() {
             Quantities::in_layout_2
         } else {
             Quantities::of

@@ -27,6 +27,7 @@ mod money;
 mod quantity;
 mod reach;
 mod rules;
+mod tally;
 #[doc(hidden)]
 pub mod targets;
 mod watch;
@@ -45,9 +46,10 @@ pub use self::grants::{Granted, Grants};
 pub use self::incidents::{Incident, Incidents, STAGES, StageStatus, stages, uncontained_ns};
 pub(crate) use self::judgements::{CallJudgement, CallJudgements};
 pub use self::money::{Currency, grouped};
-pub use self::quantity::{Quantities, QuantityTally, Totals};
+pub use self::quantity::{Quantities, Totals};
 pub use self::reach::{Reach, ReachTally};
 pub use self::rules::{Rule, RuleChange, RuleHistory};
+pub use self::tally::QuantityTally;
 pub use self::watch::{
     CoverageGap, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession,
 };

@@ -63,7 +63,7 @@ impl<'a> AuditBuilder<'a> {
             ..Audit::default()
         };
 
-        if audit.has_released_layout() {
+        if audit.is_before_layout_3() {
             audit.approvals = Approvals::of_layout_2();
             for control in &mut audit.controls {
                 control.restrict_to_layout_2();
@@ -77,12 +77,12 @@ impl<'a> AuditBuilder<'a> {
         }
         Self {
             without_rules_since: audit.rules.has_no_rules().then_some(0),
-            blocked: if audit.has_released_layout() {
+            blocked: if audit.is_before_layout_3() {
                 BlockedCalls::of_layout_2()
             } else {
                 BlockedCalls::default()
             },
-            gaps: if audit.has_released_layout() {
+            gaps: if audit.is_before_layout_3() {
                 Gaps::of_layout_2()
             } else {
                 Gaps::default()
@@ -179,7 +179,7 @@ impl<'a> AuditBuilder<'a> {
             let before = |end| audit.evidence.partition_point(|index| *index < end);
             segment.entries = before(segment.to).saturating_sub(before(segment.from)) as u64;
         }
-        if audit.has_released_layout() {
+        if audit.is_before_layout_3() {
             audit.count_runs_despite_block();
         } else {
             audit.resolve_relations(self.lists.clone(), &self.blocked);
@@ -271,10 +271,11 @@ impl<'a> AuditBuilder<'a> {
         match self.blocked.add(entry).filter(|_| is_within) {
             Some(RanDespiteBlock::Call(call)) => audit.calls.add_ran(entry, Some(call), quantities),
             Some(RanDespiteBlock::UnknownCall) => audit.calls.add_ran(entry, None, quantities),
+            None if is_within => audit.add_later_outcome(entry, &self.blocked, quantities),
             None => (),
         }
 
-        if !audit.has_released_layout() {
+        if !audit.is_before_layout_3() {
             audit.add_relations(entry, &self.blocked, is_within);
         } else if audit.topics.contains(&Topic::Incidents)
             || audit.topics.contains(&Topic::Containments)
@@ -331,7 +332,7 @@ impl<'a> AuditBuilder<'a> {
 
 impl Audit {
     fn counts_approval(&self, entry: &LogEntry) -> bool {
-        if self.has_released_layout() {
+        if self.is_before_layout_3() {
             return call::intent(entry).is_none() || entry.same_call_as().is_none();
         }
 

@@ -160,7 +160,7 @@ impl Audit {
             })
         };
         let used_before = count(requests, |it| {
-            !self.has_released_layout() && it.withdrawn_index != 0 && it.used_by_index != 0
+            !self.is_before_layout_3() && it.withdrawn_index != 0 && it.used_by_index != 0
         });
         let fates = parts([
             (with(ApprovalFate::Used), "granted and used"),

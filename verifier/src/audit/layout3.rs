@@ -12,13 +12,13 @@ impl Audit {
     /// Returns the tables of a topic in the file's layout, the main one first.
     pub(super) fn tables_of(&self, topic: Topic) -> Vec<Table> {
         let own = match topic {
-            _ if self.has_released_layout() => None,
+            _ if self.is_before_layout_3() => None,
             Topic::Refusals => Some(self.unmatched_outcomes()),
             Topic::Access => Some(self.exceeded_purposes()),
             Topic::Approvals => Some(self.scope_uses()),
             _ => None,
         };
-        let has_targets = topic == Topic::Access && self.scope.pack && !self.has_released_layout();
+        let has_targets = topic == Topic::Access && self.scope.pack && !self.is_before_layout_3();
         let of_targets = has_targets.then(|| self.targets.tables());
 
         self.shared_tables_of(topic)
@@ -32,7 +32,7 @@ impl Audit {
     /// Turns a table of layout 2 into that of the file's layout.
     pub(super) fn amended(&self, mut table: Table) -> Table {
         match table.name {
-            _ if self.has_released_layout() => (),
+            _ if self.is_before_layout_3() => (),
             "sample" => table.change_cells("outcome", |cell| {
                 Some(format!("{}, 1 record", cell.strip_suffix(", 1 records")?))
             }),

@@ -124,7 +124,7 @@ impl Audit {
     pub(super) fn has_blocked_calls_that_ran(&self) -> bool {
         let relations = &self.relations;
         self.proof.context.has_blocked_calls_that_ran
-            && (self.has_released_layout()
+            && (self.is_before_layout_3()
                 || (relations.has_late_outcomes
                     && relations.unmatched_runs().next().is_none()
                     && self.has_kinds(&[EntryKind::UnmatchedOutcome])))
@@ -133,7 +133,7 @@ impl Audit {
     /// Returns whether the ledger has compared every call of the period with its purposes, and the
     /// file has all that it found.
     pub(super) fn has_judged_calls(&self) -> bool {
-        self.has_released_layout() || self.relations.has_judged_calls
+        self.is_before_layout_3() || self.relations.has_judged_calls
     }
 
     pub(super) fn has_kinds(&self, kinds: &[EntryKind]) -> bool {
@@ -296,6 +296,7 @@ impl Audit {
     }
 
     fn tally(&self, walk: &WalkResult, lists: &ProvenLists) -> WalkedReach {
+        let count = self.reach_counter();
         let (mut allowed, mut despite_block) = (QuantityTally::default(), QuantityTally::default());
         for (entry, _) in walk
             .shown
@@ -303,9 +304,9 @@ impl Audit {
             .flat_map(|index| lists.entries(*index..index + 1))
         {
             if self.relations.despite_block.contains(&entry.index.0) {
-                despite_block.add(&entry);
+                count(&mut despite_block, &entry);
             } else {
-                allowed.add(&entry);
+                count(&mut allowed, &entry);
             }
         }
 

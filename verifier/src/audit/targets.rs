@@ -191,7 +191,7 @@ impl Audit {
     /// Returns whether the file leaves out logs of targets that a pack would reconcile.
     pub(super) fn omits_target_logs(&self) -> bool {
         !self.scope.pack
-            && !self.has_released_layout()
+            && !self.is_before_layout_3()
             && self.targets.collectors.values().any(|is_shared| !is_shared)
     }
 

@@ -304,6 +304,12 @@ impl BlockedCalls {
         is_flagged(entry) || (ended_call(entry).is_none() && self.call_of(entry).is_some())
     }
 
+    /// Returns the blocked call that an entry shows to have run, if the entry is an outcome.
+    pub(crate) fn run_of_outcome(&self, entry: &LogEntry) -> Option<&BlockedCall> {
+        outcome(entry).filter(|it| has_run(it) && self.has_outcome(entry))?;
+        self.get(self.call_of(entry)?)
+    }
+
     pub(crate) fn get(&self, first_report: u64) -> Option<&BlockedCall> {
         self.calls.get(&first_report)
     }

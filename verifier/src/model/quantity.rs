@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeMap, iter::Sum};
 
-use proofline_proofs::LogEntry;
 use proofline_proto::v1::{self, OutcomeStatus, event::Body};
 
-use super::call;
 use super::money::{Currency, grouped};
 
 /// What one event touched and paid.
@@ -171,7 +169,7 @@ impl Totals {
     }
 
     /// Returns what happened at least, if several reporters may have seen the same events.
-    fn most<'a>(reporters: impl Iterator<Item = &'a Self>) -> Self {
+    pub(super) fn most<'a>(reporters: impl Iterator<Item = &'a Self>) -> Self {
         let (mut most, mut most_minor) = (Self::default(), 0);
         for reporter in reporters {
             most.records = most.records.max(reporter.records);
@@ -186,146 +184,5 @@ impl Totals {
         let unnamed = most_minor.saturating_sub(most.in_minor_units().amount_minor);
         most.paid.extend((unnamed > 0).then_some((None, unnamed)));
         most
-    }
-}
-
-/// What one event reports.
-#[derive(Clone, Debug)]
-pub(super) struct QuantityReport {
-    pub(super) session: String,
-    /// The vantage and the kind of the event.
-    reporter: (i32, &'static str),
-    pub(super) quantities: Quantities,
-}
-
-impl QuantityReport {
-    /// Returns `None` for an event that reports no access, a refused one, or a repeated one.
-    pub(super) fn of(entry: &LogEntry, quantities: fn(&Body) -> Quantities) -> Option<Self> {
-        let body = call::event_body(entry)?;
-        let status = match body {
-            Body::ActionOutcome(outcome) => outcome.status(),
-            Body::DataAccess(access) => access.status(),
-            _ => return None,
-        };
-        if status == OutcomeStatus::Denied || entry.same_call_as().is_some() {
-            return None;
-        }
-
-        Some(Self {
-            session: call::session_id(entry).to_owned(),
-            reporter: (entry.event.as_ref()?.vantage, body.name()),
-            quantities: quantities(body),
-        })
-    }
-}
-
-/// Sums up [`Quantities`]. A gateway and a target may report the same records, so each session
-/// counts by the reporter that saw most.
-#[derive(Clone, Debug, Default)]
-pub struct QuantityTally {
-    /// By session, and then by reporter.
-    sessions: BTreeMap<String, BTreeMap<(i32, &'static str), Totals>>,
-    /// The session that was granted each access token.
-    tokens: BTreeMap<String, String>,
-    /// What targets report under each credential. A token's uses count for its session.
-    of_targets: Vec<(String, QuantityReport)>,
-}
-
-impl QuantityTally {
-    /// Counts an entry. Add each entry once.
-    pub fn add(&mut self, entry: &LogEntry) {
-        if let Some((grant, _)) = call::token(entry) {
-            self.tokens
-                .insert(grant.token_id.clone(), call::session_id(entry).to_owned());
-        }
-
-        let Some(report) = QuantityReport::of(entry, Quantities::of) else {
-            return;
-        };
-        let is_of_target = report.reporter.0 == i32::from(v1::Vantage::TargetObserved);
-        match entry.credential_id().filter(|_| is_of_target) {
-            Some(credential) => self.of_targets.push((credential.to_owned(), report)),
-            None => self.add_report(&report),
-        }
-    }
-
-    pub(super) fn add_report(&mut self, report: &QuantityReport) {
-        let session = self.sessions.entry(report.session.clone()).or_default();
-        let sum = session.entry(report.reporter).or_default();
-        *sum = Totals::from(report.quantities).plus(sum);
-    }
-
-    /// Returns the sums over all sessions.
-    #[must_use]
-    pub fn totals(&self) -> Totals {
-        let mut all = Self {
-            sessions: self.sessions.clone(),
-            ..Self::default()
-        };
-        for (credential, report) in &self.of_targets {
-            let session = self
-                .tokens
-                .get(credential)
-                .unwrap_or(&report.session)
-                .clone();
-            all.add_report(&QuantityReport { session, ..*report });
-        }
-
-        let sessions = all.sessions.values();
-        sessions
-            .map(|reporters| Totals::most(reporters.values()))
-            .sum()
-    }
-
-    /// Returns [`Self::totals`] with one amount for all currencies.
-    #[must_use]
-    pub fn total(&self) -> Quantities {
-        self.totals().in_minor_units()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each report is a session, a vantage, minor units and a currency.
-    fn paid(reports: &[(&str, i32, u64, &str)]) -> Vec<String> {
-        let mut tally = QuantityTally::default();
-        for (session, vantage, amount_minor, currency) in reports {
-            tally.add_report(&QuantityReport {
-                session: (*session).to_owned(),
-                reporter: (*vantage, "outcome"),
-                quantities: Quantities {
-                    records: 0,
-                    amount_minor: *amount_minor,
-                    currency: Currency::parse(currency),
-                },
-            });
-        }
-        tally.totals().phrases()
-    }
-
-    #[test]
-    fn currencies_are_not_added_up() {
-        assert_eq!(
-            paid(&[
-                ("a", 1, 90_000, "EUR"),
-                ("a", 1, 95_000, "JPY"),
-                ("a", 1, 7, ""),
-                ("b", 1, 150, "EUR"),
-            ]),
-            ["7 minor units paid", "901.50 EUR paid", "95,000 JPY paid"]
-        );
-    }
-
-    #[test]
-    fn payment_that_two_reporters_saw_counts_once() {
-        let relay = ("a", 1, 90_000, "EUR");
-        assert_eq!(paid(&[relay, ("a", 2, 90_000, "EUR")]), ["900.00 EUR paid"]);
-        assert_eq!(paid(&[relay, ("a", 2, 90_000, "")]), ["900.00 EUR paid"]);
-        assert_eq!(
-            paid(&[relay, ("a", 2, 90_005, "")]),
-            ["5 minor units paid", "900.00 EUR paid"]
-        );
     }
 }

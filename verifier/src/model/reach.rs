@@ -6,7 +6,8 @@ use proofline_proofs::LogEntry;
 use proofline_proto::v1::{self, TargetKind, event::Body};
 
 use super::call;
-use super::quantity::{Quantities, QuantityReport, QuantityTally, Totals};
+use super::quantity::{Quantities, Totals};
+use super::tally::{QuantityReport, QuantityTally};
 
 /// What was reached at least: it counts only the entries that were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,7 +111,7 @@ impl ReachTally {
             } else {
                 &mut allowed
             };
-            tally.add_report(&touch.report);
+            tally.add_report(touch.report.clone());
         }
         Some(Reach {
             allowed: allowed.totals(),

@@ -74,7 +74,7 @@ impl AuditFile<'_> {
                 members: &mut released.members(),
                 entries,
             }),
-            (2 | AUDIT_LAYOUT, _) => check(RebuiltTables::Members {
+            (2..=AUDIT_LAYOUT, _) => check(RebuiltTables::Members {
                 members: &mut audit.members(),
                 entries,
             }),
@@ -93,7 +93,7 @@ impl AuditFile<'_> {
         }
         report
             .warnings
-            .extend(audit.has_released_layout().then(|| LAYOUT_2.to_owned()));
+            .extend(audit.is_before_layout_3().then(|| LAYOUT_2.to_owned()));
         (report, Some(audit))
     }
 

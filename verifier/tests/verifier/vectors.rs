@@ -4,9 +4,8 @@
 //! `PROOFLINE_WRITE_VECTORS=1 cargo test -p proofline-verifier vectors_on_disk` writes them
 //! anew.
 //!
-//! Those in `audit/` were recorded from real nodes by `cluster/kit/tests/kit/audit.rs`. They are of
-//! layout 1, which is frozen: if one stops verifying, undo the change instead of recording it
-//! again.
+//! Those in `audit/` were recorded from real nodes, and their layouts are frozen: if one stops
+//! verifying, undo the change instead of recording it again.
 
 mod evidence;
 mod passkeys;

@@ -838,7 +838,7 @@ type SearchMatch struct {
 	AgentId         string                 `protobuf:"bytes,4,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`
 	Tool            string                 `protobuf:"bytes,5,opt,name=tool,proto3" json:"tool,omitempty"`                                  // empty for a prompt
 	Verdict         Verdict                `protobuf:"varint,6,opt,name=verdict,proto3,enum=proofline.v1.Verdict" json:"verdict,omitempty"` // of the entry
-	Name            string                 `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`                                  // of the payload
+	Name            string                 `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`                                  // the conventional name of the payload's kind
 	Excerpt         string                 `protobuf:"bytes,8,opt,name=excerpt,proto3" json:"excerpt,omitempty"`                            // the first occurrence, with up to 60 characters on each side
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

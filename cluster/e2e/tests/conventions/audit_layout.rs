@@ -21,7 +21,7 @@ const LAYOUT_1: &str = include_str!("audit_layout_1.txt");
 /// The same for the tables of layout 2.
 const LAYOUT_2: &str = include_str!("audit_layout_2.txt");
 
-/// The same for what layout 3 changes in them.
+/// The same for what layouts 3 and 4 change in them.
 const LAYOUT_3: &str = include_str!("audit_layout_3.txt");
 
 /// The modules of the verifier that layout 1 may use. They give data and dates, which the format
@@ -115,9 +115,10 @@ fn no_text_of_layout_2_has_changed() {
 }
 
 #[test]
-fn no_text_of_layout_3_has_changed() {
+fn no_text_of_layouts_3_and_4_has_changed() {
     let mut files = files_below(&root().join("verifier/src/audit"));
-    files.retain(|name, _| ["layout3.rs", "relations.rs", "targets.rs"].contains(&name.as_str()));
+    let frozen = ["layout3.rs", "layout4.rs", "relations.rs", "targets.rs"];
+    files.retain(|name, _| frozen.contains(&name.as_str()));
     assert_frozen(&files, LAYOUT_3);
 }
 

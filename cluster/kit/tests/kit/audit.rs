@@ -4,6 +4,7 @@ mod across_logs;
 mod altered;
 mod judgements;
 mod months;
+mod outcomes;
 mod quarter;
 mod stage;
 mod statements;

@@ -234,6 +234,25 @@ async fn accepted_outcome_is_recorded_if_it_says_more_than_the_other_relays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn payment_with_an_outcome_at_each_relay_is_paid_once() {
+    let pair = Pair::on(Kit::start());
+    let call = json!({ "id": "a", "session": "run", "tool": "notes", "timeout_ms": 30_000 });
+    pair.relays[0].call("POST", "/v1/ask", &call).await;
+
+    for (relay, status, records) in [(1, "timed_out", 1), (0, "succeeded", 2)] {
+        let outcome = json!({ "status": status, "records": records, "amount_minor": 5_000 });
+        let (status, answer) = pair.relays[relay]
+            .call("POST", "/v1/ask/a/outcome?wait=1", &outcome)
+            .await;
+        assert_eq!(status, 200, "{answer}");
+    }
+    assert_eq!(pair.log("run"), ["notes allow", "timed_out", "succeeded"]);
+
+    let radius = pair.kit.of_tenant(&["session", "blast-radius", "run"]);
+    assert_eq!([&radius["records"], &radius["amount_minor"]], ["2", "5000"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn repeat_rechecks_containment_and_the_first_permission_raises_no_alarm() {
     let pair = Pair::on(Kit::start());
     pair.relays[0].ask("a", "notes").await;
