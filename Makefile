@@ -146,7 +146,7 @@ simulation: setup #+ simulate the replicated core with 100 seeds
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen simulate --twice 5
 
 months: build-tests #+ compare packs, commands and the console with the truth of 200 random months
-	PROOFLINE_FULL_TESTS=1 PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months
+	PROOFLINE_FULL_TESTS=1 PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months::every_view
 
 demo-names: build-e2e #+ type each name of the demo's pages and tables back, and find its call
 	cargo test --workspace --test server -- demo_console::acceptance::
