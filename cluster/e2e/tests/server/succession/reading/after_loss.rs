@@ -4,7 +4,8 @@ use std::fs;
 
 use proofline_cluster::Tls;
 use proofline_kit::{
-    REGISTRARS, World, expect,
+    Collector, REGISTRARS, World, eventually, expect, files,
+    inputs::event,
     prelude::*,
     succession::{audit, file},
 };
@@ -85,7 +86,11 @@ async fn shorter_history_needs_a_loss_notice() {
             note_size(&file(&world, it)).unwrap() - 1
         )
     });
-    continue_from(&mut world, 2, " --checkpoint tiles/checkpoint").await;
+
+    // If the survivor was the leader, it may hold an uncommitted entry in the place of a lost one.
+    // Only the archive shows that.
+    let sources = " --checkpoint tiles/checkpoint --archive tiles";
+    continue_from(&mut world, 2, sources).await;
 
     for line in [
         "checkpoint",
@@ -183,6 +188,77 @@ async fn shorter_history_needs_a_loss_notice() {
         note_size(&file(&world, "tiles/lost/0/checkpoint")).unwrap() > lost,
         "the only copy of the lost entries is kept"
     );
+}
+
+/// Leaves a batch in the Raft log of the leader alone, and stops all nodes. Returns that node.
+async fn leave_uncommitted(world: &mut World, collector: &mut Collector) -> usize {
+    let marker = "never-committed";
+    let batch = collector.sign(vec![event(marker)]);
+
+    // A leader that has already missed its followers refuses the batch.
+    for _ in 0..10 {
+        let leader = world.leader().await;
+        let mut ingest = world.ingest(leader, &collector.id);
+        for follower in [1, 2] {
+            world.cluster.kill((leader + follower) % 3).unwrap();
+        }
+
+        let journal = world.path(&format!("node-{}/journal", leader + 1));
+        let is_written = || {
+            let mut contents = files(journal.as_ref()).into_iter().flat_map(fs::read);
+            contents.any(|bytes| String::from_utf8_lossy(&bytes).contains(marker))
+        };
+        tokio::select! {
+            answer = ingest.append(batch.clone()) => drop(answer.unwrap_err()),
+            () = eventually("the batch is written", async || is_written()) => (),
+        }
+
+        world.cluster.kill(leader).unwrap();
+        if is_written() {
+            return leader;
+        }
+        world.cluster.start_all().await.unwrap();
+    }
+    panic!("no leader wrote the batch");
+}
+
+#[tokio::test]
+async fn uncommitted_entry_does_not_replace_an_archived_one() {
+    let mut world = World::start(3, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    let mut unanswered = world.collector("unanswered").await;
+    let survivor = leave_uncommitted(&mut world, &mut unanswered).await;
+
+    let majority = [1, 2].map(|follower| (survivor + follower) % 3);
+    for place in majority {
+        world.cluster.start(place).unwrap();
+    }
+    let lost = world.append_through(&mut gateway, &majority).await;
+    for _ in 0..3 {
+        let last = world.append_through(&mut gateway, &majority).await;
+        for place in majority {
+            world.published(place, last + 1).await;
+        }
+    }
+    audit(&world, "archive tiles", DONE, "");
+
+    let plan = format!(
+        "plan --config node-{}.toml --reason fire --out doubtful --checkpoint tiles/checkpoint",
+        survivor + 1
+    );
+    expect(
+        &world.recover(&plan),
+        DONE,
+        "may differ from the longer log",
+    );
+
+    continue_from(&mut world, survivor, " --archive tiles").await;
+    let set_aside = file(&world, "plan/set-aside");
+    assert!(String::from_utf8_lossy(&set_aside).contains("never-committed"));
+
+    audit(&world, "node policy --out new.policy", DONE, "are lost");
+    fs::write(world.plan().policy(), file(&world, "new.policy")).unwrap();
+    audit(&world, &format!("entry {lost}"), FAILED, "is lost");
 }
 
 #[tokio::test]
