@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use proofline_client::{IfExists, read_text, write_file, write_pem};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
@@ -275,6 +275,8 @@ impl Authority {
         uses: CertificateUsage,
         validity: Validity,
     ) -> Result<String> {
+        self.check_key()?;
+
         let mut params = CertificateParams::new(hosts.to_vec())?;
         params
             .distinguished_name
@@ -302,6 +304,19 @@ impl Authority {
         params.not_before = validity.from;
         params.not_after = validity.to;
         Ok(params.signed_by(key, &self.issuer)?.pem())
+    }
+
+    /// Runs before signing, and not when the root is read, so that a broken root can be replaced.
+    fn check_key(&self) -> Result<()> {
+        let (_, pem) = x509_parser::pem::parse_x509_pem(self.pem.as_bytes())?;
+        let root = pem.parse_x509()?;
+        ensure!(
+            *root.public_key().subject_public_key.data == *self.issuer.key().public_key_raw(),
+            "the root certificate \"{}\" does not match its key. If `proofline ca new-peer-root` \
+             was interrupted, run it again. Otherwise restore both files from your copy",
+            root.subject()
+        );
+        Ok(())
     }
 }
 

@@ -157,7 +157,12 @@ impl RootStore {
             self.forget_renewal(&node.request)?;
             let path = self.issue_file(&node.request);
             let name = path.file_name().expect("a record has a file name");
-            fs::rename(&path, former.join(name)).with_context(|| path.display().to_string())?;
+            replace(&path, &former.join(name))?;
+
+            // An interrupted `replace_peer_root` is repeated, and then needs the survivor's record.
+            if node.removed || recovery.record_of(&node.request)?.is_none() {
+                fs::remove_file(&path).with_context(|| path.display().to_string())?;
+            }
         }
 
         for record in recovery.issued()? {
@@ -311,6 +316,28 @@ mod tests {
         assert_eq!(store.renewed().unwrap(), []);
         assert_eq!(renew(&store), ["node-4"]);
         assert_eq!(saved_root(), real);
+    }
+
+    #[test]
+    fn interrupted_change_of_the_peer_root_can_be_repeated() {
+        let roots = tempfile::tempdir().unwrap();
+        let open = || RootStore::open(roots.path(), || bail!("no passphrase")).unwrap();
+        let store = RootStore::create(roots.path(), "ledger.example", None).unwrap();
+        sign_node(&store, "node-1");
+        sign_node(&store, "node-2");
+
+        // A directory in the place of a file stops it among the records, and then after the key.
+        let lost = store.survivor("node-2", None).unwrap();
+        let renewal = store.issue_file(&lost.request).with_extension("pem");
+        for obstacle in [renewal, roots.path().join("peers-root.new")] {
+            fs::create_dir(&obstacle).unwrap();
+            assert_error(open().replace_peer_root("node-1", 90), ".pem");
+            fs::remove_dir(&obstacle).unwrap();
+        }
+        assert_error(open().renew(91, 90), "does not match its key");
+
+        open().replace_peer_root("node-1", 90).unwrap();
+        assert_eq!(renew(&open()), ["node-1"]);
     }
 
     #[test]
