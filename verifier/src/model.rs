@@ -49,6 +49,7 @@ pub use self::money::{Currency, grouped};
 pub use self::quantity::{Quantities, Totals};
 pub use self::reach::{Reach, ReachTally};
 pub use self::rules::{Rule, RuleChange, RuleHistory};
+pub(crate) use self::tally::CallTally;
 pub use self::tally::QuantityTally;
 pub use self::watch::{
     CoverageGap, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession,

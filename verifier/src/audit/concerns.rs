@@ -47,14 +47,15 @@ impl Audit {
     fn blocked_calls_that_ran(&self) -> Vec<String> {
         let totals = self.calls.ran_totals();
         let mut largest_first: Vec<_> = self.calls.ran.iter().collect();
-        largest_first.sort_by_key(|ran| std::cmp::Reverse(totals.share_of(ran.quantities)));
+        largest_first
+            .sort_by_cached_key(|ran| std::cmp::Reverse(totals.share_of(&ran.tally.totals())));
 
         let calls = largest_first.into_iter().map(|ran| {
             let what = match &ran.call {
                 Some(call) => format!("{} by {}", call.tool, call.agent),
                 None => format!("a call in session {}", ran.session),
             };
-            with_details(what, &ran.quantities.phrases())
+            with_details(what, &ran.tally.totals().phrases())
         });
 
         let number = count(

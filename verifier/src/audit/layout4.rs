@@ -1,6 +1,6 @@
 //! Where the tables of layout 4 differ from those of layout 3: docs/reference/audit-tables.md.
 
-use proofline_proofs::{LogEntry, Moment};
+use proofline_proofs::LogEntry;
 
 use super::Audit;
 use crate::model::call::BlockedCalls;
@@ -21,7 +21,7 @@ impl Audit {
         }
     }
 
-    /// Shows a later outcome in the row of a blocked call that ran, if it reports more.
+    /// Counts a later outcome in the row of a blocked call that ran.
     pub(super) fn add_later_outcome(
         &mut self,
         entry: &LogEntry,
@@ -35,13 +35,9 @@ impl Audit {
             return;
         };
 
-        let size = |it: Quantities| (it.amount_minor, it.records);
         let mut rows = self.calls.ran.iter_mut();
-        if let Some(row) = rows.rfind(|row| row.call.as_ref() == Some(call))
-            && size(quantities) > size(row.quantities)
-        {
-            row.outcome = Moment::of(entry);
-            row.quantities = quantities;
+        if let Some(row) = rows.rfind(|row| row.call.as_ref() == Some(call)) {
+            row.tally.add(entry, quantities);
         }
     }
 }

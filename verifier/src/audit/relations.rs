@@ -307,6 +307,7 @@ impl Audit {
                 count(&mut despite_block, &entry);
             } else {
                 count(&mut allowed, &entry);
+                despite_block.add_intent(&entry);
             }
         }
 

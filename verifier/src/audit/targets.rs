@@ -9,11 +9,11 @@ use proofline_proto::v1::{self, Dimension, Vantage, entry_core::Body};
 
 use super::Audit;
 use super::tables::{RanRow, Table, optional, time, words};
-use crate::model::Quantities;
 use crate::model::call::{self, BlockedCalls};
 use crate::model::targets::{
     AccessClass, Lookup, ReconciledAccess, Reconciler, Source, SourceTally,
 };
+use crate::model::{CallTally, Quantities};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct TargetLogs {
@@ -293,6 +293,6 @@ fn served_call(
         call: Some(asked_by.clone()),
         outcome: Moment::of(&entry),
         session: access.call_session.clone(),
-        quantities: body.map(Quantities::of).unwrap_or_default(),
+        tally: CallTally::of_access(body.map(Quantities::of).unwrap_or_default()),
     })
 }

@@ -160,12 +160,14 @@ impl Totals {
         }
     }
 
-    /// Returns the greatest part, in millionths, that an event has of the records or of the amount
-    /// in its currency.
-    pub(crate) fn share_of(&self, part: Quantities) -> u128 {
+    /// Returns the greatest share, in millionths, that a part has of the records or of the amount
+    /// in one of its currencies.
+    pub(crate) fn share_of(&self, part: &Self) -> u128 {
         let share = |part: u64, all: u64| u128::from(part) * 1_000_000 / u128::from(all.max(1));
-        let paid = self.paid.get(&part.currency).copied().unwrap_or(0);
-        share(part.records, self.records).max(share(part.amount_minor, paid))
+        part.paid
+            .iter()
+            .filter_map(|(currency, minor)| Some(share(*minor, *self.paid.get(currency)?)))
+            .fold(share(part.records, self.records), u128::max)
     }
 
     /// Returns what happened at least, if several reporters may have seen the same events.

@@ -29,6 +29,7 @@ struct CallOutcome {
     /// The call's first report, if the ledger states it.
     call: Option<u64>,
     intent_id: Vec<u8>,
+    vantage: i32,
     has_succeeded: bool,
     is_repeat: bool,
     /// Whether a further success would be a further run. A caller's request runs once.
@@ -71,47 +72,74 @@ impl CallOutcome {
     /// Returns `None` unless the entry is an outcome that names a call.
     fn of(entry: &LogEntry) -> Option<Self> {
         let outcome = call::outcome(entry).filter(|it| !it.intent_event_id.is_empty())?;
+        let event = entry.event.as_ref()?;
         let is_repeat = entry.same_call_as().is_some();
 
         Some(Self {
             call: call::ended_call(entry),
             intent_id: outcome.intent_event_id.clone(),
+            vantage: event.vantage,
             has_succeeded: outcome.status() == OutcomeStatus::Succeeded,
             is_repeat,
-            may_run_again: !is_repeat && entry.event.as_ref()?.request.is_none(),
+            may_run_again: !is_repeat && event.request.is_none(),
         })
     }
 }
 
 /// What the outcomes of one call report.
-#[derive(Default)]
-struct CallTotals {
-    /// The sum of the successes that are each a run.
-    runs: Totals,
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CallTally {
+    /// The sums of the successes that are each a run, by their vantage and the intent that they
+    /// name. Each reporter of a call has its own intent, and sees the same runs.
+    runs: BTreeMap<(i32, Vec<u8>), Totals>,
     other_successes: Totals,
     /// The most that any other outcome reports.
     unsuccessful: Totals,
 }
 
-impl CallTotals {
-    fn add(&mut self, outcome: &CallOutcome, reported: Totals) {
-        let most = |known: &Totals| Totals::most([known, &reported].into_iter());
-        match (outcome.has_succeeded, outcome.may_run_again) {
-            (true, true) => self.runs = reported.plus(&self.runs),
-            (true, false) => self.other_successes = most(&self.other_successes),
-            (false, _) => self.unsuccessful = most(&self.unsuccessful),
+impl CallTally {
+    /// Starts with what something other than an outcome reports, such as a target.
+    pub(crate) fn of_access(quantities: Quantities) -> Self {
+        Self {
+            other_successes: quantities.into(),
+            ..Self::default()
         }
     }
 
-    fn totals(mut self) -> Totals {
-        let succeeded = Totals::most([&self.runs, &self.other_successes].into_iter());
+    /// Counts an event of the call.
+    pub(crate) fn add(&mut self, entry: &LogEntry, quantities: Quantities) {
+        match CallOutcome::of(entry) {
+            Some(outcome) => self.add_outcome(&outcome, quantities),
+            None => raise(&mut self.other_successes, quantities),
+        }
+    }
+
+    fn add_outcome(&mut self, outcome: &CallOutcome, quantities: Quantities) {
+        match (outcome.has_succeeded, outcome.may_run_again) {
+            (true, true) => {
+                let reporter = (outcome.vantage, outcome.intent_id.clone());
+                let sum = self.runs.entry(reporter).or_default();
+                *sum = Totals::from(quantities).plus(sum);
+            }
+            (true, false) => raise(&mut self.other_successes, quantities),
+            (false, _) => raise(&mut self.unsuccessful, quantities),
+        }
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        let succeeded = Totals::most(self.runs.values().chain([&self.other_successes]));
 
         // A timeout only says what may have been paid.
+        let mut unsuccessful = self.unsuccessful.clone();
         if !succeeded.paid.is_empty() {
-            self.unsuccessful.paid.clear();
+            unsuccessful.paid.clear();
         }
-        Totals::most([&succeeded, &self.unsuccessful].into_iter())
+        Totals::most([&succeeded, &unsuccessful].into_iter())
     }
+}
+
+fn raise(most: &mut Totals, reported: Quantities) {
+    *most = Totals::most([&*most, &reported.into()].into_iter());
 }
 
 /// Sums up [`Quantities`]. A call with several outcomes counts with the most that they report. A
@@ -126,16 +154,31 @@ pub struct QuantityTally {
     /// The calls with an outcome that is no repeat. Only their repeats count, because the others
     /// may have been counted under another key, or in another tally.
     ended_calls: BTreeSet<u64>,
+    /// The intents whose outcomes state no call, by session and event id.
+    unlinked: BTreeMap<String, BTreeMap<Vec<u8>, UnlinkedIntent>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct UnlinkedIntent {
+    /// The first report of its call, if the intent was added.
+    call: Option<u64>,
+    /// Whether it has an outcome that is no repeat.
+    has_ended: bool,
 }
 
 impl QuantityTally {
     /// Counts an entry. Add each entry once, in any order.
     pub fn add(&mut self, entry: &LogEntry) {
         self.add_token(entry);
+        self.add_intent(entry);
 
         let outcome = CallOutcome::of(entry);
-        let first = outcome.as_ref().filter(|it| !it.is_repeat);
-        self.ended_calls.extend(first.and_then(|it| it.call));
+        if let Some(first) = outcome.as_ref().filter(|it| !it.is_repeat) {
+            match first.call {
+                Some(call) => self.ended_calls.extend([call]),
+                None => self.unlinked_intent(entry, &first.intent_id).has_ended = true,
+            }
+        }
 
         let report = match outcome {
             Some(_) => QuantityReport::of_any(entry, Quantities::of),
@@ -153,6 +196,23 @@ impl QuantityTally {
         if let Some(report) = QuantityReport::of(entry, Quantities::of) {
             self.add_report(report);
         }
+    }
+
+    /// Notes the call of an intent from before apply version 5, whose outcomes do not state it.
+    pub(crate) fn add_intent(&mut self, entry: &LogEntry) {
+        if let Some(event) = &entry.event
+            && call::intent(entry).is_some()
+            && call::relations(entry).is_none()
+        {
+            let first = call::first_report(entry);
+            let intent = self.unlinked_intent(entry, &event.event_id);
+            intent.call = Some(intent.call.map_or(first, |known| known.min(first)));
+        }
+    }
+
+    fn unlinked_intent(&mut self, entry: &LogEntry, id: &[u8]) -> &mut UnlinkedIntent {
+        let session = self.unlinked.entry(call::session_id(entry).to_owned());
+        session.or_default().entry(id.to_vec()).or_default()
     }
 
     fn add_token(&mut self, entry: &LogEntry) {
@@ -199,14 +259,11 @@ impl QuantityTally {
     }
 
     /// Groups the outcomes by session, reporter and call.
-    fn calls(&self) -> BTreeMap<(&str, Reporter, CallKey<'_>), CallTotals> {
+    fn calls(&self) -> BTreeMap<(&str, Reporter, CallKey<'_>), CallTally> {
         let outcomes = self
             .reports
             .iter()
-            .filter_map(|report| Some((report, report.outcome.as_ref()?)))
-            .filter(|(_, it)| {
-                !it.is_repeat || it.call.is_some_and(|call| self.ended_calls.contains(&call))
-            });
+            .filter_map(|report| Some((report, report.outcome.as_ref()?)));
 
         // Before an upgrade, or after a log's end, an outcome may name its call only by id.
         let calls_by_id: BTreeMap<_, _> = outcomes
@@ -214,16 +271,24 @@ impl QuantityTally {
             .filter_map(|(report, it)| Some(((&report.session, &it.intent_id), it.call?)))
             .collect();
 
-        let mut calls: BTreeMap<_, CallTotals> = BTreeMap::new();
-        for (report, outcome) in outcomes {
-            let named = || calls_by_id.get(&(&report.session, &outcome.intent_id));
-            let key = match outcome.call.or_else(|| named().copied()) {
-                Some(index) => CallKey::FirstReport(index),
-                None => CallKey::IntentId(&outcome.intent_id),
-            };
+        let unlinked = self.unlinked.values().flat_map(BTreeMap::values);
+        let mut ended_calls = self.ended_calls.clone();
+        ended_calls.extend(unlinked.filter(|it| it.has_ended).filter_map(|it| it.call));
 
+        let mut calls: BTreeMap<_, CallTally> = BTreeMap::new();
+        for (report, outcome) in outcomes {
+            let id = &outcome.intent_id;
+            let first = outcome
+                .call
+                .or_else(|| calls_by_id.get(&(&report.session, id)).copied())
+                .or_else(|| self.unlinked.get(&report.session)?.get(id)?.call);
+            if outcome.is_repeat && !first.is_some_and(|call| ended_calls.contains(&call)) {
+                continue;
+            }
+
+            let key = first.map_or(CallKey::IntentId(id), CallKey::FirstReport);
             let call = calls.entry((self.session_of(report), report.reporter, key));
-            call.or_default().add(outcome, report.quantities.into());
+            call.or_default().add_outcome(outcome, report.quantities);
         }
         calls
     }

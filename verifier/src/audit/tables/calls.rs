@@ -8,7 +8,7 @@ use proofline_proto::v1::{self, Verdict, event::Body};
 
 use super::{Table, joined, nonzero, optional, time, words};
 use crate::model::call::{self, BlockedCall};
-use crate::model::{Currency, Quantities, Rule, Totals};
+use crate::model::{CallTally, Currency, Quantities, Rule, Totals};
 
 /// What every table of calls says of an event.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub(in crate::audit) struct RanRow {
     pub(in crate::audit) call: Option<BlockedCall>,
     pub(in crate::audit) outcome: Moment,
     pub(in crate::audit) session: String,
-    pub(in crate::audit) quantities: Quantities,
+    pub(in crate::audit) tally: CallTally,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -69,11 +69,14 @@ impl CallRows {
         call: Option<&BlockedCall>,
         quantities: Quantities,
     ) {
+        let mut tally = CallTally::default();
+        tally.add(outcome, quantities);
+
         self.ran.push(RanRow {
             call: call.cloned(),
             outcome: Moment::of(outcome),
             session: call::session_id(outcome).to_owned(),
-            quantities,
+            tally,
         });
     }
 
@@ -108,10 +111,7 @@ impl CallRows {
 
     /// Adds up what the blocked calls that ran report.
     pub(in crate::audit) fn ran_totals(&self) -> Totals {
-        self.ran
-            .iter()
-            .map(|ran| Totals::from(ran.quantities))
-            .sum()
+        self.ran.iter().map(|ran| ran.tally.totals()).sum()
     }
 
     pub(super) fn refusal_table(&self) -> Table {
@@ -168,10 +168,8 @@ impl CallRows {
                 ("rules", &|ran| of_call(ran, |call| call.rules.clone())),
                 ("outcome_entry", &|ran| ran.outcome.index.to_string()),
                 ("reported", &|ran| time(ran.outcome.unix_ns)),
-                ("records", &|ran| ran.quantities.records.to_string()),
-                ("amount", &|ran| {
-                    amount(ran.quantities.amount_minor, ran.quantities.currency)
-                }),
+                ("records", &|ran| ran.tally.totals().records.to_string()),
+                ("amount", &|ran| amounts(&ran.tally.totals())),
             ],
         )
     }
@@ -267,6 +265,11 @@ pub(super) fn describe_call(intent: &v1::ActionIntent) -> String {
         ),
         money,
     ])
+}
+
+pub(super) fn amounts(totals: &Totals) -> String {
+    let paid = totals.paid.iter();
+    joined(paid.map(|(currency, minor)| amount(*minor, *currency)))
 }
 
 pub(in crate::audit) fn amount(minor: u64, currency: Option<Currency>) -> String {

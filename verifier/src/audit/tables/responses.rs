@@ -2,7 +2,7 @@
 
 use proofline_proto::v1::{self, IncidentStage};
 
-use super::calls::amount;
+use super::calls::amounts;
 use super::{Table, joined, nonzero, optional, signers, target, time, words};
 use crate::audit::Audit;
 use crate::layout1;
@@ -236,10 +236,5 @@ fn signed_by(incident: &Incident, step: Option<&v1::IncidentStep>) -> String {
 }
 
 fn paid(reach: &Reach) -> String {
-    let all = reach.allowed.clone().plus(&reach.despite_block);
-    joined(
-        all.paid
-            .into_iter()
-            .map(|(currency, minor)| amount(minor, currency)),
-    )
+    amounts(&reach.allowed.clone().plus(&reach.despite_block))
 }

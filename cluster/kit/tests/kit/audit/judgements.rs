@@ -101,7 +101,7 @@ impl Scene {
     }
 
     /// Returns the line of a figure of the last pack.
-    fn figure(&self, name: &str) -> String {
+    pub(super) fn figure(&self, name: &str) -> String {
         let report = told(&self.stage.run("admin", "evidence verify ./pack.zip"));
         report
             .lines()

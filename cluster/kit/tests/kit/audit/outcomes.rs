@@ -113,49 +113,80 @@ async fn call_counts_once_across_the_end_of_a_log() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn second_reporter_adds_only_what_the_first_did_not_see() {
-    let mut scene = Scene::on(Kit::start());
-    for (id, seen) in [("call-1", [0, 600]), ("call-2", [40, 40])] {
-        let mut intents = Vec::new();
-        for protocol in ["hook", "mcp"] {
-            let mut intent = scene.intent("run", "read", "db://a");
-            intent.correlation = Some(v1::Correlation {
-                protocol: protocol.to_owned(),
-                ..Default::default()
-            });
-            if let Some(Body::ActionIntent(call)) = &mut intent.body {
-                id.clone_into(&mut call.tool.as_mut().unwrap().call_id);
-            }
-            scene.append(&intent).await;
-            intents.push(intent);
+/// Plays one call that a hook and a proxy report. Each outcome names one of them, and its records.
+async fn report_twice(scene: &mut Scene, tool: &str, id: &str, outcomes: [(usize, u64); 2]) {
+    let mut intents = Vec::new();
+    for protocol in ["hook", "mcp"] {
+        let mut intent = scene.intent(tool, tool, "db://a");
+        intent.correlation = Some(v1::Correlation {
+            protocol: protocol.to_owned(),
+            ..Default::default()
+        });
+        if let Some(Body::ActionIntent(call)) = &mut intent.body {
+            id.clone_into(&mut call.tool.as_mut().unwrap().call_id);
         }
-
-        for (intent, records) in intents.iter().zip(seen) {
-            scene.report(intent, (Succeeded, records, 0)).await;
-        }
+        scene.append(&intent).await;
+        intents.push(intent);
     }
 
-    assert_eq!(scene.radius("run"), json!(["640", "0"]));
+    for (reporter, records) in outcomes {
+        scene
+            .report(&intents[reporter], (Succeeded, records, 0))
+            .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blocked_call_that_ran_shows_the_outcome_that_reports_most() {
+async fn reporter_that_saw_most_counts_in_any_order() {
     for version in [4, 5] {
         let mut scene = Scene::on(Kit::with_apply_version(version));
-        let intent = scene.intent("run", "purge", "db://a");
-        scene.append(&intent).await;
+        for tool in ["read", "purge"] {
+            report_twice(&mut scene, tool, "a", [(0, 0), (1, 1_000)]).await;
+            report_twice(&mut scene, tool, "b", [(1, 0), (0, 100)]).await;
+            report_twice(&mut scene, tool, "c", [(0, 10), (1, 10)]).await;
+            report_twice(&mut scene, tool, "d", [(1, 1), (0, 1)]).await;
+            assert_eq!(scene.radius(tool), json!(["1111", "0"]), "{version}");
+        }
 
-        scene.report(&intent, (Failed, 10, 0)).await;
-        let most = scene.report(&intent, (Succeeded, 600, 0)).await;
-        scene.report(&intent, (TimedOut, 20, 0)).await;
+        scene.sign("rita", "contain person dana@acme --reason test");
+        let pack = scene.pack();
+        assert_eq!(
+            pack.table("ran-despite-block", "records"),
+            ["1000", "100", "10", "1"],
+            "{version}"
+        );
+        assert_eq!(
+            pack.table("containments", "records_reached|records_despite_block"),
+            ["1111|1111"],
+            "{version}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_of_a_blocked_call_counts_like_its_reach() {
+    let rows = CALLS.map(|(_, _, [records, cents])| match cents {
+        0 => format!("{records}|"),
+        _ => format!("{records}|{}.00 EUR", cents / 100),
+    });
+
+    for version in [4, 5] {
+        let mut scene = Scene::on(Kit::with_apply_version(version));
+        for (first, second, _) in CALLS {
+            let intent = scene.intent("run", "purge", "db://a");
+            scene.append(&intent).await;
+            scene.report(&intent, first).await;
+            scene.report(&intent, second).await;
+        }
         scene.sign("rita", "contain suspend run --reason test");
 
         let pack = scene.pack();
+        assert_eq!(pack.table("ran-despite-block", "records|amount"), rows);
         assert_eq!(
-            pack.table("ran-despite-block", "outcome_entry|records"),
-            [format!("{most}|600")]
+            pack.table("containments", "records_despite_block|amount_paid"),
+            ["627|114.00 EUR"]
         );
-        assert_eq!(pack.table("containments", "records_despite_block"), ["600"]);
+        let figure = scene.figure("Ran despite the block");
+        assert!(figure.contains("627 records, 114.00 EUR paid"), "{figure}");
     }
 }
