@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proofline_proto::{Reason, v1};
-use proofline_verifier::{LogEntry, model::Grants};
+use proofline_verifier::{AnswerError, AnswerFault, EntryIndex, LogEntry, model::Grants};
 use tonic::Streaming;
 
 use crate::{
@@ -63,11 +63,16 @@ impl Client {
         loop {
             let page = next_page(&mut pages, 0).await?.and_then(|page| page.proof);
             let page = page.ok_or(EvidenceExportError::NoPage)?;
-            let entries = page
-                .entries
-                .iter()
-                .filter_map(|indexed| LogEntry::parse(&indexed.entry).ok());
-            entries.for_each(|entry| visit(&entry));
+            for indexed in &page.entries {
+                let entry = LogEntry::parse(&indexed.entry).map_err(|source| {
+                    let index = EntryIndex(indexed.index);
+                    LineageError::from(AnswerError {
+                        page: page.number,
+                        fault: AnswerFault::Entry { index, source },
+                    })
+                })?;
+                visit(&entry);
+            }
 
             if page.last {
                 return Ok(true);
