@@ -92,8 +92,8 @@ async fn recover_tenant(
             .last();
 
         let mut reader = LaneEventReader::new(client, lane, backlog.acknowledged);
-        let unlisted =
-            "cannot list the events that the ledger has; every node needs release 0.3.0 or later";
+        let unlisted = "cannot list the events that the ledger has; each ended log needs a server, \
+                        and every node release 0.3.0 or later";
         while let Some(page) = reader.next_page_until(newest).await.context(unlisted)? {
             for event in page {
                 delivered += usize::from(undelivered.mark_delivered(
