@@ -51,6 +51,7 @@ class Walk:
     def __init__(self, query: Message, lists: ProvenLists) -> None:
         self.question, self.data, self.horizon = query["question"], query["data"], query["horizon"]
         self.window = range(self.question["from_index"], self.question["to_index"])
+        self.all_heirs, self.has_skipped_heirs = query["all_heirs"], False
         self.lists = lists
         self.shown: set[int] = set()
         self.gaps: set[str] = set()
@@ -137,7 +138,8 @@ class Walk:
 
         if (action == Action.DOWN and dimension in IDENTITY_LINKS) or (action == Action.UP and dimension == CREDENTIAL):
             names = ["issuer", "credential"] if dimension == CREDENTIAL else [IDENTITY_LINKS[dimension]]
-            for event in self.events(shown + self.links_outside(visit, [key], names)):
+            heirs = self.heirs_outside(key) if dimension == CREDENTIAL else []
+            for event in self.events(shown + self.links_outside(visit, [key], names) + heirs):
                 if key in event.acts_as or (action == Action.UP and event.issued == key):
                     self.step(visit, event.session, action)
             if dimension == AGENT and self.is_below_depth(0):
@@ -157,20 +159,33 @@ class Walk:
         found = self.read(credential, link_key("inherited", credential), overlap(self.window, self.lists.linked))
 
         if self.window.start in self.lists.unlinked:
-            earlier = overlap(range(self.window.stop), self.lists.unlinked)
-            events = self.events(self.read(credential, credential, earlier))
-            pending = [event.session for event in events if credential in event.identities]
-            pending += [event.next for event in events if event.is_spawn]
-            seen = set()
-            while pending:
-                session = pending.pop()
-                if not session[2] or session in seen:
-                    continue
-                seen.add(session)
-                own = self.read(session, session, earlier)
-                pending += [event.next for event in self.events(own) if event.is_spawn]
-                pending += [event.session for event in self.events(self.read(session, children_key(session), earlier))]
-                found += own
+            found += self.search_heirs(credential, overlap(range(self.window.stop), self.lists.unlinked))
+        return found
+
+    def heirs_outside(self, credential: Key) -> list[int]:
+        if self.window == range(self.horizon) or not self.is_below_depth(0):
+            return []
+        if not self.all_heirs:
+            self.has_skipped_heirs = True
+            return []
+        return [index for index in self.search_heirs(credential, range(self.horizon)) if index not in self.window]
+
+    def search_heirs(self, credential: Key, window: range) -> list[int]:
+        events = self.events(self.links(credential, [credential], ["credential"], window))
+        pending = [event.session for event in events if credential in event.identities]
+        pending += [event.next for event in events if event.is_spawn]
+
+        found, seen = [], set()
+        while pending:
+            session = pending.pop()
+            if not session[2] or session in seen:
+                continue
+            seen.add(session)
+            own = self.links(session, [session], ["session"], window)
+            children = self.links(session, [children_key(session)], ["session"], window)
+            pending += [event.next for event in self.events(own) if event.is_spawn]
+            pending += [event.session for event in self.events(children) if event.parent == session]
+            found += own
 
         return [event.index for event in self.events(found) if event.inherited == credential]
 

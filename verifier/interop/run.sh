@@ -22,6 +22,8 @@ if [ $# -gt 0 ]; then
 fi
 status=0
 "$environment/bin/python" "$here/verify_evidence.py" --vectors "$here/../vectors" || status=1
+echo "walk:"
+"$environment/bin/python" "$here/verify_evidence.py" --vectors "$here/../vectors/walk" || status=1
 for directory in "$here"/../vectors/audit/*/; do
   echo "audit/$(basename "$directory"):"
   "$environment/bin/python" "$here/verify_audit.py" --vectors "$directory" || status=1

@@ -54,6 +54,8 @@ def verify(data: bytes, policy: LedgerPolicy, held: Held | None, not_checked: li
         walk = Walk(query, lists)
         question = dict(query["question"], starts=query["question"]["starts"] + query["instances"])
         indexes, is_complete = walk.shown, is_complete and not walk.gaps
+        if walk.has_skipped_heirs:
+            not_checked.append("sessions that inherited the credential only outside the window")
     else:
         question, indexes = first.newest.question, {index for answer in answers for index in answer.found}
     shown = {index: lists.entries[index] for index in indexes}

@@ -106,7 +106,7 @@ pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::Wal
         question: Some(query),
         data: data.into(),
         instances,
-        horizon: 0,
+        ..Default::default()
     };
     Ok((walk, window.purpose))
 }

@@ -19,6 +19,9 @@ const WITHOUT_WALK: &str = "in a file of release 0.4.0 or earlier, \"complete\" 
     a key. It does not cover their outcomes, calls that inherited a credential, links from outside \
     the window or beyond the depth, tokens or stored data. Export it again";
 
+const WITHOUT_ALL_HEIRS: &str = "this file may lack sessions that inherited the credential only \
+    outside the window, and what they lead to. Export it again";
+
 /// What the report needs of the pages.
 #[derive(Default)]
 pub(super) struct AnswerTally {
@@ -109,6 +112,10 @@ fn describe_walk(report: &mut Report, answer: &ProvenAnswer, walk: Option<&Prove
             .extend(is_by_key.then(|| WITHOUT_WALK.to_owned()));
         return;
     };
+
+    if walk.has_skipped_heirs {
+        report.warnings.push(WITHOUT_ALL_HEIRS.to_owned());
+    }
 
     let data = match walk.query.data() {
         DataLinks::Unspecified => "stored data is not followed",

@@ -4,8 +4,8 @@
 //! `PROOFLINE_WRITE_VECTORS=1 cargo test -p proofline-verifier vectors_on_disk` writes them
 //! anew.
 //!
-//! Those in `audit/` were recorded from real nodes, and their layouts are frozen: if one stops
-//! verifying, undo the change instead of recording it again.
+//! Those in `audit/` and `walk/` were recorded from real nodes, and their formats are frozen: if one
+//! stops verifying, undo the change instead of recording it again.
 
 mod evidence;
 mod passkeys;
@@ -141,7 +141,9 @@ fn on_disk() -> BTreeSet<String> {
     let names = std::fs::read_dir(directory())
         .unwrap()
         .map(|file| file.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name != "audit").collect()
+    names
+        .filter(|name| name != "audit" && name != "walk")
+        .collect()
 }
 
 /// Returns each directory with an index, and its vectors.
@@ -155,7 +157,8 @@ fn indexes() -> Vec<(PathBuf, Vec<Value>)> {
             .unwrap()
             .clone()
     };
-    std::iter::once(directory())
+    [directory(), directory().join("walk")]
+        .into_iter()
         .chain(recorded)
         .map(|path| (path.clone(), read(&path)))
         .collect()
@@ -360,6 +363,22 @@ fn binary_matches_the_vector_index() {
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn walk_without_all_heirs_verifies_with_a_warning() {
+    let output = Command::new(env!("CARGO_BIN_EXE_proofline-verify"))
+        .current_dir(directory().join("walk"))
+        .args(["heirs.evidence.zip", "--policy", "heirs.policy"])
+        .output()
+        .unwrap();
+
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success(), "{report}");
+    assert!(
+        report.contains("may lack sessions that inherited"),
+        "{report}"
+    );
 }
 
 fn difference(vector: &Value, exit_code: Option<i32>, report: &Value) -> Option<String> {

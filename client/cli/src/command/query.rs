@@ -48,7 +48,7 @@ pub(super) async fn of_keys(
         question: Some(question(starts, reach)),
         data: reach.data.map_or(data, |name| name.links()).into(),
         instances,
-        horizon: 0,
+        ..Default::default()
     })
 }
 

@@ -761,8 +761,9 @@ type WalkQuery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Question      *LineageQuestion       `protobuf:"bytes,1,opt,name=question,proto3" json:"question,omitempty"` // with any number of starts. A depth of 32 is no limit
 	Data          DataLinks              `protobuf:"varint,2,opt,name=data,proto3,enum=proofline.v1.DataLinks" json:"data,omitempty"`
-	Instances     []*Key                 `protobuf:"bytes,3,rep,name=instances,proto3" json:"instances,omitempty"` // further starts: AGENT keys whose value is an agent, a slash and an instance
-	Horizon       uint64                 `protobuf:"varint,4,opt,name=horizon,proto3" json:"horizon,omitempty"`    // links and outcomes are read from the entries before this index
+	Instances     []*Key                 `protobuf:"bytes,3,rep,name=instances,proto3" json:"instances,omitempty"`                // further starts: AGENT keys whose value is an agent, a slash and an instance
+	Horizon       uint64                 `protobuf:"varint,4,opt,name=horizon,proto3" json:"horizon,omitempty"`                   // links and outcomes are read from the entries before this index
+	AllHeirs      bool                   `protobuf:"varint,5,opt,name=all_heirs,json=allHeirs,proto3" json:"all_heirs,omitempty"` // a credential also leads to sessions that inherited it only outside the window. The client sets it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -825,6 +826,13 @@ func (x *WalkQuery) GetHorizon() uint64 {
 	return 0
 }
 
+func (x *WalkQuery) GetAllHeirs() bool {
+	if x != nil {
+		return x.AllHeirs
+	}
+	return false
+}
+
 var File_proofline_v1_completeness_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_completeness_proto_rawDesc = "" +
@@ -883,12 +891,13 @@ const file_proofline_v1_completeness_proto_rawDesc = "" +
 	" \x01(\bR\bunsigned\"`\n" +
 	"\rRegistrations\x124\n" +
 	"\aentries\x18\x01 \x03(\v2\x1a.proofline.v1.IndexedEntryR\aentries\x12\x19\n" +
-	"\blog_path\x18\x02 \x03(\fR\alogPath\"\xbe\x01\n" +
+	"\blog_path\x18\x02 \x03(\fR\alogPath\"\xdb\x01\n" +
 	"\tWalkQuery\x129\n" +
 	"\bquestion\x18\x01 \x01(\v2\x1d.proofline.v1.LineageQuestionR\bquestion\x12+\n" +
 	"\x04data\x18\x02 \x01(\x0e2\x17.proofline.v1.DataLinksR\x04data\x12/\n" +
 	"\tinstances\x18\x03 \x03(\v2\x11.proofline.v1.KeyR\tinstances\x12\x18\n" +
-	"\ahorizon\x18\x04 \x01(\x04R\ahorizon*\xe8\x02\n" +
+	"\ahorizon\x18\x04 \x01(\x04R\ahorizon\x12\x1b\n" +
+	"\tall_heirs\x18\x05 \x01(\bR\ballHeirs*\xe8\x02\n" +
 	"\tDimension\x12\x19\n" +
 	"\x15DIMENSION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11DIMENSION_SESSION\x10\x01\x12\x1c\n" +

@@ -329,6 +329,12 @@ impl Walk {
             page: 0,
             fault: error.into(),
         })?;
+
+        // Other queries leave it unset, because a verifier that does not know it refuses the file.
+        if result.has_skipped_heirs {
+            self.query.all_heirs = true;
+            return Ok(());
+        }
         if self.fetcher.plan(&result.missing).await {
             return Ok(());
         }

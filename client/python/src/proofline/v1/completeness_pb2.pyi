@@ -161,13 +161,15 @@ class Registrations(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[IndexedEntry, _Mapping]]] = ..., log_path: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class WalkQuery(_message.Message):
-    __slots__ = ("question", "data", "instances", "horizon")
+    __slots__ = ("question", "data", "instances", "horizon", "all_heirs")
     QUESTION_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     INSTANCES_FIELD_NUMBER: _ClassVar[int]
     HORIZON_FIELD_NUMBER: _ClassVar[int]
+    ALL_HEIRS_FIELD_NUMBER: _ClassVar[int]
     question: LineageQuestion
     data: DataLinks
     instances: _containers.RepeatedCompositeFieldContainer[Key]
     horizon: int
-    def __init__(self, question: _Optional[_Union[LineageQuestion, _Mapping]] = ..., data: _Optional[_Union[DataLinks, str]] = ..., instances: _Optional[_Iterable[_Union[Key, _Mapping]]] = ..., horizon: _Optional[int] = ...) -> None: ...
+    all_heirs: bool
+    def __init__(self, question: _Optional[_Union[LineageQuestion, _Mapping]] = ..., data: _Optional[_Union[DataLinks, str]] = ..., instances: _Optional[_Iterable[_Union[Key, _Mapping]]] = ..., horizon: _Optional[int] = ..., all_heirs: bool = ...) -> None: ...

@@ -94,6 +94,12 @@ async fn lookups(version: u32, filler: usize) -> Vec<usize> {
             answer[0],
         ),
         query(
+            Dimension::Credential,
+            "key",
+            LineageDirection::Up,
+            answer[0],
+        ),
+        query(
             Dimension::Resource,
             "db://late",
             LineageDirection::Up,
@@ -201,16 +207,23 @@ async fn withholding_any_entry_or_link_is_noticed() {
     let mut scene = Scene::on(Kit::start());
     let [call, outcome] = nested(&mut scene, 0).await;
     let kit = &scene.stage.kit;
-    let query = v1::WalkQuery {
-        horizon: outcome + 1,
-        ..query(Dimension::Session, "top", LineageDirection::Down, call)
-    };
 
-    let (read, is_complete) = walk_without(kit, &query, outcome + 1).await;
-    assert!(is_complete && read.len() == 5, "{read:?}");
-    for hidden in read {
-        let (read, is_complete) = walk_without(kit, &query, hidden).await;
-        assert!(!read.contains(&hidden) && !is_complete, "entry {hidden}");
+    for query in [
+        query(Dimension::Session, "top", LineageDirection::Down, call),
+        query(Dimension::Credential, "key", LineageDirection::Up, call),
+    ] {
+        let query = v1::WalkQuery {
+            horizon: outcome + 1,
+            all_heirs: true,
+            ..query
+        };
+
+        let (read, is_complete) = walk_without(kit, &query, outcome + 1).await;
+        assert!(is_complete && read.len() == 5, "{read:?}");
+        for hidden in read {
+            let (read, is_complete) = walk_without(kit, &query, hidden).await;
+            assert!(!read.contains(&hidden) && !is_complete, "entry {hidden}");
+        }
     }
 }
 

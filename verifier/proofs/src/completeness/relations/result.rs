@@ -37,6 +37,8 @@ pub struct WalkResult {
     pub(super) cut_write: Option<u64>,
     /// A call from before link keys that has no session, so that no list leads to its outcome.
     pub(super) sessionless_call: Option<u64>,
+    /// The query lacks `all_heirs`, which could change the result.
+    pub has_skipped_heirs: bool,
 }
 
 impl WalkResult {

@@ -1,5 +1,7 @@
 //! The breadth-first walk: which lists each key reads, and where their entries lead.
 
+mod heirs;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -46,6 +48,7 @@ impl ProvenLists {
             window: query.from.0..query.to.0,
             horizon: message.horizon.max(query.to.0),
             data,
+            follows_all_heirs: message.all_heirs,
             queue: VecDeque::new(),
             visited: BTreeMap::new(),
             named: BTreeSet::new(),
@@ -61,6 +64,7 @@ impl ProvenLists {
                 loss_logs: BTreeSet::new(),
                 cut_write: None,
                 sessionless_call: None,
+                has_skipped_heirs: false,
             },
         };
 
@@ -121,6 +125,7 @@ struct RelationWalk<'a> {
     window: Range<u64>,
     horizon: u64,
     data: DataLinks,
+    follows_all_heirs: bool,
     queue: VecDeque<State>,
     /// Each with the earliest entry after which it reads.
     visited: BTreeMap<(Key, Visit), u64>,
@@ -164,7 +169,7 @@ impl<'a> RelationWalk<'a> {
         let key = &state.key;
         let mut events = self.show(key, key);
         if key.dimension == Credential {
-            events.extend(self.show_inherited(key));
+            events.extend(self.show_heirs(key));
         }
 
         match (key.dimension, state.visit) {
@@ -172,6 +177,9 @@ impl<'a> RelationWalk<'a> {
                 let issuers = (key.dimension == Credential).then_some("issuer");
                 let names: Vec<_> = issuers.into_iter().chain([link_name(key)]).collect();
                 events.extend(self.outside(state, &[key], &names));
+                if key.dimension == Credential {
+                    events.extend(self.heirs_outside(key));
+                }
                 events.sort_by_key(|(index, _)| *index);
                 self.sessions_of_identity(state, &events);
 
@@ -221,52 +229,6 @@ impl<'a> RelationWalk<'a> {
                 self.step(state, &event.session, Visit::Name, index);
             }
         }
-    }
-
-    /// Shows the events that inherit a credential. Before link keys, they are found in the sessions
-    /// that named it, and in those below.
-    fn show_inherited(&mut self, credential: &Key) -> Events<'a> {
-        let links_from = self.reader.lists.links_from();
-        let linked = overlap(&self.window, &(links_from..u64::MAX));
-        let mut events = self.read(credential, &link_key("inherited", credential), linked);
-
-        if self.window.start < links_from {
-            let unlinked = 0..self.window.end.min(links_from);
-            let mut pending = Vec::new();
-            for (_, event) in self.read(credential, credential, unlinked.clone()) {
-                pending.extend(
-                    event
-                        .identities
-                        .contains(credential)
-                        .then_some(&event.session),
-                );
-                pending.extend(event.next.as_ref().filter(|_| event.is_spawn));
-            }
-
-            let mut seen = BTreeSet::new();
-            while let Some(session) = pending.pop() {
-                if session.value.is_empty() || !seen.insert(session) {
-                    continue;
-                }
-                let own = self.read(session, session, unlinked.clone());
-                let children = self.read(session, &children_key(session), unlinked.clone());
-                pending.extend(
-                    own.iter()
-                        .filter(|(_, it)| it.is_spawn)
-                        .filter_map(|(_, it)| it.next.as_ref()),
-                );
-                pending.extend(children.iter().map(|(_, child)| &child.session));
-                events.extend(own);
-            }
-        }
-
-        events.retain(|(index, event)| {
-            self.window.contains(index) && event.inherited.as_ref() == Some(credential)
-        });
-        self.result
-            .shown
-            .extend(events.iter().map(|(index, _)| index));
-        events
     }
 
     /// An instance has no list of its own. The id of its agent may itself have slashes.

@@ -60,6 +60,8 @@ pub struct ProvenWalk {
     pub gap: Option<String>,
     /// Where the chosen depth stopped it.
     pub depth_note: Option<String>,
+    /// The query lacks `all_heirs`, which could change the result.
+    pub has_skipped_heirs: bool,
 }
 
 /// Verifies the pages of a file.
@@ -145,18 +147,18 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
 
         let mut segments = span.stretches().to_vec();
         let mut summary = span.finish().ok_or(FormatError::Missing("page"))?;
-        let (mut walk_gap, mut depth_note) = (None, None);
-        if let Some(query) = &walk {
+        let mut proven_walk = None;
+        if let Some(query) = walk {
             lists::verify(self.members, self.logs, self.entries, &mut lists)?;
             let result = self
-                .walk(query, &lists, &summary)
+                .walk(&query, &lists, &summary)
                 .map_err(|error| AnswerError {
                     page: 0,
                     fault: error.into(),
                 })?;
 
             summary.pages += self.members.list_pages;
-            walk_gap = result.summarize(&mut summary, &mut segments);
+            let mut gap = result.summarize(&mut summary, &mut segments);
             let reported = self.members.loss_reports()?.reports;
             let is_outside = |log| {
                 !segments
@@ -168,13 +170,19 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
                 .iter()
                 .find(|it| result.loss_logs.contains(&it.log) && is_outside(it.log))
             {
-                walk_gap.get_or_insert(format!(
+                gap.get_or_insert(format!(
                     "links or outcomes may be among the events of log {} that \
                      collectors report as lost",
                     report.log
                 ));
             }
-            depth_note = result.depth_note();
+
+            proven_walk = Some(ProvenWalk {
+                query,
+                gap,
+                depth_note: result.depth_note(),
+                has_skipped_heirs: result.has_skipped_heirs,
+            });
             self.show(result, lists, on_page)?;
         }
 
@@ -185,14 +193,7 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
             segments,
             loss_reports: Vec::new(),
         };
-        Ok((
-            answer,
-            walk.map(|query| ProvenWalk {
-                query,
-                gap: walk_gap,
-                depth_note,
-            }),
-        ))
+        Ok((answer, proven_walk))
     }
 
     /// The first answer proves which indexes the times stand for, so the walk must cover its window.
