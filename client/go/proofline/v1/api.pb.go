@@ -9702,7 +9702,7 @@ type AfterEntry struct {
 	DelayNs       uint64                 `protobuf:"varint,2,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`         // committed time since the containment began
 	Entry         []byte                 `protobuf:"bytes,3,opt,name=entry,proto3" json:"entry,omitempty"`                             // exact bytes of Entry: an event, a delivery, or a rejection for a sealed session
 	CarriedOut    *DeniedAction          `protobuf:"bytes,4,opt,name=carried_out,json=carriedOut,proto3" json:"carried_out,omitempty"` // set for an outcome that succeeded although its intent was denied
-	Ended         *DeniedAction          `protobuf:"bytes,5,opt,name=ended,proto3" json:"ended,omitempty"`                             // the call that an outcome ends, if its decision states one that the node has
+	Ended         *DeniedAction          `protobuf:"bytes,5,opt,name=ended,proto3" json:"ended,omitempty"`                             // the call that an outcome ends, if the node has it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

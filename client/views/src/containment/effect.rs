@@ -36,7 +36,7 @@ pub struct ContainmentEffect {
     /// Denied actions that ran anyway, each once, ordered by intent.
     pub carried_out: Vec<BlockedAction>,
     /// Calls that were not denied, and that ran or ended afterwards, each once. `intent_index` is 0 if
-    /// the outcome's decision does not name its call.
+    /// the call was not found.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ran_afterwards: Vec<BlockedAction>,
     /// Outcomes that show a run, and whose calls were not found. They may have been denied.
@@ -173,8 +173,8 @@ async fn find_earlier_calls(
             .filter_map(|it| Some((it, call::intent(it)?)))
             .max_by_key(|(it, _)| call::is_blocked(it))
         {
-            Some((report, intent)) if call::is_blocked(report) => {
-                after.carried_out = Some(v1::DeniedAction {
+            Some((report, intent)) => {
+                let action = Some(v1::DeniedAction {
                     intent_index: call::first_report(report),
                     tool: call::tool_name(intent).to_owned(),
                     resource: intent
@@ -182,8 +182,12 @@ async fn find_earlier_calls(
                         .first()
                         .map_or_else(String::new, |it| it.uri.clone()),
                 });
+                if call::is_blocked(report) {
+                    after.carried_out = action;
+                } else {
+                    after.ended = action;
+                }
             }
-            Some(_) => (),
             None => undecided.extend(after.carried_out.is_none().then_some(Decimal(after.index))),
         }
     }
@@ -318,6 +322,10 @@ impl ContainmentEffect {
             .binary_search_by_key(&action.intent_index, |it| it.intent_index);
         if let Err(position) = known {
             self.carried_out.insert(position, action.clone());
+
+            // Its first report may have been allowed, before the containment.
+            self.ran_afterwards
+                .retain(|it| it.intent_index != action.intent_index);
         }
     }
 
@@ -372,6 +380,7 @@ impl ContainmentEffect {
                 || self
                     .ran_afterwards
                     .iter()
+                    .chain(&self.carried_out)
                     .all(|known| known.intent_index.0 != intent_index)
             {
                 self.ran_afterwards.push(BlockedAction {

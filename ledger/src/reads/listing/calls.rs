@@ -5,7 +5,7 @@ use proofline_proto::{
     v1::{self, AgentState, CallState, event::Body},
 };
 
-use super::decisions::{recorded_at, unresolved_intent};
+use super::decisions::{named_intent, recorded_at, unresolved_intent};
 use crate::commands::containment::cover_of_event;
 use crate::entry::{self, damaged};
 use crate::events::batch::collector::check_scope;
@@ -124,7 +124,7 @@ pub fn has_request_key(
     Ok(collector.is_some_and(|it| check_scope(&it, &event).is_ok()))
 }
 
-/// Returns the call that an entry ends, if its decision states one that the store has.
+/// Returns the call that an entry ends, if the store has it.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -133,12 +133,18 @@ pub fn ended_call(
     core: &v1::EntryCore,
 ) -> Result<Option<(EntryIndex, v1::ActionIntent)>, StoreFault> {
     let relations = core.decision.as_ref().and_then(|it| it.relations.as_ref());
-    let Some(call) = relations
-        .map(|it| EntryIndex(it.call_index))
-        .filter(|call| call.0 != 0)
-    else {
-        return Ok(None);
+    let Some(relations) = relations else {
+        let named = match named_intent(store, core, sets::IntentAllowed::Yes)? {
+            None => named_intent(store, core, sets::IntentAllowed::No)?,
+            allowed => allowed,
+        };
+        return Ok(named.map(|it| (it.first_report, it.intent)));
     };
+    if relations.call_index == 0 {
+        return Ok(None);
+    }
+
+    let call = EntryIndex(relations.call_index);
     Ok(match event_at(store, call)?.and_then(|event| event.body) {
         Some(Body::ActionIntent(intent)) => Some((call, intent)),
         _ => None,

@@ -361,6 +361,27 @@ pub fn carried_out(
         };
     }
 
+    let named = named_intent(store, outcome, sets::IntentAllowed::No)?;
+    Ok(named
+        .filter(|it| it.has_run && it.was_stopped)
+        .map(|it| (it.first_report, it.intent)))
+}
+
+/// The intent that an outcome names.
+pub(super) struct NamedIntent {
+    pub(super) first_report: EntryIndex,
+    pub(super) intent: v1::ActionIntent,
+    was_stopped: bool,
+    /// Whether the outcome shows a run.
+    has_run: bool,
+}
+
+/// Finds the intent of an outcome from before apply version 5, whose decision does not state it.
+pub(super) fn named_intent(
+    store: &impl Store,
+    outcome: &v1::EntryCore,
+    allowed: sets::IntentAllowed,
+) -> Result<Option<NamedIntent>, StoreFault> {
     let Some(v1::entry_core::Body::Event(recorded)) = &outcome.body else {
         return Ok(None);
     };
@@ -371,16 +392,12 @@ pub fn carried_out(
         return Ok(None);
     };
 
-    if !has_run(outcome) {
-        return Ok(None);
-    }
-
     let session = event
         .session
         .as_ref()
         .map_or("", |session| session.session_id.as_str());
     let scope = session_scope::read(store, &event.tenant_id, session)?;
-    let key = sets::intent(&scope, &outcome.intent_event_id, sets::IntentAllowed::No);
+    let key = sets::intent(&scope, &outcome.intent_event_id, allowed);
     let Some(index) = store.get(Table::Intents, &key)? else {
         return Ok(None);
     };
@@ -400,9 +417,6 @@ pub fn carried_out(
         decision.verdict(),
         v1::Verdict::Deny | v1::Verdict::RequireApproval | v1::Verdict::StepUp
     );
-    if !is_stopped || decision.awaits_confirmation() {
-        return Ok(None);
-    }
     let Some(v1::event::Body::ActionIntent(intent)) = event.body else {
         return Ok(None);
     };
@@ -412,7 +426,12 @@ pub fn carried_out(
     } else {
         decision.same_call_as
     };
-    Ok(Some((EntryIndex(first), intent)))
+    Ok(Some(NamedIntent {
+        first_report: EntryIndex(first),
+        intent,
+        was_stopped: is_stopped && !decision.awaits_confirmation(),
+        has_run: has_run(outcome),
+    }))
 }
 
 pub(super) fn unresolved_intent(

@@ -115,11 +115,11 @@ fn first_lines(effect: &ContainmentEffect) -> String {
     };
     let open = match effect.ran_afterwards.len() {
         1 => format!(
-            "1 call that was still open ran afterwards: entry {}{what}\n",
+            "1 earlier call was reported as run afterwards: entry {}{what}\n",
             first.index
         ),
         count => format!(
-            "{count} calls that were still open ran afterwards, the first by entry {}{what}\n",
+            "{count} earlier calls were reported as run afterwards, the first by entry {}{what}\n",
             first.index
         ),
     };

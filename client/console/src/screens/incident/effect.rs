@@ -167,7 +167,7 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
         }
         @if !effect.ran_afterwards.is_empty() {
             p {
-                strong { (html::count(effect.ran_afterwards.len(), "open call")) " ran afterwards:" }
+                strong { (html::count(effect.ran_afterwards.len(), "earlier call")) " reported as run afterwards:" }
                 @for action in effect.ran_afterwards.iter().take(CARRIED_OUT_SHOWN) {
                     " " (at.entry(action.index.0)) " " (text(&action.tool))
                 }

@@ -424,7 +424,7 @@ async fn containment_lists_open_calls_and_its_effect_begins_with_those_that_ran(
     pair.after(1, &calls[2]).await;
     let effect = pair.kit.text(&["contain", "effect", "1", "--tenant=acme"]);
     assert!(
-        effect.starts_with("1 call that was still open ran afterwards")
+        effect.starts_with("1 earlier call was reported as run afterwards")
             && effect.contains("(deploy"),
         "{effect}"
     );
@@ -443,7 +443,7 @@ async fn cancellation_at_the_other_relay_hides_no_run_after_a_containment() {
     pair.kit.publish();
     let effect = pair.kit.text(&["contain", "effect", "1", "--tenant=acme"]);
     assert!(
-        effect.starts_with("1 call that was still open ran afterwards"),
+        effect.starts_with("1 earlier call was reported as run afterwards"),
         "{effect}"
     );
 }
