@@ -1,10 +1,12 @@
 //! Where the tables of layout 4 differ from those of layout 3: docs/reference/audit-tables.md.
 
-use proofline_proofs::LogEntry;
+use std::collections::BTreeSet;
+
+use proofline_proofs::{LogEntry, Moment};
 
 use super::Audit;
 use crate::model::call::BlockedCalls;
-use crate::model::{Quantities, QuantityTally};
+use crate::model::{Quantities, QuantityTally, Reach};
 
 impl Audit {
     /// Returns whether the layout counts each outcome of a call by itself.
@@ -12,12 +14,32 @@ impl Audit {
         matches!(self.scope.layout, 1..=3)
     }
 
-    /// Returns how the layout adds an entry to a reach.
-    pub(super) fn reach_counter(&self) -> fn(&mut QuantityTally, &LogEntry) {
-        if self.is_before_layout_4() {
-            QuantityTally::add_in_layout_3
+    /// Adds up some entries, with the outcomes of blocked calls apart. A containment may block only
+    /// the second report of a call, and layout 4 then counts all of it as blocked.
+    pub(super) fn tally_reach(
+        &self,
+        entries: impl Iterator<Item = LogEntry>,
+        blocked_outcomes: &BTreeSet<u64>,
+    ) -> Reach {
+        let mut tally = QuantityTally::default();
+        let (despite_block, allowed) = if self.is_before_layout_4() {
+            let mut blocked = QuantityTally::default();
+            for entry in entries {
+                if blocked_outcomes.contains(&Moment::of(&entry).index) {
+                    blocked.add_in_layout_3(&entry);
+                } else {
+                    tally.add_in_layout_3(&entry);
+                }
+            }
+            (blocked.totals(), tally.totals())
         } else {
-            QuantityTally::add
+            entries.for_each(|entry| tally.add(&entry));
+            tally.partition(blocked_outcomes)
+        };
+
+        Reach {
+            allowed,
+            despite_block,
         }
     }
 

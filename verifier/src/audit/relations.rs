@@ -18,7 +18,7 @@ use super::Audit;
 use super::tables::CallCells;
 use crate::control::Topic;
 use crate::model::call::{self, BlockedCalls};
-use crate::model::{CallJudgements, Quantities, QuantityTally, Reach};
+use crate::model::{CallJudgements, Quantities, Reach};
 
 /// A session, and an event id in it.
 type ReportId = (String, Vec<u8>);
@@ -296,26 +296,14 @@ impl Audit {
     }
 
     fn tally(&self, walk: &WalkResult, lists: &ProvenLists) -> WalkedReach {
-        let count = self.reach_counter();
-        let (mut allowed, mut despite_block) = (QuantityTally::default(), QuantityTally::default());
-        for (entry, _) in walk
+        let entries = walk
             .shown
             .iter()
             .flat_map(|index| lists.entries(*index..index + 1))
-        {
-            if self.relations.despite_block.contains(&entry.index.0) {
-                count(&mut despite_block, &entry);
-            } else {
-                count(&mut allowed, &entry);
-                despite_block.add_intent(&entry);
-            }
-        }
+            .map(|(entry, _)| entry);
 
         WalkedReach {
-            reach: Reach {
-                allowed: allowed.totals(),
-                despite_block: despite_block.totals(),
-            },
+            reach: self.tally_reach(entries, &self.relations.despite_block),
             is_complete: walk.gap().is_none() && self.proof.commitment.is_some(),
         }
     }

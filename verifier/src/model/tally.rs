@@ -14,6 +14,7 @@ type Reporter = (i32, &'static str);
 /// What one event reports.
 #[derive(Clone, Debug)]
 pub(super) struct QuantityReport {
+    index: u64,
     pub(super) session: String,
     reporter: Reporter,
     pub(super) quantities: Quantities,
@@ -36,10 +37,13 @@ struct CallOutcome {
     may_run_again: bool,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum CallKey<'a> {
     FirstReport(u64),
-    IntentId(&'a [u8]),
+    /// With its session.
+    IntentId(&'a str, &'a [u8]),
+    /// A report that counts by itself, by its position in the tally.
+    Single(usize),
 }
 
 impl QuantityReport {
@@ -59,6 +63,7 @@ impl QuantityReport {
         let credential = entry.credential_id().filter(|_| is_of_target);
 
         (status != OutcomeStatus::Denied).then(|| Self {
+            index: entry.index.0,
             session: call::session_id(entry).to_owned(),
             reporter: (event.vantage, body.name()),
             quantities: quantities(body),
@@ -73,15 +78,14 @@ impl CallOutcome {
     fn of(entry: &LogEntry) -> Option<Self> {
         let outcome = call::outcome(entry).filter(|it| !it.intent_event_id.is_empty())?;
         let event = entry.event.as_ref()?;
-        let is_repeat = entry.same_call_as().is_some();
 
         Some(Self {
             call: call::ended_call(entry),
             intent_id: outcome.intent_event_id.clone(),
             vantage: event.vantage,
             has_succeeded: outcome.status() == OutcomeStatus::Succeeded,
-            is_repeat,
-            may_run_again: !is_repeat && event.request.is_none(),
+            is_repeat: entry.same_call_as().is_some(),
+            may_run_again: event.request.is_none(),
         })
     }
 }
@@ -108,33 +112,37 @@ impl CallTally {
 
     /// Counts an event of the call.
     pub(crate) fn add(&mut self, entry: &LogEntry, quantities: Quantities) {
-        match CallOutcome::of(entry) {
-            Some(outcome) => self.add_outcome(&outcome, quantities),
-            None => raise(&mut self.other_successes, quantities),
-        }
+        self.add_report(CallOutcome::of(entry).as_ref(), quantities);
     }
 
-    fn add_outcome(&mut self, outcome: &CallOutcome, quantities: Quantities) {
-        match (outcome.has_succeeded, outcome.may_run_again) {
-            (true, true) => {
+    fn add_report(&mut self, outcome: Option<&CallOutcome>, quantities: Quantities) {
+        match outcome {
+            Some(outcome) if !outcome.has_succeeded => raise(&mut self.unsuccessful, quantities),
+            Some(outcome) if outcome.may_run_again => {
                 let reporter = (outcome.vantage, outcome.intent_id.clone());
                 let sum = self.runs.entry(reporter).or_default();
                 *sum = Totals::from(quantities).plus(sum);
             }
-            (true, false) => raise(&mut self.other_successes, quantities),
-            (false, _) => raise(&mut self.unsuccessful, quantities),
+            Some(_) | None => raise(&mut self.other_successes, quantities),
         }
     }
 
     pub(crate) fn totals(&self) -> Totals {
-        let succeeded = Totals::most(self.runs.values().chain([&self.other_successes]));
-
-        // A timeout only says what may have been paid.
         let mut unsuccessful = self.unsuccessful.clone();
-        if !succeeded.paid.is_empty() {
+        if self.is_paid() {
             unsuccessful.paid.clear();
         }
-        Totals::most([&succeeded, &unsuccessful].into_iter())
+        Totals::most(self.successes().chain([&unsuccessful]))
+    }
+
+    /// Returns whether a success has an amount. That replaces the amount of a timeout, which only
+    /// says what may have been paid.
+    fn is_paid(&self) -> bool {
+        self.successes().any(|it| !it.paid.is_empty())
+    }
+
+    fn successes(&self) -> impl Iterator<Item = &Totals> {
+        self.runs.values().chain([&self.other_successes])
     }
 }
 
@@ -151,19 +159,11 @@ pub struct QuantityTally {
     reports: Vec<QuantityReport>,
     /// The session that was granted each access token. A token's uses count for that session.
     tokens: BTreeMap<String, String>,
-    /// The calls with an outcome that is no repeat. Only their repeats count, because the others
-    /// may have been counted under another key, or in another tally.
-    ended_calls: BTreeSet<u64>,
-    /// The intents whose outcomes state no call, by session and event id.
-    unlinked: BTreeMap<String, BTreeMap<Vec<u8>, UnlinkedIntent>>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct UnlinkedIntent {
-    /// The first report of its call, if the intent was added.
-    call: Option<u64>,
-    /// Whether it has an outcome that is no repeat.
-    has_ended: bool,
+    /// The calls with an intent or an outcome that is no repeat. Only their repeats count, because
+    /// the others may have been counted under another key, or in another tally.
+    own_calls: BTreeSet<u64>,
+    /// The call of each intent, by session and event id, for the outcomes that do not state it.
+    intents: BTreeMap<String, BTreeMap<Vec<u8>, u64>>,
 }
 
 impl QuantityTally {
@@ -173,12 +173,8 @@ impl QuantityTally {
         self.add_intent(entry);
 
         let outcome = CallOutcome::of(entry);
-        if let Some(first) = outcome.as_ref().filter(|it| !it.is_repeat) {
-            match first.call {
-                Some(call) => self.ended_calls.extend([call]),
-                None => self.unlinked_intent(entry, &first.intent_id).has_ended = true,
-            }
-        }
+        let first = outcome.as_ref().filter(|it| !it.is_repeat);
+        self.own_calls.extend(first.and_then(|it| it.call));
 
         let report = match outcome {
             Some(_) => QuantityReport::of_any(entry, Quantities::of),
@@ -198,21 +194,18 @@ impl QuantityTally {
         }
     }
 
-    /// Notes the call of an intent from before apply version 5, whose outcomes do not state it.
-    pub(crate) fn add_intent(&mut self, entry: &LogEntry) {
-        if let Some(event) = &entry.event
-            && call::intent(entry).is_some()
-            && call::relations(entry).is_none()
-        {
-            let first = call::first_report(entry);
-            let intent = self.unlinked_intent(entry, &event.event_id);
-            intent.call = Some(intent.call.map_or(first, |known| known.min(first)));
+    fn add_intent(&mut self, entry: &LogEntry) {
+        let (Some(event), Some(_)) = (&entry.event, call::intent(entry)) else {
+            return;
+        };
+        let first = call::first_report(entry);
+        if entry.same_call_as().is_none() {
+            self.own_calls.insert(first);
         }
-    }
 
-    fn unlinked_intent(&mut self, entry: &LogEntry, id: &[u8]) -> &mut UnlinkedIntent {
-        let session = self.unlinked.entry(call::session_id(entry).to_owned());
-        session.or_default().entry(id.to_vec()).or_default()
+        let session = self.intents.entry(call::session_id(entry).to_owned());
+        let known = session.or_default().entry(event.event_id.clone());
+        known.and_modify(|it| *it = first.min(*it)).or_insert(first);
     }
 
     fn add_token(&mut self, entry: &LogEntry) {
@@ -231,25 +224,16 @@ impl QuantityTally {
     /// Returns the sums over all sessions.
     #[must_use]
     pub fn totals(&self) -> Totals {
-        let mut sessions: BTreeMap<&str, BTreeMap<Reporter, Totals>> = BTreeMap::new();
-        let mut count = |session, reporter, totals: Totals| {
-            let reporters = sessions.entry(session).or_default();
-            let sum = reporters.entry(reporter).or_default();
-            *sum = totals.plus(sum);
-        };
+        self.sum(self.calls().into_values())
+    }
 
-        for report in self.reports.iter().filter(|it| it.outcome.is_none()) {
-            let session = self.session_of(report);
-            count(session, report.reporter, report.quantities.into());
-        }
-        for ((session, reporter, _), call) in self.calls() {
-            count(session, reporter, call.totals());
-        }
-
-        let sessions = sessions.values();
-        sessions
-            .map(|reporters| Totals::most(reporters.values()))
-            .sum()
+    /// Returns the sums of the calls with a quantity in one of these entries, and of all others.
+    pub(crate) fn partition(&self, entries: &BTreeSet<u64>) -> (Totals, Totals) {
+        let (with, without): (Vec<_>, Vec<_>) = self
+            .calls()
+            .into_values()
+            .partition(|reports| reports.iter().any(|it| entries.contains(&it.index)));
+        (self.sum(with), self.sum(without))
     }
 
     /// Returns [`Self::totals`] with one amount for all currencies.
@@ -258,37 +242,67 @@ impl QuantityTally {
         self.totals().in_minor_units()
     }
 
-    /// Groups the outcomes by session, reporter and call.
-    fn calls(&self) -> BTreeMap<(&str, Reporter, CallKey<'_>), CallTally> {
-        let outcomes = self
+    fn sum<'a>(&'a self, calls: impl IntoIterator<Item = Vec<&'a QuantityReport>>) -> Totals {
+        let mut sessions: BTreeMap<&str, BTreeMap<Reporter, Totals>> = BTreeMap::new();
+        for reports in calls {
+            let mut reporters: BTreeMap<_, CallTally> = BTreeMap::new();
+            for report in reports {
+                let tally = reporters.entry((self.session_of(report), report.reporter));
+                tally
+                    .or_default()
+                    .add_report(report.outcome.as_ref(), report.quantities);
+            }
+
+            let is_paid = reporters.values().any(CallTally::is_paid);
+            for ((session, reporter), mut tally) in reporters {
+                if is_paid {
+                    tally.unsuccessful.paid.clear();
+                }
+                let sum = sessions
+                    .entry(session)
+                    .or_default()
+                    .entry(reporter)
+                    .or_default();
+                *sum = tally.totals().plus(sum);
+            }
+        }
+
+        let sessions = sessions.values();
+        sessions
+            .map(|reporters| Totals::most(reporters.values()))
+            .sum()
+    }
+
+    /// Groups the reports that count by their calls.
+    fn calls(&self) -> BTreeMap<CallKey<'_>, Vec<&QuantityReport>> {
+        // Before an upgrade, or after a log's end, an outcome may name its call only by id.
+        let calls_by_id: BTreeMap<_, _> = self
             .reports
             .iter()
-            .filter_map(|report| Some((report, report.outcome.as_ref()?)));
-
-        // Before an upgrade, or after a log's end, an outcome may name its call only by id.
-        let calls_by_id: BTreeMap<_, _> = outcomes
-            .clone()
-            .filter_map(|(report, it)| Some(((&report.session, &it.intent_id), it.call?)))
+            .filter_map(|report| {
+                let outcome = report.outcome.as_ref()?;
+                Some(((&report.session, &outcome.intent_id), outcome.call?))
+            })
             .collect();
 
-        let unlinked = self.unlinked.values().flat_map(BTreeMap::values);
-        let mut ended_calls = self.ended_calls.clone();
-        ended_calls.extend(unlinked.filter(|it| it.has_ended).filter_map(|it| it.call));
+        let mut calls = BTreeMap::new();
+        for (position, report) in self.reports.iter().enumerate() {
+            let Some(outcome) = &report.outcome else {
+                calls.insert(CallKey::Single(position), vec![report]);
+                continue;
+            };
 
-        let mut calls: BTreeMap<_, CallTally> = BTreeMap::new();
-        for (report, outcome) in outcomes {
             let id = &outcome.intent_id;
             let first = outcome
                 .call
                 .or_else(|| calls_by_id.get(&(&report.session, id)).copied())
-                .or_else(|| self.unlinked.get(&report.session)?.get(id)?.call);
-            if outcome.is_repeat && !first.is_some_and(|call| ended_calls.contains(&call)) {
+                .or_else(|| self.intents.get(&report.session)?.get(id).copied());
+            if outcome.is_repeat && !first.is_some_and(|call| self.own_calls.contains(&call)) {
                 continue;
             }
 
-            let key = first.map_or(CallKey::IntentId(id), CallKey::FirstReport);
-            let call = calls.entry((self.session_of(report), report.reporter, key));
-            call.or_default().add_outcome(outcome, report.quantities);
+            let key = first.map_or(CallKey::IntentId(&report.session, id), CallKey::FirstReport);
+            calls.entry(key).or_default().push(report);
         }
         calls
     }
@@ -312,6 +326,7 @@ mod tests {
         let mut tally = QuantityTally::default();
         for (session, vantage, amount_minor, currency) in reports {
             tally.add_report(QuantityReport {
+                index: 0,
                 session: (*session).to_owned(),
                 reporter: (*vantage, "outcome"),
                 quantities: Quantities {

@@ -7,6 +7,7 @@ mod judgements;
 mod months;
 mod outcomes;
 mod quarter;
+mod reporters;
 mod stage;
 mod statements;
 mod under_writes;

@@ -30,6 +30,25 @@ const CALLS: [(Report, Report, [u64; 2]); 8] = [
 ];
 
 impl Scene {
+    /// Returns one reporter's intent of the call `id`.
+    pub(super) fn intent_via(
+        &self,
+        protocol: &str,
+        session: &str,
+        tool: &str,
+        id: &str,
+    ) -> v1::Event {
+        let mut intent = self.intent(session, tool, "db://a");
+        intent.correlation = Some(v1::Correlation {
+            protocol: protocol.to_owned(),
+            ..Default::default()
+        });
+        if let Some(Body::ActionIntent(call)) = &mut intent.body {
+            id.clone_into(&mut call.tool.as_mut().unwrap().call_id);
+        }
+        intent
+    }
+
     async fn report(&mut self, intent: &v1::Event, (status, records, cents): Report) -> u64 {
         let outcome = self.outcome(intent, |it| {
             it.set_status(status);
@@ -40,7 +59,7 @@ impl Scene {
     }
 
     /// Returns the records and cents of a session's blast radius.
-    fn radius(&self, session: &str) -> Value {
+    pub(super) fn radius(&self, session: &str) -> Value {
         let output = self.run(&format!("session blast-radius {session} --output json"));
         expect(&output, 0, "");
 
@@ -117,14 +136,7 @@ async fn call_counts_once_across_the_end_of_a_log() {
 async fn report_twice(scene: &mut Scene, tool: &str, id: &str, outcomes: [(usize, u64); 2]) {
     let mut intents = Vec::new();
     for protocol in ["hook", "mcp"] {
-        let mut intent = scene.intent(tool, tool, "db://a");
-        intent.correlation = Some(v1::Correlation {
-            protocol: protocol.to_owned(),
-            ..Default::default()
-        });
-        if let Some(Body::ActionIntent(call)) = &mut intent.body {
-            id.clone_into(&mut call.tool.as_mut().unwrap().call_id);
-        }
+        let intent = scene.intent_via(protocol, tool, tool, id);
         scene.append(&intent).await;
         intents.push(intent);
     }
