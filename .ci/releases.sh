@@ -35,7 +35,9 @@ build() { # COMMIT FOLDER PROGRAM...
   # 0.1.0 has no relay, and so no packages.
   if [ -d client/relay ]; then
     cp client/rules/*.cedar client/relay/openapi.yaml "$folder"
-    tar --create --zstd --file "$folder/packages.tar.zst" client/python client/typescript
+    local packages=(client/python client/typescript)
+    [ ! -d client/go ] || packages+=(client/go)
+    tar --create --zstd --file "$folder/packages.tar.zst" "${packages[@]}"
   fi
 
   # Last, because it marks the release as complete.
