@@ -1,5 +1,7 @@
 //! Lies of a leader: in what it proposes, and in what it acknowledges.
 
+use std::time::{Duration, Instant};
+
 use super::world::{EVIL, EvilCluster, HONEST};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,8 +119,11 @@ async fn receiver_stops_on_false_history_in_a_snapshot() {
 
     world.cluster.kill(2).unwrap();
     world.append(EVIL, "run-1", &["look"; 1_500]).expect(0, "");
-    // Enough Raft entries for a snapshot, after which the first ones are purged.
-    for _ in 0..120 {
+
+    // Enough Raft entries for a snapshot, after which the first ones are purged. A leader keeps them
+    // for ten seconds after a follower's last progress.
+    let until = Instant::now() + Duration::from_secs(20);
+    for _ in (0..).take_while(|count| *count < 120 || Instant::now() < until) {
         world.append(EVIL, "run-2", &["look"]).expect(0, "ALLOW");
     }
 
