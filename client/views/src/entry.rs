@@ -117,6 +117,12 @@ impl DecodedEntry {
         self.core.decision.as_ref().map(v1::Decision::verdict)
     }
 
+    /// Returns the first report of the call that it ends, if its decision states that.
+    pub(crate) fn ended_call(&self) -> Option<u64> {
+        let relations = self.core.decision.as_ref()?.relations.as_ref()?;
+        (relations.call_index != 0).then_some(relations.call_index)
+    }
+
     /// Returns whether it is a target's report, on which a verdict decides nothing.
     pub fn is_target_report(&self) -> bool {
         self.event

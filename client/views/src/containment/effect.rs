@@ -376,6 +376,9 @@ impl ContainmentEffect {
                 tool,
                 resource,
             } = after.ended.unwrap_or_default();
+
+            // The decision still names a call that the node has swept with its log.
+            let intent_index = entry.ended_call().unwrap_or(intent_index);
             if intent_index == 0
                 || self
                     .ran_afterwards
@@ -459,6 +462,25 @@ mod tests {
             entry,
             carried_out: (intent_index != 0).then_some(action),
         }
+    }
+
+    #[test]
+    fn call_counts_once_after_its_intent_was_swept() {
+        let mut effect = ContainmentEffect::default();
+        for (index, call_index) in [(8, 5), (9, 5), (10, 6)] {
+            let mut after = outcome(index, 0, "");
+            let mut entry = v1::Entry::decode(&after.entry[..]).unwrap();
+            let mut core = v1::EntryCore::decode(&entry.core[..]).unwrap();
+            let decision = core.decision.as_mut().unwrap();
+            decision.relations.get_or_insert_default().call_index = call_index;
+
+            entry.core = core.encode_to_vec().into();
+            after.entry = entry.encode_to_vec();
+            effect.add(after).unwrap();
+        }
+
+        let calls = effect.ran_afterwards.iter().map(|it| it.intent_index.0);
+        assert_eq!(Vec::from_iter(calls), [5, 6]);
     }
 
     #[test]

@@ -108,7 +108,7 @@ fn first_lines(effect: &ContainmentEffect) -> String {
         return denied;
     };
 
-    let what = if first.intent_index.0 == 0 {
+    let what = if first.tool.is_empty() && first.resource.is_empty() {
         String::new()
     } else {
         format!(" ({})", escape(&in_words(first)))
