@@ -29,8 +29,7 @@ from ._errors import (
 )
 from ._events import ARGUMENTS, PROMPT, RESULT, Content, Session
 from ._journal import Failure
-from ._proofs import Proof
-from ._receipts import Receipt
+from ._results import Proof, Receipt
 
 __all__ = [
     "ARGUMENTS",

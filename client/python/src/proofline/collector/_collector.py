@@ -29,7 +29,8 @@ from ._lane import Lane, NotAppended
 from ._logs import Logs
 from ._nodes import Deadline, Nodes
 from ._profile import read_profile, read_seed
-from ._receipts import Receipt, check_entry
+from ._receipts import check_entry
+from ._results import Receipt
 from ._signing import Signer
 from ._uploads import Uploader
 

@@ -21,7 +21,7 @@ from proofline.v1.payload_service_pb2 import UploadedPayload
 
 from ._errors import InvalidEvent, JournalError
 from ._events import Draft
-from ._receipts import Receipt
+from ._results import Receipt
 from ._signing import SignedBatch
 
 _VERSION = 1

@@ -30,7 +30,8 @@ from ._events import outcome_draft
 from ._journal import Journal, OpenIntent, QueuedBatch
 from ._logs import Logs
 from ._nodes import Deadline, Nodes
-from ._receipts import Receipt, split_response
+from ._receipts import split_response
+from ._results import Receipt
 from ._signing import Position, SignedBatch, Signer
 
 _log = logging.getLogger("proofline.collector")

@@ -15,7 +15,8 @@ from ._errors import ConfigError, ProofUndecided, ProofWrong, Refused
 from ._nodes import Deadline, Nodes
 from ._policy import NEW_POLICY_HINT, Policy
 from ._profile import Profile, read_file
-from ._proofs import Proof, check_proof
+from ._proofs import check_proof
+from ._results import Proof
 
 # A call needs one attempt more each time that a log ends under it.
 _PROOF_ATTEMPTS_MAX = 3

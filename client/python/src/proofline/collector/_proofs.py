@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from dataclasses import dataclass, field
 from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
@@ -15,19 +14,9 @@ from proofline.v1.event_pb2 import Event
 from ._checkpoint import HASH_BYTES, LOG_SPAN, Checkpoint, split_origin
 from ._errors import ProofUndecided, ProofWrong
 from ._policy import Policy
+from ._results import Proof
 
 M = TypeVar("M", bound=Message)
-
-
-@dataclass(frozen=True)
-class Proof:
-    """An entry that is under a checkpoint which the trust policy accepts."""
-
-    origin: str
-    tree_size: int
-    core: EntryCore = field(repr=False)
-    tlog_proof: bytes = field(repr=False)
-    """The contents of a `.tlog-proof` file, for `proofline-verify`."""
 
 
 def check_proof(proven: ProvenEntry, note: bytes, policy: Policy, ledger: str) -> Proof:
