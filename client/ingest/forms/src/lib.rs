@@ -3,7 +3,8 @@
 //! Fields keep their protobuf names. Bytes are lower-case hex, enums are lower case without their
 //! prefix, and 64-bit numbers are strings. Bytes that embed a message (the event in an entry, the
 //! command in a signed command) are shown as that message. Parsing rejects unknown fields.
-//! It also takes protobuf's standard JSON: names in camel case, base64, and enums by number.
+//! It also takes protobuf's standard JSON: names in camel case, base64, enums by number, and whole
+//! numbers with a point or an exponent.
 //!
 //! ```
 //! use proofline_proto::v1;
@@ -18,6 +19,7 @@
     allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)
 )]
 
+mod integer;
 mod phrase;
 mod schema;
 
@@ -32,10 +34,12 @@ use prost_reflect::{
 use serde_json::{Map, Value as Json};
 use thiserror::Error;
 
+use integer::integer;
 pub use phrase::command_phrase;
 pub use schema::{MessageSchema, json_schema};
 
 const PACKAGE: &str = "proofline.v1";
+const WIDE_NUMBER: &str = "a whole number (from 10^15 on, without a point or an exponent)";
 /// Bytes fields that embed a message.
 const EMBEDDED: [(&str, &str); 3] = [
     ("proofline.v1.RecordedEvent.event", "Event"),
@@ -269,34 +273,26 @@ fn value_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
         Kind::Fixed64 if is_time => time_ns(json)
             .map(Value::U64)
             .ok_or_else(|| expected(at, "nanoseconds or an RFC 3339 time", json)),
-        Kind::Uint64 | Kind::Fixed64 => number(json)
+        Kind::Uint64 | Kind::Fixed64 => integer(json)
             .map(Value::U64)
-            .ok_or_else(|| expected(at, "a number", json)),
-        Kind::Uint32 | Kind::Fixed32 => number(json)
-            .and_then(|wide| u32::try_from(wide).ok())
+            .ok_or_else(|| expected(at, WIDE_NUMBER, json)),
+        Kind::Uint32 | Kind::Fixed32 => integer(json)
             .map(Value::U32)
-            .ok_or_else(|| expected(at, "a number below 2^32", json)),
-        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => json
-            .as_i64()
-            .and_then(|wide| i32::try_from(wide).ok())
+            .ok_or_else(|| expected(at, "a whole number below 2^32", json)),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => integer(json)
             .map(Value::I32)
-            .ok_or_else(|| expected(at, "a number", json)),
-        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => json
-            .as_i64()
+            .ok_or_else(|| expected(at, "a whole number of 32 bits", json)),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => integer(json)
             .map(Value::I64)
-            .ok_or_else(|| expected(at, "a number", json)),
+            .ok_or_else(|| expected(at, WIDE_NUMBER, json)),
         Kind::Float | Kind::Double => {
             Err(expected(at, "nothing: the contract has no fractions", json))
         }
     }
 }
 
-fn number(json: &Json) -> Option<u64> {
-    json.as_u64().or_else(|| json.as_str()?.parse().ok())
-}
-
 fn time_ns(json: &Json) -> Option<u64> {
-    number(json).or_else(|| {
+    integer(json).or_else(|| {
         let time: jiff::Timestamp = json.as_str()?.parse().ok()?;
         u64::try_from(time.as_nanosecond()).ok()
     })
@@ -317,10 +313,8 @@ fn base64_bytes(json: &Json) -> Option<Vec<u8>> {
 }
 
 fn enum_number(schema: &EnumDescriptor, json: &Json) -> Option<i32> {
-    if let Some(number) = json.as_i64() {
-        return schema
-            .get_value(number.try_into().ok()?)
-            .map(|value| value.number());
+    if json.is_number() {
+        return schema.get_value(integer(json)?).map(|value| value.number());
     }
 
     let name = json.as_str()?;
@@ -385,6 +379,16 @@ mod tests {
             "18446744073709551615"
         );
         assert_eq!(from_json::<v1::Event>("Event", &again).unwrap(), event);
+    }
+
+    #[test]
+    fn whole_number_may_have_a_point() {
+        let event = |number: Json| {
+            let json =
+                json!({ "observed_unix_ns": number, "model_call": { "input_tokens": number } });
+            from_json::<v1::Event>("Event", &json).unwrap()
+        };
+        assert_eq!(event(json!(812.0)), event(json!(812)));
     }
 
     #[test]
