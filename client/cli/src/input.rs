@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use self::documents::Documents;
 pub(crate) use self::{
-    documents::{DocumentContent, Layout},
+    documents::{Damage, DocumentContent, Layout},
     files::expand,
     values::JsonValues,
 };

@@ -3,6 +3,7 @@
 use std::io::{BufRead, Read as _};
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use thiserror::Error;
 
 use super::files::{FileContents, decompress};
 
@@ -28,6 +29,24 @@ pub(super) struct Document {
     /// Line, or number of the message, where it begins.
     pub(super) line: u64,
     pub(super) content: Result<DocumentContent>,
+}
+
+/// The error of a text that was a JSON document once.
+#[derive(Debug, Error)]
+#[error("{reason}")]
+pub(crate) struct Damage {
+    reason: String,
+    /// What is left of it, if anything.
+    pub(crate) remains: Vec<u8>,
+}
+
+impl Damage {
+    pub(crate) fn error(reason: impl Into<String>, remains: impl Into<Vec<u8>>) -> anyhow::Error {
+        anyhow::Error::new(Self {
+            reason: reason.into(),
+            remains: remains.into(),
+        })
+    }
 }
 
 pub(crate) enum DocumentContent {
@@ -230,23 +249,18 @@ impl<R: BufRead> JsonSplitter<R> {
                     self.at = self.prefix_length().unwrap_or(self.at)
                 }
                 Some(_) => {
-                    let begins: String = String::from_utf8_lossy(self.rest())
-                        .trim_end()
-                        .chars()
-                        .take(40)
-                        .collect();
-                    let line = self.number;
+                    let document = Document {
+                        line: self.number,
+                        content: Err(no_object(self.rest())),
+                    };
                     self.pass_over_text();
-                    return Ok(Some(Document {
-                        line,
-                        content: Err(anyhow!("it is no JSON object: {begins:?}")),
-                    }));
+                    return Ok(Some(document));
                 }
                 None if self.next_line()? => (),
                 None => {
                     let cut = |line| Document {
                         line,
-                        content: Err(anyhow!("its list of records has no end")),
+                        content: Err(Damage::error("its list of records has no end", "")),
                     };
                     return Ok(self.envelope.take().map(cut));
                 }
@@ -300,7 +314,7 @@ impl<R: BufRead> JsonSplitter<R> {
             if scan.is_whole() {
                 let content = String::from_utf8(object)
                     .map(DocumentContent::Json)
-                    .map_err(Into::into);
+                    .map_err(|error| Damage::error(error.to_string(), error.into_bytes()));
                 return Ok((!ends_list).then_some(Document { line, content }));
             }
             if self.layout == Layout::AuditLog && scan.has_opened_list && is_envelope(&object) {
@@ -315,12 +329,12 @@ impl<R: BufRead> JsonSplitter<R> {
             let has_next = self.next_line()?;
             let broken = match () {
                 () if object.len() > self.bytes_max => {
-                    anyhow!("it has no end within the limit of {} bytes", self.bytes_max)
+                    format!("it has no end within the limit of {} bytes", self.bytes_max)
                 }
-                () if !has_next => anyhow!("it ends in the middle"),
+                () if !has_next => "it ends in the middle".to_owned(),
                 () if self.is_continuation => continue,
                 () if is_cut || self.begins_another(&object) => {
-                    anyhow!("its line ends in the middle")
+                    "its line ends in the middle".to_owned()
                 }
                 () => continue,
             };
@@ -328,7 +342,7 @@ impl<R: BufRead> JsonSplitter<R> {
             self.envelope = self.envelope.filter(|_| has_next);
             return Ok(Some(Document {
                 line,
-                content: Err(broken),
+                content: Err(Damage::error(broken, object)),
             }));
         }
     }
@@ -345,6 +359,21 @@ impl<R: BufRead> JsonSplitter<R> {
             self.layout == Layout::AuditLog && (is_one_line || self.prefix_length().is_some());
         self.line_begins_object()
             && (is_alike || is_record || before.is_none_or(|byte| !b"[,:".contains(byte)))
+    }
+}
+
+/// Returns the error of a text where an object should begin. It may be the end of a cut one.
+fn no_object(text: &[u8]) -> anyhow::Error {
+    let begins = String::from_utf8_lossy(text);
+    let begins: String = begins.trim_end().chars().take(40).collect();
+    let reason = format!("it is no JSON object: {begins:?}");
+
+    // An object that follows is read by itself.
+    let remains = text.split(|byte| *byte == b'{').next().unwrap_or(text);
+    if remains.windows(2).any(|it| it == b"\":" || it == b"\"}") {
+        Damage::error(reason, text)
+    } else {
+        anyhow!(reason)
     }
 }
 

@@ -1,14 +1,20 @@
 //! `proofline event import audit --dry-run`, on logs as they are delivered.
 
+mod deliveries;
+mod meanings;
+
 use std::{io::Write as _, path::Path, process::Command};
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
 use flate2::{Compression, write::GzEncoder};
 use serde_json::{Value, json};
 
 use crate::{DryRunOutput, Files};
 
 const TIME: &str = "2026-03-01T10:00:00Z";
+
+/// Unedited lines of Kubernetes 1.34.3 and Vault 2.0.1.
+const KUBERNETES: &str = include_str!("audit_logs/kubernetes.jsonl");
+const VAULT: &str = include_str!("audit_logs/vault.jsonl");
 
 fn read_path(path: &Path, options: &str) -> DryRunOutput {
     let mut command = Command::new(env!("CARGO_BIN_EXE_proofline"));
@@ -34,6 +40,66 @@ fn gzip(text: &str) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(text.as_bytes()).unwrap();
     encoder.finish().unwrap()
+}
+
+fn parsed(log: &str) -> Vec<Value> {
+    log.lines()
+        .map(|it| serde_json::from_str(it).unwrap())
+        .collect()
+}
+
+fn with(mut record: Value, mut members: Value) -> Value {
+    record
+        .as_object_mut()
+        .unwrap()
+        .append(members.as_object_mut().unwrap());
+    record
+}
+
+fn gaps(events: &[Value]) -> usize {
+    events
+        .iter()
+        .filter(|it| it["heartbeat"]["dropped_since_last"] == "1")
+        .count()
+}
+
+fn cloudtrail(service: &str, operation: &str, members: Value) -> Value {
+    let record = json!({
+        "eventVersion": "1.10",
+        "userIdentity": {
+            "type": "AssumedRole",
+            "principalId": "role-1:run",
+            "arn": "arn:aws:sts::111122223333:assumed-role/deploy/run",
+            "accountId": "111122223333",
+            "accessKeyId": "key-1",
+            "sessionContext": {
+                "sessionIssuer": {
+                    "type": "Role",
+                    "principalId": "role-1",
+                    "arn": "arn:aws:iam::111122223333:role/deploy",
+                    "accountId": "111122223333",
+                    "userName": "deploy",
+                },
+                "attributes": { "creationDate": TIME, "mfaAuthenticated": "false" },
+            },
+        },
+        "eventTime": TIME,
+        "eventSource": format!("{service}.amazonaws.com"),
+        "eventName": operation,
+        "awsRegion": "eu-west-1",
+        "sourceIPAddress": "192.0.2.1",
+        "userAgent": "aws-cli/2.17.0",
+        "requestParameters": null,
+        "responseElements": null,
+        "requestID": "1",
+        "eventID": operation,
+        "readOnly": false,
+        "eventType": "AwsApiCall",
+        "managementEvent": true,
+        "recipientAccountId": "111122223333",
+        "eventCategory": "Management",
+    });
+    with(record, members)
 }
 
 fn kubernetes(user: &str, resource: &str) -> Value {
@@ -73,51 +139,12 @@ fn records() -> [Value; 3] {
 }
 
 #[test]
-fn every_delivery_gives_the_same_events() {
-    let all = records();
-    let clean = read(lines(&all)).events;
-    assert_eq!(clean.len(), 4);
+fn expiry_in_words_is_read() {
+    let events = read(lines(records())).events;
     assert_eq!(
-        clean[3]["credential_issued"]["credential"]["not_after_unix_ns"],
+        events[3]["credential_issued"]["credential"]["not_after_unix_ns"],
         "1772370000000000000"
     );
-
-    let as_text = |name: &str| all.each_ref().map(|it| json!({ name: it.to_string() }));
-    let cloudwatch =
-        json!({ "logEvents": as_text("message"), "subscriptionFilters": ["all"] }).to_string();
-    let texts = [
-        json!({ "Records": all }).to_string(),
-        format!(
-            "\u{feff}{:#}",
-            json!({ "apiVersion": "v1", "items": all, "metadata": {} })
-        )
-        .replace('\n', "\r\n"),
-        format!("{:#}", json!({ "Events": as_text("CloudTrailEvent") })),
-        format!("{:#}", json!(all)),
-        cloudwatch.repeat(2),
-        json!({ "awslogs": { "data": BASE64_STANDARD.encode(gzip(&cloudwatch)) } }).to_string(),
-        json!({ "records": as_text("log").map(|it| json!({ "properties": it })) }).to_string(),
-        lines(
-            all.iter()
-                .map(|it| json!({ "detail-type": "API call", "detail": it })),
-        ),
-        lines(
-            all.iter()
-                .map(|it| format!("\nMar  1 10:00:00 host audit[7]: {it}")),
-        ),
-        lines(all.iter().map(|it| format!("{TIME} stdout F {it}"))),
-        lines(&all) + &lines(&all).replace("ResponseComplete", "ResponseStarted"),
-    ];
-
-    for text in texts {
-        let output = read(gzip(&text));
-        assert_eq!(
-            (output.code, &output.events),
-            (Some(0), &clean),
-            "{text}\n{}",
-            output.err
-        );
-    }
 }
 
 #[test]
@@ -185,8 +212,13 @@ fn cut_line_costs_no_other() {
         let output = read(lines(pairs.map(|it| format!("{prefix}{it}"))));
 
         assert_eq!(
-            (output.code, output.events.len()),
+            (output.code, output.events.len() - gaps(&output.events)),
             (Some(1), whole.len() - 1)
+        );
+        // After a prefix, a brace alone is no trace of a record.
+        assert_eq!(
+            gaps(&output.events),
+            whole.len() - 1 - usize::from(!prefix.is_empty())
         );
         assert!(output.err.contains("log:3: "), "{}", output.err);
     }
@@ -196,20 +228,50 @@ fn cut_line_costs_no_other() {
 fn cut_or_damaged_list_keeps_its_whole_records() {
     let text = json!({ "Records": records() }).to_string();
 
-    for (damaged, events, reason) in [
-        (text[..text.len() - 2].to_owned(), 4, "has no end"),
-        (text[..text.len() - 20].to_owned(), 2, "ends in the middle"),
+    for (damaged, events, lost, reason) in [
+        (text[..text.len() - 2].into(), 4, 1, "has no end"),
+        (text[..text.len() - 20].into(), 2, 1, "ends in the middle"),
         (
-            text.replacen(TIME, "yesterday", 1),
+            text.replacen(TIME, "yesterday", 1).into(),
             3,
+            1,
             "requestReceivedTimestamp",
         ),
-        (text.replacen('[', "[null,", 1), 4, "no JSON object"),
-        (text.replacen("200", "2 0", 1), 3, "not valid JSON"),
+        (
+            text.replacen('[', "[null,", 1).into(),
+            4,
+            0,
+            "no JSON object",
+        ),
+        (
+            text.replacen("200", "2 0", 1).into(),
+            3,
+            1,
+            "not valid JSON",
+        ),
+        (lines(records())[20..].into(), 3, 1, "no JSON object"),
+        (gzip(&text)[..100].to_vec(), 0, 1, "log: "),
     ] {
         let output = read(damaged);
-        assert_eq!((output.code, output.events.len()), (Some(1), events));
+        assert_eq!(
+            (output.code, output.events.len(), gaps(&output.events)),
+            (Some(1), events + lost, lost),
+            "{reason}"
+        );
         assert!(output.err.contains(reason), "{}", output.err);
+    }
+}
+
+#[test]
+fn what_never_was_a_record_is_no_gap() {
+    for text in [
+        "time,user\n1,a\n",
+        "{\"level\":\"info\"}",
+        "{\"protoPayload\":{}}",
+        "PK\x03\x04",
+    ] {
+        let output = read(text);
+        assert_eq!((output.code, output.events.len()), (Some(1), 0), "{text}");
     }
 }
 

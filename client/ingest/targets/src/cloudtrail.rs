@@ -1,13 +1,14 @@
 //! The records of AWS CloudTrail.
 
-use std::collections::BTreeSet;
+mod resources;
 
 use proofline_proto::v1::{ActionVerb, OutcomeStatus};
 use proofline_verifier::model::targets::is_token_id;
 
+use self::resources::ApiCall;
 use crate::{
     fields::Fields,
-    record::{AuditRecord, Format, Identity, IssuedCredential, RecordError, Request},
+    record::{AuditRecord, Format, Identity, IssuedCredential, RecordError, Request, Stage},
 };
 
 /// For records without `readOnly`.
@@ -48,12 +49,27 @@ pub(crate) fn read(record: Fields<'_>) -> Result<AuditRecord, RecordError> {
     let operation = record
         .text("eventName")
         .ok_or(RecordError::Field("eventName"))?;
+
+    // Without it, this is a summary of a record, which does not say how the call ended.
     let user = record.object("userIdentity")?;
-    let status = status(record);
-    let resources = resources(record, service, operation);
+    if user.0.is_null() && !is_service_event(record) {
+        return Err(RecordError::Field("userIdentity"));
+    }
+
+    let mut call = ApiCall {
+        record,
+        service,
+        operation,
+        verb: verb(record, operation),
+        status: status(record),
+    };
+    let issued = issued(&call);
+    if issued.is_some() {
+        // AWS calls it a read to get a credential.
+        call.verb = ActionVerb::ResourceWrite;
+    }
 
     // A caller from outside the account has no key here. Its own account logs the call as well.
-    let issued = issued(record, service, operation);
     let key = user
         .text("accessKeyId")
         .filter(|it| !it.starts_with("HIDDEN_"));
@@ -76,22 +92,25 @@ pub(crate) fn read(record: Fields<'_>) -> Result<AuditRecord, RecordError> {
         unix_ns: record
             .unix_ns(&["eventTime"])
             .ok_or(RecordError::Field("eventTime"))?,
+        stage: Stage::Only,
         identity: identity(user),
         credential: token.or(key).map(str::to_owned),
         impersonated: None,
         operation: operation.to_owned(),
-        // AWS calls it a read to get a credential.
-        verb: if issued.is_some() {
-            ActionVerb::ResourceWrite
+        status: call.status,
+        accesses: if is_login {
+            Vec::new()
         } else {
-            verb(record, operation)
+            call.accesses()
         },
-        status,
-        resources: if is_login { Vec::new() } else { resources },
         region: record.text("awsRegion").unwrap_or("").to_owned(),
         issued,
         noise: is_of_aws(record).then_some("the platform's own requests"),
     })))
+}
+
+fn is_service_event(record: Fields<'_>) -> bool {
+    record.text("eventType") == Some("AwsServiceEvent")
 }
 
 fn is_of_aws(record: Fields<'_>) -> bool {
@@ -100,7 +119,7 @@ fn is_of_aws(record: Fields<'_>) -> bool {
 
     match user.text("type") {
         Some("AWSService") => true,
-        None => user.has("invokedBy") || record.text("eventType") == Some("AwsServiceEvent"),
+        None => user.has("invokedBy") || is_service_event(record),
         // Only its service can assume such a role.
         Some(_) => role.is_some_and(|arn| arn.contains(":role/aws-service-role/")),
     }
@@ -132,12 +151,23 @@ fn identity(user: Fields<'_>) -> Option<Identity> {
 }
 
 fn verb(record: Fields<'_>, operation: &str) -> ActionVerb {
+    if is_dry_run(record) {
+        return ActionVerb::ResourceRead;
+    }
+
     let begins = |words: &[&str]| words.iter().any(|word| operation.starts_with(word));
     match record.flag("readOnly").unwrap_or_else(|| begins(&READS)) {
         true => ActionVerb::ResourceRead,
         false if begins(&DELETIONS) => ActionVerb::ResourceDelete,
         false => ActionVerb::ResourceWrite,
     }
+}
+
+/// S3 logs any parameter of a query as a text, so only a Boolean shows that the service knew it.
+fn is_dry_run(record: Fields<'_>) -> bool {
+    let code = record.text("errorCode");
+    record.at("requestParameters.dryRun").0.as_bool() == Some(true)
+        || code.is_some_and(|it| it.contains("DryRunOperation"))
 }
 
 fn status(record: Fields<'_>) -> OutcomeStatus {
@@ -151,40 +181,9 @@ fn status(record: Fields<'_>) -> OutcomeStatus {
     }
 }
 
-/// Returns the ARNs, or else a name for the operation.
-fn resources(record: Fields<'_>, service: &str, operation: &str) -> Vec<String> {
-    let arns: BTreeSet<_> = record
-        .list("resources")
-        .filter_map(|it| it.text("ARN"))
-        .collect();
-    if arns.is_empty() {
-        let role = record
-            .text("requestParameters.roleArn")
-            .filter(|_| operation.starts_with("AssumeRole"));
-        let secret = record
-            .text("requestParameters.secretId")
-            .filter(|it| it.starts_with("arn:"));
-        return vec![
-            role.or(secret)
-                .map_or_else(|| api(service, operation), str::to_owned),
-        ];
-    }
-
-    // S3 lists the bucket with the object, and only the object was accessed.
-    let is_container = |outer: &str| {
-        let prefix = format!("{outer}/");
-        arns.range(prefix.as_str()..)
-            .next()
-            .is_some_and(|it| it.starts_with(&prefix))
-    };
-    arns.iter()
-        .filter(|arn| !is_container(arn))
-        .map(|arn| (*arn).to_owned())
-        .collect()
-}
-
 /// Takes only the id and the expiry: the same response may hold the session's token.
-fn issued(record: Fields<'_>, service: &str, operation: &str) -> Option<IssuedCredential> {
+fn issued(call: &ApiCall<'_>) -> Option<IssuedCredential> {
+    let record = call.record;
     let response = record.at("responseElements");
     let id = response.first_text(&["credentials.accessKeyId", "accessKey.accessKeyId"])?;
 
@@ -192,11 +191,7 @@ fn issued(record: Fields<'_>, service: &str, operation: &str) -> Option<IssuedCr
         id: id.to_owned(),
         source: record
             .text("requestParameters.roleArn")
-            .map_or_else(|| api(service, operation), str::to_owned),
+            .map_or_else(|| call.api(), str::to_owned),
         expires_unix_ns: response.unix_ns(&["credentials.expiration"]),
     })
-}
-
-fn api(service: &str, operation: &str) -> String {
-    format!("api://{service}/{operation}")
 }

@@ -5,7 +5,9 @@ use proofline_verifier::model::targets::is_token_id;
 
 use crate::{
     fields::Fields,
-    record::{AuditRecord, Format, Identity, IssuedCredential, RecordError, Request},
+    record::{
+        Access, AuditRecord, Format, Identity, IssuedCredential, RecordError, Request, Stage,
+    },
 };
 
 const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
@@ -52,6 +54,18 @@ const DISCOVERY: [&str; 14] = [
 /// A WebSocket opens these with GET.
 const STREAMS: [&str; 3] = ["exec", "attach", "portforward"];
 
+/// The subresources that obey `dryRun`. Others, such as `exec` and `proxy`, act in spite of it.
+const DRY_SUBRESOURCES: [&str; 8] = [
+    "approval",
+    "binding",
+    "ephemeralcontainers",
+    "eviction",
+    "finalize",
+    "resize",
+    "scale",
+    "status",
+];
+
 pub(crate) fn read(event: Fields<'_>) -> Result<AuditRecord, RecordError> {
     // Any later stage may be a request's last. They all give the same event.
     if event.text("stage") == Some("RequestReceived") {
@@ -82,13 +96,17 @@ pub(crate) fn read(event: Fields<'_>) -> Result<AuditRecord, RecordError> {
             expires_unix_ns: event.unix_ns(&["responseObject.status.expirationTimestamp"]),
         });
 
-    let is_routine = !has_token && user.is_some_and(|name| is_control_plane(event, name, verb));
-    let noise = is_routine.then_some("the platform's own requests");
+    let noise = match user.filter(|_| !has_token && !event.has("impersonatedUser")) {
+        Some(name) if is_control_plane(event, name, verb) => Some("the platform's own requests"),
+        Some(name) if is_leader_election(event, name, verb, status) => Some("leases"),
+        _ => None,
+    };
 
     Ok(AuditRecord::Request(Box::new(Request {
         format: Format::Kubernetes,
         id: event.text("auditID").unwrap_or("").to_owned(),
         unix_ns: event.unix_ns(&TIMES).ok_or(RecordError::Field(TIMES[0]))?,
+        stage: Stage::Only,
         // An access token names an agent, or a person as the ledger does already.
         identity: user.map(|name| {
             if has_token {
@@ -100,10 +118,9 @@ pub(crate) fn read(event: Fields<'_>) -> Result<AuditRecord, RecordError> {
         credential,
         impersonated: event.text("impersonatedUser.username").map(identity),
         operation: operation.to_owned(),
-        verb,
         status,
         noise: noise.or(is_discovery(event, &path, verb).then_some("discovery and health checks")),
-        resources: vec![path],
+        accesses: vec![Access::new(path, verb)],
         region: String::new(),
         issued,
     })))
@@ -140,9 +157,27 @@ fn verb(event: Fields<'_>, operation: &str) -> ActionVerb {
         .is_some_and(|it| STREAMS.contains(&it));
     match operation {
         "get" | "list" | "watch" | "head" if !opens_stream => ActionVerb::ResourceRead,
+        _ if is_dry_run(event, operation) => ActionVerb::ResourceRead,
         "delete" | "deletecollection" => ActionVerb::ResourceDelete,
         _ => ActionVerb::ResourceWrite,
     }
+}
+
+fn is_dry_run(event: Fields<'_>, operation: &str) -> bool {
+    let subresource = event.text("objectRef.subresource");
+    let obeys = event.has("objectRef.resource")
+        && subresource.is_none_or(|it| DRY_SUBRESOURCES.contains(&it));
+    let query = event.text("requestURI").and_then(|it| it.split_once('?'));
+
+    obeys
+        && match operation {
+            "create" | "update" | "patch" => {
+                query.is_some_and(|(_, query)| query.split('&').any(|it| it == "dryRun=All"))
+            }
+            // The server ignores the query of a deletion that has a body.
+            "delete" | "deletecollection" => event.text("requestObject.dryRun") == Some("All"),
+            _ => false,
+        }
 }
 
 fn status(event: Fields<'_>) -> Result<OutcomeStatus, RecordError> {
@@ -174,9 +209,6 @@ fn identity(name: &str) -> Identity {
 
 /// An agent may mint a token for a controller's account, so only the routine of those is noise.
 fn is_control_plane(event: Fields<'_>, user: &str, verb: ActionVerb) -> bool {
-    if event.has("impersonatedUser") {
-        return false;
-    }
     if CONTROL_PLANE.contains(&user) || CONTROL_PLANE_PREFIXES.iter().any(|it| user.starts_with(it))
     {
         return true;
@@ -191,6 +223,20 @@ fn is_control_plane(event: Fields<'_>, user: &str, verb: ActionVerb) -> bool {
                     || event.text("objectRef.subresource") == Some("status")
             }
         }
+}
+
+/// Every operator renews its lease every few seconds.
+fn is_leader_election(
+    event: Fields<'_>,
+    user: &str,
+    verb: ActionVerb,
+    status: OutcomeStatus,
+) -> bool {
+    user.starts_with("system:serviceaccount:")
+        && event.text("objectRef.apiGroup") == Some("coordination.k8s.io")
+        && event.text("objectRef.resource") == Some("leases")
+        && verb != ActionVerb::ResourceDelete
+        && status != OutcomeStatus::Denied
 }
 
 fn is_discovery(event: Fields<'_>, path: &str, verb: ActionVerb) -> bool {

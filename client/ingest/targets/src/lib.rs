@@ -2,8 +2,9 @@
 //!
 //! [`read`] takes the records out of a document, and [`AuditMapping`] turns each into events.
 //!
-//! Invariants: a record is read by itself, so order and delay do not matter. Only the fields that a
-//! reader names leave it.
+//! Invariants: a record is read by itself, so order and delay do not matter, and neither does its
+//! wrapper. Only the fields that a reader names leave it. The id of an event stays what earlier
+//! releases gave it.
 
 mod cloudtrail;
 mod envelope;
@@ -15,4 +16,4 @@ mod vault;
 
 pub use envelope::{LIST_MEMBERS, read};
 pub use mapping::{AuditMapping, CredentialIds};
-pub use record::{AuditRecord, Format, RecordError, Request};
+pub use record::{AuditRecord, Format, RecordError, Request, Stage};

@@ -10,9 +10,11 @@ use proofline_verifier::model::targets::{digest, is_token_id};
 use prost::Message as _;
 use serde_json::json;
 
-use crate::record::{Format, Identity, RecordError, Request};
+use crate::record::{Access, Format, Identity, RecordError, Request};
 
 const URI_BYTES_MAX: usize = 4_096;
+/// The protocol of a gap.
+const UNREADABLE: &str = "proofline-import/unreadable-record";
 
 /// Settings for all records of an import.
 pub struct AuditMapping {
@@ -66,9 +68,9 @@ impl AuditMapping {
 
     pub fn events(&self, request: &Request) -> Result<Vec<v1::Event>, RecordError> {
         let accesses = request
-            .resources
+            .accesses
             .iter()
-            .map(|name| (name, Body::DataAccess(self.access(request, name))));
+            .map(|it| (&it.key, Body::DataAccess(self.access(request, it))));
         let issuance = request.issued.iter().map(|issued| {
             let credential = v1::Credential {
                 issuer: self.system.clone(),
@@ -95,6 +97,37 @@ impl AuditMapping {
             misformed(&event).map_or(Ok(event), |part| Err(RecordError::Malformed(part)))
         };
         accesses.chain(issuance).map(event).collect()
+    }
+
+    /// Returns the gap that a lost record leaves. Only a keyed hash of its remains enters the log:
+    /// the id, by which the ledger recognizes a repeat.
+    #[must_use]
+    pub fn gap(&self, remains: &[u8]) -> v1::Event {
+        let mut id = [0; 16];
+        blake3::Hasher::new_keyed(&self.digest_key)
+            .update(UNREADABLE.as_bytes())
+            .update(remains.trim_ascii())
+            .finalize_xof()
+            .fill(&mut id);
+
+        v1::Event {
+            event_id: id.to_vec(),
+            tenant_id: self.tenant_id.clone(),
+            vantage: v1::Vantage::TargetObserved.into(),
+            attribution: Some(v1::Attribution {
+                unattributed: v1::UnattributedReason::SystemInternal.into(),
+                ..Default::default()
+            }),
+            correlation: Some(v1::Correlation {
+                protocol: UNREADABLE.to_owned(),
+                ..Default::default()
+            }),
+            body: Some(Body::Heartbeat(v1::Heartbeat {
+                events_since_last: 0,
+                dropped_since_last: 1,
+            })),
+            ..Default::default()
+        }
     }
 
     fn without_body(&self, request: &Request) -> v1::Event {
@@ -141,7 +174,14 @@ impl AuditMapping {
         }
     }
 
-    fn access(&self, request: &Request, name: &str) -> v1::DataAccess {
+    fn access(&self, request: &Request, access: &Access) -> v1::DataAccess {
+        let mut name = access.name.clone();
+        if let Some(user) = &access.user {
+            name += &self
+                .principal(request.format, &Identity::User(user.clone()))
+                .subject;
+        }
+
         let mut tags = vec![format!(
             "operation:{}",
             self.bounded(&request.operation, ID_BYTES_MAX)
@@ -155,13 +195,13 @@ impl AuditMapping {
 
         v1::DataAccess {
             resource: Some(v1::Resource {
-                uri: self.uri(request.format, name),
+                uri: self.uri(request.format, &name),
                 system: self.system.clone(),
                 region: self.bounded(&request.region, ID_BYTES_MAX),
                 tags,
                 ..Default::default()
             }),
-            verb: request.verb.into(),
+            verb: access.verb.into(),
             status: request.status.into(),
             ..Default::default()
         }

@@ -12,6 +12,8 @@ pub enum AuditRecord {
     Skipped(&'static str),
     /// Another crate reads these.
     Ocsf(Value),
+    /// A record is lost, for this reason. Its remains tell it from others.
+    Unreadable(RecordError, String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,28 +23,50 @@ pub enum Format {
     CloudTrail,
 }
 
-/// A request that a target has answered.
+/// A request to a target.
 #[derive(Debug)]
 pub struct Request {
     pub format: Format,
     /// The target's id. It may be the client's choice, and so need not be unique.
     pub(crate) id: String,
     pub(crate) unix_ns: u64,
+    pub stage: Stage,
 
     pub(crate) identity: Option<Identity>,
     pub(crate) credential: Option<String>,
     pub(crate) impersonated: Option<Identity>,
 
     pub(crate) operation: String,
-    pub(crate) verb: ActionVerb,
     pub(crate) status: OutcomeStatus,
-    /// Paths within the system; for CloudTrail, whole names. A login has none.
-    pub(crate) resources: Vec<String>,
+    /// A login has none.
+    pub(crate) accesses: Vec<Access>,
     pub(crate) region: String,
     pub(crate) issued: Option<IssuedCredential>,
 
     /// Why it is skipped by default.
     pub(crate) noise: Option<&'static str>,
+}
+
+/// Whether another record may report the same request.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Stage {
+    Only,
+    /// The target may never log a response to the request with this id.
+    Request(String),
+    /// It replaces the record of the request with this id.
+    Response(String),
+}
+
+/// What a request did to one resource.
+#[derive(Debug)]
+pub(crate) struct Access {
+    /// A path within the system; for CloudTrail, a whole name.
+    pub(crate) name: String,
+    /// The user whose pseudonym ends the name.
+    pub(crate) user: Option<String>,
+    pub(crate) verb: ActionVerb,
+    /// Tells the id of its event from the others of the request.
+    pub(crate) key: String,
 }
 
 #[derive(Debug)]
@@ -75,6 +99,26 @@ pub enum RecordError {
     Envelope(&'static str, String),
     #[error("the ledger would reject its event ({0})")]
     Malformed(&'static str),
+}
+
+impl AuditRecord {
+    /// Returns the text of an unreadable record, whichever order a wrapper gave its members.
+    #[must_use]
+    pub fn remains(mut record: Value) -> String {
+        record.sort_all_objects();
+        record.to_string()
+    }
+}
+
+impl Access {
+    pub(crate) fn new(name: String, verb: ActionVerb) -> Self {
+        Self {
+            key: name.clone(),
+            name,
+            user: None,
+            verb,
+        }
+    }
 }
 
 impl Format {

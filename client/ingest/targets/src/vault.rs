@@ -7,7 +7,9 @@ use proofline_proto::{
 
 use crate::{
     fields::Fields,
-    record::{AuditRecord, Format, Identity, IssuedCredential, RecordError, Request},
+    record::{
+        Access, AuditRecord, Format, Identity, IssuedCredential, RecordError, Request, Stage,
+    },
 };
 
 /// A display name begins with the mount of its login. These are for machines.
@@ -38,9 +40,13 @@ const REFUSALS: [&str; 4] = [
 ];
 
 pub(crate) fn read(entry: Fields<'_>) -> Result<AuditRecord, RecordError> {
-    if entry.text("type") == Some("request") {
-        return Ok(AuditRecord::Skipped("first stages of requests"));
-    }
+    let id = entry.text("request.id").unwrap_or("");
+    let stage = match (entry.text("type") == Some("request"), may_end_log(entry)) {
+        (true, false) => return Ok(AuditRecord::Skipped("first stages of requests")),
+        (true, true) => Stage::Request(id.to_owned()),
+        (false, true) => Stage::Response(id.to_owned()),
+        (false, false) => Stage::Only,
+    };
 
     let unix_ns = entry.unix_ns(&["time"]).ok_or(RecordError::Field("time"))?;
     let operation = entry
@@ -93,25 +99,63 @@ pub(crate) fn read(entry: Fields<'_>) -> Result<AuditRecord, RecordError> {
         _ => None,
     };
 
+    let status = match (status(entry, path), &stage) {
+        (OutcomeStatus::Succeeded, Stage::Request(_)) => OutcomeStatus::Unknown,
+        (status, _) => status,
+    };
+    let access = Access::new(resource, verb(entry, operation, path));
+
     Ok(AuditRecord::Request(Box::new(Request {
         format: Format::Vault,
-        id: entry.text("request.id").unwrap_or("").to_owned(),
+        id: id.to_owned(),
         unix_ns,
+        stage,
         identity: name.map(identity),
         credential: credential.map(str::to_owned),
         impersonated: None,
         operation: operation.to_owned(),
-        verb: match operation {
-            "read" | "list" | "scan" | "header" | "help" => ActionVerb::ResourceRead,
-            "delete" => ActionVerb::ResourceDelete,
-            _ => ActionVerb::ResourceWrite,
-        },
-        status: status(entry, path),
-        resources: Vec::from_iter((!is_login).then_some(resource)),
+        status,
+        accesses: Vec::from_iter((!is_login).then_some(access)),
         region: String::new(),
         issued,
         noise,
     })))
+}
+
+/// Vault logs no response to a seal or a step-down, and none to the audit device that it disables.
+fn may_end_log(entry: Fields<'_>) -> bool {
+    let path = entry.text("request.path").map(|it| it.trim_matches('/'));
+    match (entry.text("request.operation"), path) {
+        (Some("update"), Some("sys/seal" | "sys/step-down")) => true,
+        (Some("delete"), Some(path)) => path.starts_with("sys/audit/"),
+        _ => false,
+    }
+}
+
+fn verb(entry: Fields<'_>, operation: &str, path: &str) -> ActionVerb {
+    match operation {
+        "read" | "list" | "scan" | "header" | "help" => ActionVerb::ResourceRead,
+        "delete" => ActionVerb::ResourceDelete,
+        _ if deletes_versions(entry, path) => ActionVerb::ResourceDelete,
+        _ => ActionVerb::ResourceWrite,
+    }
+}
+
+/// `vault kv destroy` and `vault kv delete -versions` are updates of a path below the mount.
+fn deletes_versions(entry: Fields<'_>, path: &str) -> bool {
+    let namespace = entry.text("request.namespace.path").unwrap_or("");
+    let mount = entry.text("request.mount_point");
+    let below_mount = mount
+        .and_then(|it| {
+            path.strip_prefix(it)
+                .or_else(|| path.strip_prefix(it.strip_prefix(namespace)?))
+        })
+        .or(path.split_once('/').map(|(_, rest)| rest));
+
+    // In version 1 of the engine, a secret may have such a path.
+    entry.text("request.mount_type").is_none_or(|it| it == "kv")
+        && below_mount.is_some_and(|it| it.starts_with("destroy/") || it.starts_with("delete/"))
+        && (entry.has("request.data.versions") || !entry.has("request.data"))
 }
 
 /// Only a login with a JWT vouches for `jti`. Elsewhere, a caller chooses a token's metadata.

@@ -1,21 +1,31 @@
 //! `proofline event import audit`
+//!
+//! A lost record is a problem and a gap. Text that never was an audit record is only a problem.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io,
     path::PathBuf,
+    time::Duration,
 };
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use indicatif::{HumanCount, ProgressBar};
 use proofline_client::SourceKey;
-use proofline_ocsf::OcsfMapping;
+use proofline_ocsf::{OcsfMapping, RecordError as OcsfError};
 use proofline_proto::v1;
-use proofline_targets::{AuditMapping, AuditRecord, CredentialIds, RecordError};
+use proofline_targets::{
+    AuditMapping, AuditRecord, CredentialIds, Format, RecordError, Request, Stage,
+};
 use proofline_tools::ToolMap;
-use proofline_traces::InputPosition;
+use proofline_traces::{InputPosition, replace_lone_surrogates};
 use proofline_views::{Decimal, report::ingest::InputCounts};
 use serde_json::Value;
-use tokio::sync::mpsc;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout_at},
+};
 
 use super::{
     arguments::{AuditArguments, CredentialMode},
@@ -23,12 +33,15 @@ use super::{
 };
 use crate::{
     command::event::summary::row,
-    input::{self, DocumentContent, InputItem, InputProblem, Layout},
+    input::{self, Damage, DocumentContent, InputItem, InputProblem, Layout},
 };
 
 const OCSF: &str = "ocsf";
 const OTHER_CLASSES: &str = "other OCSF classes";
+const FIRST_STAGES: &str = "first stages of requests";
 const PROGRESS_RECORDS: u64 = 1_000;
+/// How long a request waits for its response when the input pauses.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type ParsedRecord = Result<AuditRecord, RecordError>;
 
@@ -47,10 +60,19 @@ pub(super) struct AuditReader {
     refused: BTreeSet<&'static str>,
     problems: Vec<InputProblem>,
 
+    /// The requests that are recorded by themselves unless a response follows, by id.
+    unanswered: BTreeMap<String, Vec<ImportItem>>,
+    unanswered_until: Instant,
+    /// An export may have the response first.
+    answered: BTreeSet<String>,
+    /// The id of the newest event, which stands for a position in standard input.
+    last_id: Vec<u8>,
+
     records: u64,
     imported: BTreeMap<&'static str, Decimal>,
     skipped: BTreeMap<&'static str, Decimal>,
     without_agent: u64,
+    gaps: u64,
 }
 
 impl ImportReader for AuditReader {
@@ -105,7 +127,12 @@ impl ImportReader for AuditReader {
             is_file_silent: true,
             refused: BTreeSet::new(),
             problems: Vec::new(),
+            unanswered: BTreeMap::new(),
+            unanswered_until: Instant::now(),
+            answered: BTreeSet::new(),
+            last_id: Vec::new(),
             records: 0,
+            gaps: 0,
             imported: BTreeMap::new(),
             skipped: BTreeMap::new(),
             without_agent: 0,
@@ -133,12 +160,20 @@ impl ImportReader for AuditReader {
         // Noise does not return, or a steady flow of it would keep a partial batch waiting.
         let mut items = Vec::new();
         while items.is_empty() && self.problems.is_empty() {
-            match self.input.recv().await? {
-                InputItem::Document {
+            let item = if self.unanswered.is_empty() {
+                Some(self.input.recv().await?)
+            } else {
+                let item = timeout_at(self.unanswered_until, self.input.recv()).await;
+                item.ok().flatten()
+            };
+
+            items = match item {
+                Some(InputItem::Document {
                     place, document, ..
-                } => items = self.take_document(place, document),
-                InputItem::End { file, ended } => self.end_file(file, ended),
-            }
+                }) => self.take_document(place, document),
+                Some(InputItem::End { file, ended }) => self.end_file(file, ended),
+                None => self.take_unanswered(),
+            };
         }
         Some(items)
     }
@@ -163,6 +198,7 @@ impl ImportReader for AuditReader {
                 .iter()
                 .map(|(reason, count)| row(&format!("skipped: {reason}"), count.0)),
         );
+        rows.extend((self.gaps > 0).then(|| row("unreadable: gaps", self.gaps)));
         rows.extend(
             (self.without_agent > 0).then(|| row("events without an agent", self.without_agent)),
         );
@@ -194,10 +230,10 @@ impl AuditReader {
         document: Result<Vec<ParsedRecord>>,
     ) -> Vec<ImportItem> {
         let file = place.file as usize;
-        let records = document.unwrap_or_else(|error| {
-            self.add_problem(file, place.line, &error);
-            Vec::new()
-        });
+        let records = match document {
+            Ok(records) => records,
+            Err(error) => return self.add_problem(file, place.line, &error),
+        };
 
         let mut items = Vec::new();
         for record in records {
@@ -213,7 +249,7 @@ impl AuditReader {
 
             match self.take_record(record) {
                 Ok(taken) => items.extend(taken),
-                Err(error) => self.add_problem(file, place.line, &error),
+                Err(error) => items.extend(self.add_problem(file, place.line, &error)),
             }
         }
         items
@@ -227,33 +263,77 @@ impl AuditReader {
             return Ok(self.skip("further records of a refused format"));
         }
 
-        let (format, events) = match record? {
-            AuditRecord::Skipped(reason) => return Ok(self.skip(reason)),
-            AuditRecord::Request(request) => match self.native.noise(&request) {
-                Some(reason) => return Ok(self.skip(reason)),
-                None => (request.format.name(), self.native.events(&request)?),
-            },
-            AuditRecord::Ocsf(record) => {
-                let events = self.ocsf.events(record)?;
-                if events.is_empty() {
-                    return Ok(self.skip(OTHER_CLASSES));
-                }
-
-                let attributions = events.iter().flat_map(|it| &it.attribution);
-                self.without_agent += attributions.filter(|it| it.agent.is_none()).count() as u64;
-                (OCSF, events)
+        match record? {
+            AuditRecord::Skipped(reason) => Ok(self.skip(reason)),
+            AuditRecord::Unreadable(error, remains) => {
+                Err(Damage::error(error.to_string(), remains))
             }
-        };
+            AuditRecord::Request(request) => self.take_request(&request),
+            AuditRecord::Ocsf(record) => self.take_ocsf(record),
+        }
+    }
 
+    fn take_request(&mut self, request: &Request) -> Result<Vec<ImportItem>> {
+        if let Some(reason) = self.native.noise(request) {
+            return Ok(self.skip(reason));
+        }
+
+        let format = request.format.name();
+        let items = items(format, self.native.events(request)?);
+        match &request.stage {
+            Stage::Only => (),
+            Stage::Request(id) if self.answered.contains(id) => return Ok(self.skip(FIRST_STAGES)),
+            Stage::Request(id) => {
+                self.is_file_silent = false;
+                self.unanswered_until = Instant::now() + RESPONSE_TIMEOUT;
+                let repeated = self.unanswered.insert(id.clone(), items);
+                return Ok(repeated.map_or_else(Vec::new, |_| self.skip(FIRST_STAGES)));
+            }
+            Stage::Response(id) => {
+                self.answered.insert(id.clone());
+                if self.unanswered.remove(id).is_some() {
+                    self.skip(FIRST_STAGES);
+                }
+            }
+        }
+        Ok(self.count(format, items))
+    }
+
+    fn take_unanswered(&mut self) -> Vec<ImportItem> {
+        let requests = std::mem::take(&mut self.unanswered);
+        self.imported.entry(Format::Vault.name()).or_default().0 += requests.len() as u64;
+        requests.into_values().flatten().collect()
+    }
+
+    fn take_ocsf(&mut self, record: Value) -> Result<Vec<ImportItem>> {
+        let events = self
+            .ocsf
+            .events(record.clone())
+            .map_err(|error| match error {
+                OcsfError::Own | OcsfError::NoClass => anyhow!(error),
+                OcsfError::NoTime
+                | OcsfError::NoResource
+                | OcsfError::TooLong
+                | OcsfError::Misformed(_) => {
+                    Damage::error(error.to_string(), AuditRecord::remains(record))
+                }
+            })?;
+        if events.is_empty() {
+            return Ok(self.skip(OTHER_CLASSES));
+        }
+
+        let attributions = events.iter().flat_map(|it| &it.attribution);
+        self.without_agent += attributions.filter(|it| it.agent.is_none()).count() as u64;
+        Ok(self.count(OCSF, items(OCSF, events)))
+    }
+
+    fn count(&mut self, format: &'static str, items: Vec<ImportItem>) -> Vec<ImportItem> {
         self.is_file_silent = false;
         self.imported.entry(format).or_default().0 += 1;
-        let item = |event: v1::Event| ImportItem {
-            key: SourceKey::of(format, &[&event.event_id]),
-            event,
-            content: Vec::new(),
-            first_release: None,
-        };
-        Ok(events.into_iter().map(item).collect())
+        if let Some(last) = items.last() {
+            self.last_id.clone_from(&last.event.event_id);
+        }
+        items
     }
 
     fn skip(&mut self, reason: &'static str) -> Vec<ImportItem> {
@@ -262,26 +342,32 @@ impl AuditReader {
         Vec::new()
     }
 
-    fn end_file(&mut self, file: usize, ended: Result<()>) {
+    fn end_file(&mut self, file: usize, ended: Result<()>) -> Vec<ImportItem> {
         let is_named = self
             .files
             .get(file)
             .is_some_and(|it| self.named.contains(it));
-        if let Err(error) = ended {
-            self.add_problem(file, 0, &error);
-        } else if self.is_file_silent && is_named {
-            self.add_problem(
-                file,
-                0,
-                &anyhow!("it has no API Activity (class 6003), and no other audit record"),
-            );
-        }
+        // A decompressor's error shows damage. After one of the system, another try may succeed.
+        let is_damage = |error: &anyhow::Error| {
+            let error = error.downcast_ref::<io::Error>();
+            error.is_some_and(|it| it.raw_os_error().is_none())
+        };
+
+        let problem = match ended {
+            Err(error) if is_damage(&error) => Some(Damage::error(format!("{error:#}"), "")),
+            Err(error) => Some(error),
+            Ok(()) => (self.is_file_silent && is_named)
+                .then(|| anyhow!("it has no API Activity (class 6003), and no other audit record")),
+        };
+        let gap = problem.map_or_else(Vec::new, |error| self.add_problem(file, 0, &error));
 
         self.is_file_silent = true;
         self.refused.clear();
+        gap
     }
 
-    fn add_problem(&mut self, file: usize, line: u64, error: &anyhow::Error) {
+    /// Returns the gap, if a record is lost.
+    fn add_problem(&mut self, file: usize, line: u64, error: &anyhow::Error) -> Vec<ImportItem> {
         self.is_file_silent = false;
         self.problems.push(InputProblem {
             file: input::name(&self.files, file),
@@ -289,7 +375,36 @@ impl AuditReader {
             span: String::new(),
             reason: format!("{error:#}"),
         });
+
+        let gap = match error.downcast_ref::<Damage>() {
+            Some(damage) if damage.remains.is_empty() => self.native.gap(&self.file_id(file)),
+            Some(damage) => self.native.gap(&damage.remains),
+            None => return Vec::new(),
+        };
+        self.gaps += 1;
+        items("gap", vec![gap])
     }
+
+    /// Tells a file that has lost its end from others, whatever its name.
+    fn file_id(&self, file: usize) -> Vec<u8> {
+        let hash = |path: &PathBuf| {
+            let mut hasher = blake3::Hasher::new();
+            hasher.update_reader(File::open(path).ok()?).ok()?;
+            Some(hasher.finalize().as_bytes().to_vec())
+        };
+        let path = self.files.get(file).filter(|it| it.is_file());
+        path.and_then(hash).unwrap_or_else(|| self.last_id.clone())
+    }
+}
+
+fn items(format: &str, events: Vec<v1::Event>) -> Vec<ImportItem> {
+    let item = |event: v1::Event| ImportItem {
+        key: SourceKey::of(format, &[&event.event_id]),
+        event,
+        content: Vec::new(),
+        first_release: None,
+    };
+    events.into_iter().map(item).collect()
 }
 
 fn parse(content: DocumentContent, _: InputPosition) -> Result<Vec<ParsedRecord>> {
@@ -297,10 +412,12 @@ fn parse(content: DocumentContent, _: InputPosition) -> Result<Vec<ParsedRecord>
         bail!("it is not JSON")
     };
 
-    let repaired =
-        |_| serde_json::from_slice(&proofline_traces::replace_lone_surrogates(text.as_bytes()));
-    let document: Value = serde_json::from_str(&text)
-        .or_else(repaired)
-        .context("the record that begins here is not valid JSON")?;
-    Ok(proofline_targets::read(&document))
+    let repaired = |_| serde_json::from_slice(&replace_lone_surrogates(text.as_bytes()));
+    match serde_json::from_str(&text).or_else(repaired) {
+        Ok(document) => Ok(proofline_targets::read(&document, replace_lone_surrogates)),
+        Err(error) => {
+            let reason = format!("the record that begins here is not valid JSON: {error}");
+            Err(Damage::error(reason, text))
+        }
+    }
 }
