@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -37,6 +38,10 @@ var (
 	}
 	// These concern one node, which may lag or have a bad disk.
 	retryableReasons = []string{"STORE_FAULT", "PAYLOAD_STORE_FAULT", "BEYOND_CHECKPOINT"}
+
+	// A call's timeout leaves its connection open, so only a ping finds one that has gone silent.
+	// gRPC allows no shorter interval. On a slow link, a ping waits for seconds behind an upload.
+	pings = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 15 * time.Second, PermitWithoutStream: true}
 )
 
 // nodes is a gRPC connection with retries and failover. Every node forwards writes to the leader,
@@ -64,8 +69,8 @@ func dial(p *profile) (*nodes, error) {
 		if err != nil {
 			return nil, errors.Join(err, n.close())
 		}
-		conn, err := grpc.NewClient("passthrough:///"+address,
-			grpc.WithTransportCredentials(security), grpc.WithConnectParams(reconnect), grpc.WithNoProxy())
+		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(security),
+			grpc.WithConnectParams(reconnect), grpc.WithKeepaliveParams(pings), grpc.WithNoProxy())
 		if err != nil {
 			return nil, errors.Join(err, n.close())
 		}

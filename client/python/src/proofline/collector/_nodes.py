@@ -44,6 +44,14 @@ _CHANNEL_OPTIONS = [
     ("grpc.enable_http_proxy", 0),
     # A new channel must not inherit the backoff of a broken one.
     ("grpc.use_local_subchannel_pool", 1),
+    # A call's timeout leaves its connection open, so only a ping finds one that has
+    # gone silent. On a slow link, a ping waits for seconds behind an upload. Which of
+    # the two timeouts applies depends on gRPC's version.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 15_000),
+    ("grpc.http2.ping_timeout_ms", 15_000),
+    ("grpc.keepalive_permit_without_calls", 1),
+    ("grpc.http2.max_pings_without_data", 0),
 ]
 
 
