@@ -216,6 +216,7 @@ fn no_secret_person_or_free_text_names_a_resource() {
         ["iam:DeleteAccessKey", { "accessKeyId": "PRIVATE" }],
         ["iam:AttachUserPolicy", { "userName": "PRIVATE" }],
         ["appsync:DeleteApiKey", { "id": "PRIVATE" }],
+        ["organizations:CreateAccount", { "accountName": "PRIVATE" }],
         ["ssm:TerminateSession", { "sessionId": "PRIVATE" }],
         ["dynamodb:PutItem", { "item": { "itemId": "PRIVATE" } }],
         ["chime:UpdateSettings", { "displayName": "PRIVATE" }],
@@ -238,7 +239,7 @@ fn no_secret_person_or_free_text_names_a_resource() {
         "",
     );
     let events = lines(&output.events);
-    assert_eq!(output.events.len(), 10);
+    assert_eq!(output.events.len(), 11);
     assert!(
         !events.contains("PRIVATE") && events.contains("aws://iam/user/"),
         "{events}"

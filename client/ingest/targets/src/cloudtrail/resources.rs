@@ -13,10 +13,12 @@ use crate::{fields::Fields, record::Access};
 
 /// The endings of members that identify a resource, the most precise first.
 const ENDINGS: [&str; 4] = ["arn", "identifier", "id", "name"];
-/// The id of such a thing may be a secret, or is recorded only as a digest.
-const CONFIDENTIAL: [&str; 7] = [
+/// A member with such a name may hold a secret or a person's name, or is recorded only as a digest.
+const CONFIDENTIAL: [&str; 9] = [
     "accesskey",
+    "accountname",
     "apikey",
+    "clientid",
     "credential",
     "external",
     "password",
@@ -312,7 +314,7 @@ fn kind_of(member: &str) -> Option<(String, usize)> {
     let is_word = kind.is_empty()
         || is_user(kind)
         || singular.get(kind.len()..)?.starts_with(char::is_uppercase);
-    (is_word && !is_confidential(kind)).then(|| (kind.to_owned(), ending))
+    (is_word && !is_confidential(&lower)).then(|| (kind.to_owned(), ending))
 }
 
 fn is_confidential(words: &str) -> bool {

@@ -324,6 +324,26 @@ async fn report_teaches_no_baseline_or_the_import_warns() {
     assert_eq!(results, [(4, (true, true)), (5, (false, false))].into());
 }
 
+#[test]
+fn unreadable_record_is_one_known_gap() {
+    let kit = Kit::start();
+    register(&kit, "east", "target-observed");
+    let cut = json!({ "properties": { "log": r#"{"kind":"Event","auditID":"PRIV"# } });
+    let import = import_of(&kit, "east", [&cut]);
+
+    for journals in ["first", "first", "second"] {
+        let (code, _, error) = run(&kit, &format!("{import} --journals ./{journals}"));
+        assert!(code == 1 && error.contains("unreadable"), "{error}");
+    }
+    assert!(!format!("{:?}", kit.events()).contains("PRIV"));
+
+    text(&kit, "audit --from 0 --out ./pack.zip");
+    let mut gaps =
+        AuditFile::read(kit.path("pack.zip").as_ref()).table("gaps", "gap|subject|count");
+    gaps.retain(|it| it.contains("collector"));
+    assert_eq!(gaps, ["events dropped|collector east|1"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn unserved_log_leaves_accesses_undecided() {
     let mut story = Story::play().await;
