@@ -116,7 +116,7 @@ fn laid_out(name: &str, parts: impl Iterator<Item = String>) -> String {
 
 fn page() -> String {
     std::fs::read_to_string(
-        std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../docs/reference/formats.md",
+        std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../../docs/reference/formats.md",
     )
     .unwrap()
 }
