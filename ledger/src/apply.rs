@@ -138,7 +138,7 @@ impl Ledger {
 
     fn apply_items(
         &mut self,
-        store: &impl Store,
+        store: &dyn Store,
         group: &PreparedGroup,
         memory: &mut RowCache,
     ) -> Result<Vec<Outcome>, StoreFault> {
@@ -160,9 +160,9 @@ impl Ledger {
     }
 
     /// Applies one item. Its containment changes are recorded after it, even if it is refused.
-    fn apply_item<S: Store>(
+    fn apply_item(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         proposed: UnixNanos,
         item: &PreparedItem,
     ) -> Result<Outcome, StoreFault> {
@@ -175,9 +175,9 @@ impl Ledger {
         Ok(outcome)
     }
 
-    fn execute_item<S: Store>(
+    fn execute_item(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         proposed: UnixNanos,
         item: &PreparedItem,
     ) -> Result<Outcome, ApplyError> {
@@ -220,9 +220,9 @@ impl Ledger {
         }
     }
 
-    fn begin<S: Store>(
+    fn begin(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         proposed: UnixNanos,
         genesis: &v1::Genesis,
     ) -> Result<Outcome, ApplyError> {
@@ -249,11 +249,7 @@ impl Ledger {
     /// Stores a note cosigned by a majority of the registered nodes. The root is checked by the
     /// node that serves it: a replica with a different root has diverged, and must not continue as
     /// if the note did not exist.
-    fn publish<S: Store>(
-        &self,
-        writes: &mut WriteSet<'_, S>,
-        note: &[u8],
-    ) -> Result<Outcome, ApplyError> {
+    fn publish(&self, writes: &mut WriteSet<'_>, note: &[u8]) -> Result<Outcome, ApplyError> {
         let parsed = Note::parse(note)
             .filter(|parsed| parsed.origin == self.log.origin && parsed.size <= self.log.size().0);
         let Some(parsed) = parsed else {

@@ -43,7 +43,7 @@ use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::storage::key;
 use crate::storage::row::OperatorRow;
-use crate::storage::store::{Store, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 fn spec_of(action: &Action) -> CommandSpec<'_> {
@@ -62,9 +62,9 @@ pub(crate) fn needed_role(action: &Action) -> v1::OperatorRole {
 }
 
 /// Executes a command, or returns why it is refused. A refused command changes nothing.
-pub(crate) fn apply<S: Store>(
+pub(crate) fn apply(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     command: &PreparedCommand,
 ) -> Result<EntryIndex, ApplyError> {
     let spec = spec_of(&command.action);
@@ -140,8 +140,8 @@ pub(crate) fn apply<S: Store>(
 }
 
 /// Checks the signers of a command that is in no log: the order to recover after a loss.
-pub(crate) fn check_signers<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn check_signers(
+    writes: &WriteSet<'_>,
     command: &PreparedCommand,
     version: u32,
 ) -> Result<usize, ApplyError> {
@@ -149,9 +149,9 @@ pub(crate) fn check_signers<S: Store>(
 }
 
 /// Reapplies an operator change whose entry was lost. It is attributed to the next entry.
-pub(crate) fn reapply_lost<S: Store>(
+pub(crate) fn reapply_lost(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     command: &PreparedCommand,
 ) -> Result<(), ApplyError> {
     if !matches!(
@@ -184,8 +184,8 @@ fn check_expiry(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
 }
 
 /// Checks the signers, and returns the number of distinct operators.
-fn check_authority<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn check_authority(
+    writes: &WriteSet<'_>,
     command: &PreparedCommand,
     needed: SignerRequirement,
     version: u32,

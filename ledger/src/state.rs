@@ -22,7 +22,7 @@ use crate::rules::RuleSet;
 use crate::state::intent_cache::IntentCache;
 use crate::state::log::Log;
 use crate::state::session::SessionCache;
-use crate::storage::store::{ChangeRef, Changes, Store};
+use crate::storage::store::{ChangeRef, Changes};
 use crate::storage::writes::{RowCache, WriteSet};
 
 /// Entries hashed per batch. Sixteen hashes run in parallel, and those of session roots come from
@@ -66,7 +66,7 @@ pub(crate) struct ScratchBuffers {
 impl Ledger {
     /// Completes the appended entries once they fill a hash batch; waiting longer would evict them
     /// from the CPU cache. Code that appends many entries must call this.
-    pub(crate) fn complete_many<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
+    pub(crate) fn complete_many(&mut self, writes: &mut WriteSet<'_>) {
         if self.log.incomplete() >= HASH_BATCH_ENTRIES {
             self.log.complete(writes, &mut self.sessions);
         }

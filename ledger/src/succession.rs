@@ -194,9 +194,9 @@ impl Ledger {
         Ok(end)
     }
 
-    fn recover<S: Store>(
+    fn recover(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         order: &PreparedCommand,
         loss: &v1::Loss,
     ) -> Result<(), ApplyError> {
@@ -219,9 +219,9 @@ impl Ledger {
 
     /// Appends the genesis, the collectors and the passkeys: evidence from this log must not need
     /// an earlier one to know their keys.
-    fn begin_successor<S: Store>(
+    fn begin_successor(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         end: &v1::EndLog,
         predecessor: v1::Predecessor,
     ) -> Result<(), ApplyError> {
@@ -246,7 +246,7 @@ impl Ledger {
         self.log
             .append(writes, EntryDraft::of(Body::Genesis(genesis)));
 
-        let collectors = listing::collectors(writes.store(), "", usize::MAX)?;
+        let collectors = listing::collectors(&writes.store(), "", usize::MAX)?;
         for collector in collectors
             .into_iter()
             .filter(|collector| collector.revoked_at_index == 0)

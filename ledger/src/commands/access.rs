@@ -12,14 +12,14 @@ use crate::prepare::PreparedAccess;
 use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::storage::key;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Records an access signed by a registered node. Log reads are deduplicated per reader, purpose
 /// and hour: later ones return the first entry.
-pub(crate) fn record<S: Store>(
+pub(crate) fn record(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     prepared: &PreparedAccess,
 ) -> Result<EntryIndex, ApplyError> {
     let access = &prepared.access;

@@ -68,9 +68,9 @@ fn check_part(part: &v1::StageRules) -> Result<(), Refusal> {
 
 /// Joins the staged parts of a bundle with its rest. Nodes sweep earlier logs at different times,
 /// so parts must be in this one.
-fn assemble<S: Store>(
+fn assemble(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     bundle: &v1::RuleBundle,
 ) -> Result<v1::RuleBundle, ApplyError> {
     if bundle.part_indexes.len() > BUNDLE_PARTS_MAX {
@@ -115,9 +115,9 @@ fn assemble<S: Store>(
 }
 
 /// Activates a rule set. The command becomes entry `index`.
-fn activate<S: Store>(
+fn activate(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::ActivateRules,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -195,9 +195,9 @@ fn activate<S: Store>(
 }
 
 /// Raises the apply version, effective from the next entry.
-fn raise_version<S: Store>(
+fn raise_version(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::RaiseApplyVersion,
     index: EntryIndex,
 ) -> Result<(), Refusal> {

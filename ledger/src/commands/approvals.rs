@@ -18,7 +18,7 @@ use crate::state::log::Log;
 use crate::storage::key::{self, RowKey};
 use crate::storage::lists::{ListKind, ListPosition, ListState};
 use crate::storage::row::{ApprovalRow, SessionRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Length of the digest of an action's arguments.
@@ -65,8 +65,8 @@ pub fn approval_digest(
 impl ApprovalRequest {
     /// Returns the approval request for an event. Only an intent with an argument digest can be
     /// approved; otherwise the approval would cover anything the tool can do.
-    pub(crate) fn of<S: Store>(
-        writes: &WriteSet<'_, S>,
+    pub(crate) fn of(
+        writes: &WriteSet<'_>,
         event: &v1::Event,
         agent: &str,
     ) -> Result<Option<Self>, StoreFault> {
@@ -134,27 +134,23 @@ impl ApprovalRequest {
     }
 
     /// Lets the approval cover later calls on the `ask-first` resources of its event.
-    pub(crate) fn open_scope<S: Store>(&self, writes: &mut WriteSet<'_, S>, event: &v1::Event) {
+    pub(crate) fn open_scope(&self, writes: &mut WriteSet<'_>, event: &v1::Event) {
         if let Some(Body::ActionIntent(intent)) = &event.body {
             approval_scope::open(writes, &self.row, intent);
         }
     }
 
     /// Consumes the approval on behalf of the next entry, and returns the entry of its request.
-    pub(crate) fn consume<S: Store>(
-        mut self,
-        writes: &mut WriteSet<'_, S>,
-        index: EntryIndex,
-    ) -> u64 {
+    pub(crate) fn consume(mut self, writes: &mut WriteSet<'_>, index: EntryIndex) -> u64 {
         self.row.used_by = Some(index.0);
         writes.put(Table::Approvals, self.key, &self.row);
         self.row.intent_index
     }
 
     /// Requests an approval on behalf of the next entry.
-    pub(crate) fn request<S: Store>(
+    pub(crate) fn request(
         self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         rules: Vec<String>,
         index: EntryIndex,
         (now, version): (UnixNanos, u32),
@@ -222,9 +218,9 @@ fn is_lapsed(approval: &ApprovalRow, now: UnixNanos, version: u32) -> bool {
 }
 
 /// Returns whether an approval request of an event's session still awaits its answer.
-pub(crate) fn is_pending<S: Store>(
+pub(crate) fn is_pending(
     log: &Log,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     action_digest: &[u8],
 ) -> Result<bool, StoreFault> {
@@ -240,8 +236,8 @@ pub(crate) fn is_pending<S: Store>(
 }
 
 /// Returns whether the event that becomes entry `index` opened an approval request.
-pub(crate) fn began_to_wait<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn began_to_wait(
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     action_digest: &[u8],
     index: EntryIndex,
@@ -261,12 +257,7 @@ pub(crate) fn began_to_wait<S: Store>(
 }
 
 /// Moves a request to its current position in the list index.
-fn list<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    key: &[u8],
-    before: ApprovalRow,
-    after: &ApprovalRow,
-) {
+fn list(writes: &mut WriteSet<'_>, key: &[u8], before: ApprovalRow, after: &ApprovalRow) {
     if before.intent_index != 0 {
         list_position(&before).leave(writes);
     }

@@ -16,14 +16,14 @@ use crate::state::blocked_calls;
 use crate::state::idle_sessions;
 use crate::state::log::{EntryDraft, Log};
 use crate::storage::key;
-use crate::storage::store::{Store, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 /// Records a commitment that covers existing entries and advances past the previous one. If the log
 /// is ending, its last entry follows.
-pub(crate) fn commit<S: Store>(
+pub(crate) fn commit(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     prepared: &PreparedCommitment,
 ) -> Result<EntryIndex, ApplyError> {
     let mut commitment = prepared.commitment.clone();

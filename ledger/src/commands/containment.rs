@@ -34,7 +34,7 @@ use crate::storage::key;
 use crate::storage::lists::{self, ListKind, ListPosition, ListState};
 use crate::storage::row::{CaseRow, HoldRow, TargetRow};
 use crate::storage::sets::{self, AccessScope, Set};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -53,11 +53,7 @@ const OTHER_SESSIONS_MAX: usize = 1_000;
 
 /// Indexes the event that becomes entry `index` under its containments, for `AfterContainment`
 /// queries.
-pub(crate) fn note_covered<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    cover: &Coverage,
-    index: EntryIndex,
-) {
+pub(crate) fn note_covered(writes: &mut WriteSet<'_>, cover: &Coverage, index: EntryIndex) {
     for case in cover.all.iter().take(CONTAINMENT_CASES_MAX) {
         writes.put_bytes(
             Table::AfterContainment,
@@ -69,9 +65,9 @@ pub(crate) fn note_covered<S: Store>(
 
 /// Indexes the next entry, a rejection for a sealed session, under the session and under the
 /// containments that cover it.
-pub(crate) fn note_rejected<S: Store>(
+pub(crate) fn note_rejected(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     tenant: &str,
     session: &str,
 ) -> Result<(), StoreFault> {
@@ -105,9 +101,9 @@ pub(crate) fn note_rejected<S: Store>(
 ///
 /// An agent could name any credential, so a self-reported one can only get its own session stopped,
 /// from apply version 3 on.
-pub(crate) fn note<S: Store>(
+pub(crate) fn note(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
     cover: &Coverage,
@@ -174,9 +170,9 @@ pub(crate) fn note<S: Store>(
 }
 
 /// Executes a responder's command, which becomes entry `cause`.
-fn contain<S: Store>(
+fn contain(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -200,9 +196,9 @@ fn contain<S: Store>(
 
 /// Executes a rule's containment for the event that becomes entry `cause`, and returns the
 /// containment now in effect.
-pub(crate) fn by_rule<S: Store>(
+pub(crate) fn by_rule(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<u64, StoreFault> {
@@ -222,8 +218,8 @@ pub(crate) fn by_rule<S: Store>(
 }
 
 /// Returns the active containment with the same action and target.
-fn same_case<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn same_case(
+    writes: &WriteSet<'_>,
     held_by: &[u64],
     request: &v1::Contain,
     requested: &v1::Target,
@@ -240,9 +236,9 @@ fn same_case<S: Store>(
     Ok(None)
 }
 
-fn begin<S: Store>(
+fn begin(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::Contain,
     requested: &v1::Target,
     cause: EntryIndex,
@@ -316,8 +312,8 @@ fn begin<S: Store>(
 }
 
 /// Counts the other sessions that used one of a session's identities.
-fn used_by_others<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn used_by_others(
+    writes: &WriteSet<'_>,
     identity: v1::Target,
     session: &str,
 ) -> Result<v1::IdentityInUse, StoreFault> {
@@ -357,9 +353,9 @@ fn listed(case: &CaseRow, state: ListState, number: u64) -> [ListPosition<'_>; 2
     })
 }
 
-fn extend<S: Store>(
+fn extend(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     id: u64,
     event: &v1::Event,
     shown: &[(TargetKind, String)],
@@ -404,9 +400,9 @@ fn extend<S: Store>(
 }
 
 /// Adds targets to a case, within the limits of both, and returns the newly added ones.
-fn add_targets<S: Store>(
+fn add_targets(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     id: u64,
     case: &mut CaseRow,
     targets: Vec<v1::Target>,
@@ -440,9 +436,9 @@ fn add_targets<S: Store>(
 
 /// Releases a containment. The command becomes entry `cause`. Targets of other containments stay
 /// contained.
-fn release<S: Store>(
+fn release(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::Release,
     cause: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -512,9 +508,9 @@ fn release<S: Store>(
 
 /// Records the containment changes of the last submission: one entry per change, in the affected
 /// session.
-pub(crate) fn record_changes<S: Store>(
+pub(crate) fn record_changes(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
 ) -> Result<(), StoreFault> {
     for change in std::mem::take(&mut ledger.changes)
         .into_iter()

@@ -17,7 +17,7 @@ use crate::model::refusal::Refusal;
 use crate::prepare::PreparedItem;
 use crate::signed::is_strong_key;
 use crate::state::log::Log;
-use crate::storage::store::{Store, StoreFault};
+use crate::storage::store::StoreFault;
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -27,9 +27,9 @@ commands! { |ledger, writes, context|
         confirm(&mut ledger.log, request);
 }
 
-fn order<S: Store>(
+fn order(
     log: &mut Log,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     request: &v1::EndLog,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -58,9 +58,9 @@ fn order<S: Store>(
 
 /// Finds where the misdated entries begin. The last state commitment moves the stretch's end to the
 /// end of the log.
-fn misdated_stretch<S: Store>(
+fn misdated_stretch(
     log: &Log,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     repair: v1::TimeRepair,
 ) -> Result<v1::MisdatedStretch, ApplyError> {
     let v1::TimeRepair {
@@ -106,9 +106,9 @@ fn misdated_stretch<S: Store>(
 }
 
 /// Returns the latest commit time in this log that is not after `limit`.
-fn last_time_until<S: Store>(
+fn last_time_until(
     log: &Log,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     limit: u64,
 ) -> Result<Option<u64>, StoreFault> {
     // Commit times never decrease within a log, so a binary search finds it.
@@ -135,9 +135,9 @@ fn last_time_until<S: Store>(
 
 /// Checks everything that could prevent the successor from starting, because ending a log is
 /// irreversible.
-pub(crate) fn check_successor<S: Store>(
+pub(crate) fn check_successor(
     log: &Log,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     request: &v1::EndLog,
 ) -> Result<(), ApplyError> {
     check_reason(&request.reason)?;
@@ -188,7 +188,7 @@ pub(crate) fn check_successor<S: Store>(
 }
 
 /// Returns a genesis that has only the current operators and nodes.
-pub(crate) fn signers<S: Store>(writes: &WriteSet<'_, S>) -> Result<v1::Genesis, StoreFault> {
+pub(crate) fn signers(writes: &WriteSet<'_>) -> Result<v1::Genesis, StoreFault> {
     let operators = registry::operators(writes)?
         .into_iter()
         .map(|(_, operator)| operator)

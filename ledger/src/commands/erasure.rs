@@ -25,7 +25,7 @@ use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::storage::key;
 use crate::storage::row::{ErasureRow, RetentionRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -40,9 +40,9 @@ commands! { |ledger, writes, context|
 
 /// Decides and records an erasure. The command becomes entry `index`. If a hold blocks it, the
 /// entry records the deferred request.
-fn erase<S: Store>(
+fn erase(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::EraseSubject,
     command: &PreparedCommand,
     index: EntryIndex,
@@ -92,9 +92,9 @@ fn erase<S: Store>(
 }
 
 /// Like [`erase`], for sessions or an entry.
-fn erase_payloads<S: Store>(
+fn erase_payloads(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::ErasePayloads,
     command: &PreparedCommand,
     index: EntryIndex,
@@ -215,9 +215,9 @@ fn check_ground(ground: &str) -> Result<(), Refusal> {
 }
 
 /// Returns the event that an erasure names, after checking that the command describes it correctly.
-fn named_event<S: Store>(
+fn named_event(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     request: &v1::ErasePayloads,
 ) -> Result<(v1::Event, v1::Decision), ApplyError> {
     let index = EntryIndex(request.entry_index);
@@ -278,7 +278,7 @@ pub fn erasure_of_entry(index: EntryIndex, event: &v1::Event) -> v1::ErasePayloa
 
 /// Records the entry that raises the apply version to 3. Earlier events linked neither their owners
 /// nor their sessions to hold targets.
-pub(crate) fn note_upgrade<S: Store>(writes: &mut WriteSet<'_, S>, index: EntryIndex) {
+pub(crate) fn note_upgrade(writes: &mut WriteSet<'_>, index: EntryIndex) {
     writes.put(
         Table::Erasures,
         UPGRADE_KEY,
@@ -290,16 +290,16 @@ pub(crate) fn note_upgrade<S: Store>(writes: &mut WriteSet<'_, S>, index: EntryI
 }
 
 /// Returns that entry; 0 if the ledger began under version 3 or later.
-pub(crate) fn upgraded_at<S: Store>(writes: &WriteSet<'_, S>) -> Result<u64, StoreFault> {
+pub(crate) fn upgraded_at(writes: &WriteSet<'_>) -> Result<u64, StoreFault> {
     Ok(writes
         .read::<ErasureRow>(Table::Erasures, &UPGRADE_KEY)?
         .map_or(0, |row| row.index))
 }
 
 /// Records an erasure request that a hold blocks, and returns the refusal.
-fn defer<S: Store>(
+fn defer(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     command: &PreparedCommand,
     hold: u64,
 ) -> Refusal {
@@ -313,9 +313,9 @@ fn defer<S: Store>(
 
 /// Returns the original refusal of an erasure deferred by entry `at`, so that a caller who retries
 /// does not mistake that entry for an erasure.
-pub(crate) fn deferred_by<S: Store>(
+pub(crate) fn deferred_by(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     action: &Action,
     at: EntryIndex,
 ) -> Result<Option<Refusal>, StoreFault> {
@@ -345,8 +345,8 @@ pub const fn retention_floor(version: u32) -> u32 {
 }
 
 /// Sets a tenant's payload retention.
-fn retain<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn retain(
+    writes: &mut WriteSet<'_>,
     request: &v1::SetRetention,
     index: EntryIndex,
     version: u32,

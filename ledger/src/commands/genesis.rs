@@ -8,7 +8,7 @@ use crate::model::refusal::Refusal;
 use crate::signed::is_strong_key;
 use crate::storage::key;
 use crate::storage::row::{NodeRow, OperatorRow};
-use crate::storage::store::{Store, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 /// Validates a genesis: an origin, distinct strong keys, two registrars, and at least one node.
@@ -119,7 +119,7 @@ fn check_genesis_names(genesis: &v1::Genesis) -> Result<(), Refusal> {
 }
 
 /// Writes what the first entry registers.
-pub(crate) fn write<S: Store>(writes: &mut WriteSet<'_, S>, genesis: &v1::Genesis) {
+pub(crate) fn write(writes: &mut WriteSet<'_>, genesis: &v1::Genesis) {
     for operator in &genesis.operators {
         let row = OperatorRow {
             key: Some(operator.clone()),

@@ -24,26 +24,26 @@ use crate::model::target::{server, shown};
 use crate::state::products;
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{SessionRow, SpawnsRow, UsesRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// A kind of target and its id, within a tenant.
 type TargetRef = (TargetKind, String);
 
 /// Records a hold on a target.
-pub(crate) fn begin<S: Store>(writes: &mut WriteSet<'_, S>, target: &v1::Target, hold: u64) {
+pub(crate) fn begin(writes: &mut WriteSet<'_>, target: &v1::Target, hold: u64) {
     writes.put_bytes(Table::HeldTargets, row_key(target, hold), Vec::new());
 }
 
 /// Removes a hold from a target.
-pub(crate) fn end<S: Store>(writes: &mut WriteSet<'_, S>, target: &v1::Target, hold: u64) {
+pub(crate) fn end(writes: &mut WriteSet<'_>, target: &v1::Target, hold: u64) {
     writes.remove(Table::HeldTargets, row_key(target, hold));
 }
 
 /// Links each subject of an event's payloads to the event's targets; from apply version 3 on, also
 /// their owners and their session.
-pub(crate) fn note<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn note(
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     (agent, inherited_credential): (&str, &str),
     version: u32,
@@ -78,8 +78,8 @@ pub(crate) fn note<S: Store>(
     )
 }
 
-fn link<'e, S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn link<'e>(
+    writes: &mut WriteSet<'_>,
     mut key: RowKey,
     targets: impl Iterator<Item = (TargetKind, Cow<'e, str>)>,
 ) -> Result<(), StoreFault> {
@@ -95,18 +95,15 @@ fn link<'e, S: Store>(
 }
 
 /// Returns whether any event committed to a payload of a subject.
-pub(crate) fn is_known<S: Store>(
-    writes: &WriteSet<'_, S>,
-    subject: &Subject,
-) -> Result<bool, StoreFault> {
+pub(crate) fn is_known(writes: &WriteSet<'_>, subject: &Subject) -> Result<bool, StoreFault> {
     Ok(!writes
         .scan_prefix(Table::SubjectTies, &subject.key(), 1)?
         .is_empty())
 }
 
 /// Returns a hold that covers an event's payloads.
-pub(crate) fn on_event<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn on_event(
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     inherited_credential: &str,
     version: u32,
@@ -154,8 +151,8 @@ pub(crate) fn on_event<S: Store>(
 
 /// Returns a hold that covers any data of a subject. If a scan limit is exceeded, falls back to the
 /// tenant's first hold.
-pub(crate) fn on_subject<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn on_subject(
+    writes: &WriteSet<'_>,
     subject: &Subject,
     version: u32,
 ) -> Result<Option<u64>, StoreFault> {
@@ -199,8 +196,8 @@ pub(crate) fn on_subject<S: Store>(
 /// Returns a hold that covers any payload of a session. Sessions are linked to their targets since
 /// the entry `linked_from`, so for an older session every hold on a credential, an instance or a
 /// server counts. If a scan limit is exceeded, falls back to the tenant's first hold.
-pub(crate) fn on_session<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn on_session(
+    writes: &WriteSet<'_>,
     tenant: &str,
     session: &str,
     linked_from: u64,
@@ -250,8 +247,8 @@ pub(crate) fn on_session<S: Store>(
 }
 
 /// Returns a hold on all tenants, or on anything in one.
-pub(crate) fn first_in_tenant<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn first_in_tenant(
+    writes: &WriteSet<'_>,
     tenant: &str,
 ) -> Result<Option<u64>, StoreFault> {
     let within = held_under(writes, &key::text(tenant), 1)?
@@ -261,7 +258,7 @@ pub(crate) fn first_in_tenant<S: Store>(
     Ok(on_tenant(writes, tenant)?.or(within))
 }
 
-fn on_tenant<S: Store>(writes: &WriteSet<'_, S>, tenant: &str) -> Result<Option<u64>, StoreFault> {
+fn on_tenant(writes: &WriteSet<'_>, tenant: &str) -> Result<Option<u64>, StoreFault> {
     for tenant in ["*", tenant] {
         if let Some(hold) = on(writes, tenant, TargetKind::Tenant, "")? {
             return Ok(Some(hold));
@@ -280,8 +277,8 @@ enum HoldLookup {
 
 /// Looks for a hold on one of these targets, on an ancestor session, or on the agent or the
 /// person of such a session.
-fn on_any<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn on_any(
+    writes: &WriteSet<'_>,
     tenant: &str,
     targets: Vec<TargetRef>,
     sessions_max: usize,
@@ -338,8 +335,8 @@ fn on_any<S: Store>(
 
 /// Returns a hold on a credential or an instance that a session has used. A full list may have lost
 /// one, so then any hold of that kind counts.
-fn on_identities<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn on_identities(
+    writes: &WriteSet<'_>,
     tenant: &str,
     session: &SessionRow,
 ) -> Result<Option<u64>, StoreFault> {
@@ -385,8 +382,8 @@ fn on_identities<S: Store>(
 }
 
 /// Returns a hold on any target of a kind.
-fn on_kind<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn on_kind(
+    writes: &WriteSet<'_>,
     tenant: &str,
     kind: TargetKind,
 ) -> Result<Option<u64>, StoreFault> {
@@ -398,8 +395,8 @@ fn on_kind<S: Store>(
 }
 
 /// Returns the first hold on a target itself.
-fn on<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn on(
+    writes: &WriteSet<'_>,
     tenant: &str,
     kind: TargetKind,
     id: &str,
@@ -409,8 +406,8 @@ fn on<S: Store>(
 }
 
 /// Returns at least `wanted` of the rows under a prefix, or all.
-fn held_under<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn held_under(
+    writes: &WriteSet<'_>,
     prefix: &[u8],
     wanted: usize,
 ) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
@@ -423,8 +420,8 @@ fn held_under<S: Store>(
 
 /// Returns a session's binding and its direct parents: the declared parent and the sessions that
 /// spawned it.
-fn binding_and_parents<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn binding_and_parents(
+    writes: &WriteSet<'_>,
     tenant: &str,
     session: &str,
 ) -> Result<(Option<SessionRow>, Vec<String>), StoreFault> {

@@ -17,7 +17,7 @@ use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::lists::{ListKind, ListPosition, ListState};
 use crate::storage::row::{CaseRow, HoldRow, IncidentRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -71,8 +71,8 @@ pub(crate) fn due(stage: IncidentStage, opened: UnixNanos) -> Option<UnixNanos> 
 }
 
 /// Opens an incident. The command becomes entry `index`.
-fn open<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn open(
+    writes: &mut WriteSet<'_>,
     request: &v1::OpenIncident,
     index: EntryIndex,
     now: UnixNanos,
@@ -118,8 +118,8 @@ fn open<S: Store>(
 }
 
 /// Advances an incident to its next stage.
-fn advance<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn advance(
+    writes: &mut WriteSet<'_>,
     request: &v1::AdvanceIncident,
     index: EntryIndex,
     now: UnixNanos,
@@ -187,8 +187,8 @@ fn step(stage: IncidentStage, index: EntryIndex, now: UnixNanos, note: String) -
 
 /// Attaches containments of the tenant that began without the incident: by a rule, or before it was
 /// opened.
-fn include<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn include(
+    writes: &WriteSet<'_>,
     row: &mut IncidentRow,
     tenant: &str,
     containments: &[u64],
@@ -223,8 +223,8 @@ fn include<S: Store>(
 }
 
 /// Links a containment to its incident, even if the incident is not yet open.
-pub(crate) fn note_containment<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn note_containment(
+    writes: &mut WriteSet<'_>,
     tenant: &str,
     incident: &str,
     containment: u64,
@@ -245,7 +245,7 @@ pub(crate) fn note_containment<S: Store>(
 }
 
 /// Places a hold for a command or a containment.
-pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, row: &HoldRow) {
+pub(crate) fn hold(ledger: &mut Ledger, writes: &mut WriteSet<'_>, row: &HoldRow) {
     ledger.log.holds += 1;
     listed(row, ListState::Open, ledger.log.holds).enter(writes, &[]);
     writes.put(Table::Holds, ledger.log.holds.to_be_bytes(), row);
@@ -267,9 +267,9 @@ fn listed(hold_row: &HoldRow, state: ListState, number: u64) -> ListPosition<'_>
 }
 
 /// Executes a responder's command to place a hold.
-fn place<S: Store>(
+fn place(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::PlaceHold,
     index: EntryIndex,
 ) -> Result<(), Refusal> {
@@ -299,8 +299,8 @@ fn place<S: Store>(
 }
 
 /// Releases a hold. Data covered by another hold stays held.
-fn release<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn release(
+    writes: &mut WriteSet<'_>,
     request: &v1::ReleaseHold,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {

@@ -11,7 +11,7 @@ use crate::model::refusal::Refusal;
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::AgentRow;
-use crate::storage::store::{Store, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -52,9 +52,9 @@ fn required_signers(from: AgentState) -> usize {
 }
 
 /// Executes a state change signed by `signers` operators.
-fn change<S: Store>(
+fn change(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::ChangeAgentState,
     signers: usize,
 ) -> Result<(), ApplyError> {

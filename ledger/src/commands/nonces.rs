@@ -18,8 +18,8 @@ fn row_key(signed_command: &v1::SignedCommand) -> Vec<u8> {
 }
 
 /// Returns the entry of an earlier command with the same nonce.
-pub(crate) fn used_by<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn used_by(
+    writes: &WriteSet<'_>,
     signed_command: &v1::SignedCommand,
 ) -> Result<Option<EntryIndex>, StoreFault> {
     let key = row_key(signed_command);
@@ -36,8 +36,8 @@ pub(crate) fn used_by<S: Store>(
 }
 
 /// Stores the nonce of the command that becomes entry `index`, and removes expired nonces.
-pub(crate) fn remember<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn remember(
+    writes: &mut WriteSet<'_>,
     signed_command: &v1::SignedCommand,
     index: EntryIndex,
     now: UnixNanos,
@@ -52,10 +52,7 @@ pub(crate) fn remember<S: Store>(
 }
 
 /// Removes expired nonces, oldest first. The result does not depend on how commands are grouped.
-fn forget_expired<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    now: UnixNanos,
-) -> Result<(), StoreFault> {
+fn forget_expired(writes: &mut WriteSet<'_>, now: UnixNanos) -> Result<(), StoreFault> {
     let range = KeyRange {
         from: &[],
         to: &key::command_nonce(UnixNanos(now.0.saturating_add(1)), &[]),

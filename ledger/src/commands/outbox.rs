@@ -23,7 +23,7 @@ use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::storage::key;
 use crate::storage::row::{CaseRow, OutboxRow, OutletRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Returns a message's idempotency id, which is the same across nodes, retries and logs of the
@@ -43,9 +43,9 @@ pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -
 }
 
 /// Enqueues the messages for the change that becomes entry `index`, for every outlet of the tenant.
-pub(crate) fn enqueue<S: Store>(
+pub(crate) fn enqueue(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     change: &v1::Containment,
     index: EntryIndex,
 ) -> Result<(), StoreFault> {
@@ -124,8 +124,8 @@ fn is_subscribed(outlet: &v1::Outlet, main: &v1::Target) -> bool {
         && (outlet.tenant_id == "*" || main.tenant_id == "*" || outlet.tenant_id == main.tenant_id)
 }
 
-pub(crate) fn put<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn put(
+    writes: &mut WriteSet<'_>,
     outlet_row: &mut OutletRow,
     index: EntryIndex,
     ordinal: u32,
@@ -158,9 +158,9 @@ fn is_update(row: &OutboxRow) -> bool {
 }
 
 /// Enqueues a message about the stream itself.
-pub(crate) fn put_about_stream<S: Store>(
+pub(crate) fn put_about_stream(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     outlet_row: &mut OutletRow,
     kind: SignalKind,
     index: EntryIndex,
@@ -179,9 +179,9 @@ pub(crate) fn put_about_stream<S: Store>(
 
 /// Enqueues a message about the next entry for every webhook of a tenant, whatever the webhook
 /// subscribes to.
-pub(crate) fn put_for_all_webhooks<S: Store>(
+pub(crate) fn put_for_all_webhooks(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     tenant: &str,
     signal: &v1::Signal,
 ) -> Result<(), StoreFault> {
@@ -205,10 +205,7 @@ pub(crate) fn put_for_all_webhooks<S: Store>(
 }
 
 /// Discards an outlet's queued messages.
-pub(crate) fn forget<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    outlet: &str,
-) -> Result<(), StoreFault> {
+pub(crate) fn forget(writes: &mut WriteSet<'_>, outlet: &str) -> Result<(), StoreFault> {
     // A `stream-updated` may be queued beyond the limit.
     let limit = usize::try_from(outbox_max() + 1).unwrap_or(usize::MAX);
     for key in writes
@@ -230,9 +227,9 @@ pub(crate) struct SignalSubject {
 }
 
 impl SignalSubject {
-    pub(crate) fn new<S: Store>(
+    pub(crate) fn new(
         ledger: &mut Ledger,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         main: &v1::Target,
     ) -> Result<Self, StoreFault> {
         let session = match main.kind() {
@@ -419,9 +416,9 @@ fn is_addressable(
 }
 
 /// Records a delivery result. Idempotent: a result that is already recorded changes nothing.
-pub(crate) fn deliver<S: Store>(
+pub(crate) fn deliver(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     prepared: &PreparedDelivery,
 ) -> Result<EntryIndex, ApplyError> {
     let delivery = &prepared.delivery;
@@ -490,9 +487,9 @@ pub(crate) fn deliver<S: Store>(
 }
 
 /// Applies a delivery result to its outlet and, on escalation, to the escalation outlet.
-fn settle<S: Store>(
+fn settle(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     delivery: &v1::OutletDelivery,
     outlet_row: &mut OutletRow,
     waiting: &mut OutboxRow,
@@ -529,9 +526,9 @@ fn settle<S: Store>(
 }
 
 /// Escalates a message whose acknowledgement timed out.
-fn escalate_late<S: Store>(
+fn escalate_late(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     delivery: &v1::OutletDelivery,
     outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
@@ -588,8 +585,8 @@ enum Escalation {
     Nowhere,
 }
 
-fn escalate<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn escalate(
+    writes: &mut WriteSet<'_>,
     delivery: &v1::OutletDelivery,
     outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
@@ -614,8 +611,8 @@ fn escalate<S: Store>(
 }
 
 /// Enqueues a message for the escalation outlet, unless it is already queued there.
-fn forward<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn forward(
+    writes: &mut WriteSet<'_>,
     from: &v1::Outlet,
     index: EntryIndex,
     ordinal: u32,

@@ -22,7 +22,7 @@ use crate::model::refusal::Refusal;
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::OutletRow;
-use crate::storage::store::{Store, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -40,9 +40,9 @@ commands! { |ledger, writes, context|
 }
 
 /// Registers or replaces an outlet. The command becomes entry `index`.
-fn register<S: Store>(
+fn register(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     config: Option<&v1::Outlet>,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -93,12 +93,7 @@ fn is_stream(row: &OutletRow) -> bool {
     )
 }
 
-fn activate<S: Store>(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
-    row: &mut OutletRow,
-    by: EntryIndex,
-) {
+fn activate(ledger: &mut Ledger, writes: &mut WriteSet<'_>, row: &mut OutletRow, by: EntryIndex) {
     if Feature::SharedSignalsStreams.is_in(ledger.log.version)
         && is_stream(row)
         && matches!(
@@ -116,9 +111,9 @@ fn activate<S: Store>(
 }
 
 /// Removes an outlet and its queued messages.
-fn remove<S: Store>(
+fn remove(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::RemoveOutlet,
 ) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
@@ -145,9 +140,9 @@ fn remove<S: Store>(
 }
 
 /// Resumes a paused outlet. The command becomes entry `index`.
-fn resume<S: Store>(
+fn resume(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::ResumeOutlet,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -172,9 +167,9 @@ fn resume<S: Store>(
 }
 
 /// Enqueues a verification event for a stream. The command becomes entry `index`.
-fn verify<S: Store>(
+fn verify(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::VerifyOutlet,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {

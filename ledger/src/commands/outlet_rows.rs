@@ -9,21 +9,16 @@ use crate::limits::OUTLETS_MAX;
 use crate::model::refusal::Refusal;
 use crate::storage::key;
 use crate::storage::row::{OutletRow, decode};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Returns one outlet, including uncommitted writes.
-pub(crate) fn find<S: Store>(
-    writes: &WriteSet<'_, S>,
-    id: &str,
-) -> Result<Option<OutletRow>, StoreFault> {
+pub(crate) fn find(writes: &WriteSet<'_>, id: &str) -> Result<Option<OutletRow>, StoreFault> {
     writes.read(Table::Outlets, &key::text(id))
 }
 
 /// Returns all outlets by id, including uncommitted writes.
-pub(crate) fn all<S: Store>(
-    writes: &WriteSet<'_, S>,
-) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
+pub(crate) fn all(writes: &WriteSet<'_>) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
     let rows = writes.whole(Table::Outlets, 2 * OUTLETS_MAX)?.into_iter();
     let rows = rows.map(|(key, value)| decode::<OutletRow>(Table::Outlets, &key, &value));
     Ok(rows

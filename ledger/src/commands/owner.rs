@@ -5,7 +5,7 @@ use proofline_proto::v1;
 use crate::index::entry_kinds::Referent;
 use crate::storage::key;
 use crate::storage::row::{CaseRow, CollectorRow, HoldRow, OutletRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The tenant that a command belongs to.
@@ -36,8 +36,8 @@ impl<'a> Owner<'a> {
 }
 
 /// Returns the tenant of what a command refers to; `None` if there is no such thing.
-pub(crate) fn tenant_of_referent<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn tenant_of_referent(
+    writes: &WriteSet<'_>,
     referent: Referent<'_>,
 ) -> Result<Option<String>, StoreFault> {
     Ok(match referent {

@@ -21,7 +21,7 @@ use crate::prepare::PreparedCommand;
 use crate::signed::{self, SignatureCheck};
 use crate::storage::key;
 use crate::storage::row::{PasskeysRow, decode};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -52,8 +52,8 @@ pub fn passkey_tenant(action: &Action) -> Option<&str> {
 }
 
 /// Checks that an enrolled passkey signed a command, and that it may.
-pub(crate) fn check_signer<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn check_signer(
+    writes: &WriteSet<'_>,
     command: &PreparedCommand,
     signer: &v1::CommandSignature,
     assertion: &v1::PasskeyAssertion,
@@ -122,8 +122,8 @@ pub(crate) fn check_expiry(now: UnixNanos, expires_unix_ns: u64) -> Result<(), R
 }
 
 /// Returns the subjects of all passkeys of an operator: two devices are one person.
-pub(crate) fn subjects<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn subjects(
+    writes: &WriteSet<'_>,
     operator: &str,
 ) -> Result<Vec<v1::PasskeyTenant>, StoreFault> {
     Ok(read_passkeys(writes, operator)?
@@ -134,8 +134,8 @@ pub(crate) fn subjects<S: Store>(
 }
 
 /// Revokes all passkeys of an operator with entry `index`, and returns whether there were any.
-pub(crate) fn revoke_all<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn revoke_all(
+    writes: &mut WriteSet<'_>,
     operator: &str,
     index: EntryIndex,
 ) -> Result<bool, StoreFault> {
@@ -156,9 +156,7 @@ pub(crate) fn revoke_all<S: Store>(
 }
 
 /// Lists the passkeys that are not revoked, including uncommitted writes.
-pub(crate) fn all<S: Store>(
-    writes: &WriteSet<'_, S>,
-) -> Result<Vec<v1::RegisterPasskey>, StoreFault> {
+pub(crate) fn all(writes: &WriteSet<'_>) -> Result<Vec<v1::RegisterPasskey>, StoreFault> {
     let mut found = Vec::new();
     for (key, value) in writes.scan_prefix(Table::Operators, key::PASSKEYS, usize::MAX)? {
         found.extend(decode::<PasskeysRow>(Table::Operators, &key, &value)?.passkeys);
@@ -166,10 +164,7 @@ pub(crate) fn all<S: Store>(
     Ok(found)
 }
 
-fn register<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    request: &v1::RegisterPasskey,
-) -> Result<(), ApplyError> {
+fn register(writes: &mut WriteSet<'_>, request: &v1::RegisterPasskey) -> Result<(), ApplyError> {
     let operator = &request.operator_id;
     let passkey = check_registration(request)?;
 
@@ -261,8 +256,8 @@ fn check_registration(request: &v1::RegisterPasskey) -> Result<&v1::Passkey, Ref
         .ok_or_else(|| Refusal::WeakKey(request.operator_id.clone()))
 }
 
-fn revoke<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn revoke(
+    writes: &mut WriteSet<'_>,
     request: &v1::RevokePasskey,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -291,10 +286,7 @@ fn revoke<S: Store>(
     Ok(())
 }
 
-fn read_passkeys<S: Store>(
-    writes: &WriteSet<'_, S>,
-    operator: &str,
-) -> Result<PasskeysRow, StoreFault> {
+fn read_passkeys(writes: &WriteSet<'_>, operator: &str) -> Result<PasskeysRow, StoreFault> {
     Ok(writes
         .read(Table::Operators, &key::passkeys(operator))?
         .unwrap_or_default())

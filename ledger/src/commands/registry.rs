@@ -55,8 +55,8 @@ const LISTED_MAX: usize = 256;
 /// Row limit for the inherently small registries: operators and nodes.
 const SMALL_TABLE_MAX: usize = 4_096;
 
-fn register_collector<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn register_collector(
+    writes: &mut WriteSet<'_>,
     registration: &v1::RegisterCollector,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -128,8 +128,8 @@ fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusa
     }
 }
 
-fn revoke_collector<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn revoke_collector(
+    writes: &mut WriteSet<'_>,
     id: &str,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -149,8 +149,8 @@ fn revoke_collector<S: Store>(
     Ok(())
 }
 
-fn register_agent<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn register_agent(
+    writes: &mut WriteSet<'_>,
     request: &v1::RegisterAgent,
     index: EntryIndex,
     now: UnixNanos,
@@ -202,10 +202,7 @@ fn register_agent<S: Store>(
     Ok(())
 }
 
-fn revoke_agent<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    request: &v1::RevokeAgent,
-) -> Result<(), ApplyError> {
+fn revoke_agent(writes: &mut WriteSet<'_>, request: &v1::RevokeAgent) -> Result<(), ApplyError> {
     let key = key::scoped(&request.tenant_id, &request.agent_id);
     let Some(mut row) = writes.read::<AgentRow>(Table::Agents, &key)? else {
         return Err(unknown("agent", &request.agent_id).into());
@@ -219,10 +216,7 @@ fn revoke_agent<S: Store>(
     Ok(())
 }
 
-fn declare_purpose<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    request: &v1::DeclarePurpose,
-) -> Result<(), Refusal> {
+fn declare_purpose(writes: &mut WriteSet<'_>, request: &v1::DeclarePurpose) -> Result<(), Refusal> {
     if !is_identifier(&request.tenant_id)
         || !is_identifier(&request.purpose_id)
         || request.description.len() > REASON_BYTES_MAX
@@ -256,8 +250,8 @@ fn declare_purpose<S: Store>(
     Ok(())
 }
 
-fn register_server<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn register_server(
+    writes: &mut WriteSet<'_>,
     request: &v1::RegisterServer,
     now: UnixNanos,
 ) -> Result<(), ApplyError> {
@@ -279,8 +273,8 @@ fn register_server<S: Store>(
     Ok(())
 }
 
-fn register_operator<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn register_operator(
+    writes: &mut WriteSet<'_>,
     operator_key: Option<&v1::OperatorKey>,
 ) -> Result<(), ApplyError> {
     let Some(operator_key) = operator_key.filter(|operator_key| {
@@ -326,8 +320,8 @@ fn register_operator<S: Store>(
     Ok(())
 }
 
-fn revoke_operator<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn revoke_operator(
+    writes: &mut WriteSet<'_>,
     id: &str,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -362,8 +356,8 @@ fn revoke_operator<S: Store>(
 }
 
 /// Lists the unrevoked signing keys of operators, including uncommitted writes.
-pub(crate) fn operators<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn operators(
+    writes: &WriteSet<'_>,
 ) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
     let mut found = Vec::new();
     for (key, value) in writes.scan_prefix(Table::Operators, key::SIGNING_KEYS, SMALL_TABLE_MAX)? {
@@ -399,16 +393,16 @@ fn grant(role_grant: Option<&v1::RoleGrant>) -> Result<RowKey, Refusal> {
     }
 }
 
-fn grant_role<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn grant_role(
+    writes: &mut WriteSet<'_>,
     role_grant: Option<&v1::RoleGrant>,
 ) -> Result<(), Refusal> {
     writes.put_bytes(Table::Grants, grant(role_grant)?, Vec::new());
     Ok(())
 }
 
-fn revoke_role<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn revoke_role(
+    writes: &mut WriteSet<'_>,
     role_grant: Option<&v1::RoleGrant>,
 ) -> Result<(), ApplyError> {
     let key = grant(role_grant)?;
@@ -423,8 +417,8 @@ fn revoke_role<S: Store>(
     Ok(())
 }
 
-fn register_node<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn register_node(
+    writes: &mut WriteSet<'_>,
     node_key: Option<&v1::NodeKey>,
 ) -> Result<(), ApplyError> {
     let Some(node_key) =
@@ -461,8 +455,8 @@ fn register_node<S: Store>(
     Ok(())
 }
 
-fn retire_node<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn retire_node(
+    writes: &mut WriteSet<'_>,
     node_id: u64,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -483,8 +477,8 @@ fn retire_node<S: Store>(
 }
 
 /// Replaces the registered nodes with `nodes`, as of entry `index`.
-pub(crate) fn replace_nodes<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn replace_nodes(
+    writes: &mut WriteSet<'_>,
     nodes: &[v1::NodeKey],
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -503,8 +497,8 @@ pub(crate) fn replace_nodes<S: Store>(
 
 /// Stores the last checkpoint of the node set that the command at `index` replaces. No digest
 /// covers it, because checkpoints are not entries.
-pub(crate) fn keep_checkpoint<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn keep_checkpoint(
+    writes: &mut WriteSet<'_>,
     index: EntryIndex,
 ) -> Result<(), StoreFault> {
     if let Some(note) = writes
@@ -531,15 +525,13 @@ pub fn cosigners(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
 }
 
 /// Like [`cosigners`], including uncommitted writes.
-pub(crate) fn cosigners_now<S: Store>(
-    writes: &WriteSet<'_, S>,
-) -> Result<Vec<v1::NodeKey>, StoreFault> {
+pub(crate) fn cosigners_now(writes: &WriteSet<'_>) -> Result<Vec<v1::NodeKey>, StoreFault> {
     not_retired(writes.whole(Table::Nodes, SMALL_TABLE_MAX)?.into_iter())
 }
 
 /// Checks that a key belongs to a registered, unretired node.
-pub(crate) fn check_node<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn check_node(
+    writes: &WriteSet<'_>,
     node_id: u64,
     public_key: &[u8],
 ) -> Result<(), ApplyError> {

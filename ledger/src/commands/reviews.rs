@@ -9,7 +9,7 @@ use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::storage::key;
 use crate::storage::row::AgentRow;
-use crate::storage::store::{Store, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -17,8 +17,8 @@ commands! { |ledger, writes, context|
         check(writes, request, context.now.0);
 }
 
-fn check<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn check(
+    writes: &WriteSet<'_>,
     review: &v1::SignOffReview,
     now_unix_ns: u64,
 ) -> Result<(), ApplyError> {

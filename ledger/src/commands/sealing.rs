@@ -12,7 +12,7 @@ use crate::state::Ledger;
 use crate::state::log::InSession;
 use crate::state::session::SessionCache;
 use crate::storage::key;
-use crate::storage::store::{Store, StoreFault};
+use crate::storage::store::StoreFault;
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -21,9 +21,9 @@ commands! { |ledger, writes, context|
 }
 
 /// Seals a session by the command that becomes entry `index`.
-fn seal<S: Store>(
+fn seal(
     ledger: &mut Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     request: &v1::SealSession,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -53,9 +53,9 @@ fn seal<S: Store>(
 }
 
 /// Returns the session that the entry of the command belongs to.
-pub(crate) fn in_session<'a, S: Store>(
+pub(crate) fn in_session<'a>(
     sessions: &'a mut SessionCache,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     request: &'a v1::SealSession,
 ) -> Result<Option<InSession<'a>>, StoreFault> {
     let session = sessions.grow(

@@ -7,7 +7,6 @@ use crate::ids::{EntryIndex, UnixNanos};
 use crate::model::apply_error::ApplyError;
 use crate::prepare::PreparedCommand;
 use crate::state::Ledger;
-use crate::storage::store::Store;
 use crate::storage::writes::WriteSet;
 
 /// A command's message. The dispatch is generated from the protobuf schema, so a command without a
@@ -18,10 +17,10 @@ use crate::storage::writes::WriteSet;
 pub(super) trait Command {
     fn spec(&self) -> CommandSpec<'_>;
 
-    fn carry_out<S: Store>(
+    fn carry_out(
         &self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         context: &CommandContext<'_>,
     ) -> Result<(), ApplyError>;
 }
@@ -102,10 +101,10 @@ macro_rules! commands {
                 }
             }
 
-            fn carry_out<S: $crate::storage::store::Store>(
+            fn carry_out(
                 &self,
                 $ledger: &mut $crate::state::Ledger,
-                $writes: &mut $crate::storage::writes::WriteSet<'_, S>,
+                $writes: &mut $crate::storage::writes::WriteSet<'_>,
                 $context: &$crate::commands::spec::CommandContext<'_>,
             ) -> Result<(), $crate::model::apply_error::ApplyError> {
                 let $request = self;

@@ -15,7 +15,7 @@ use crate::model::endpoint::Endpoint;
 use crate::model::event::is_identifier;
 use crate::model::refusal::{Refusal, already, unknown};
 use crate::storage::row::CollectorRow;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 use crate::storage::{key, sets};
 
@@ -36,7 +36,7 @@ pub(crate) struct TokenKeysRow {
 }
 
 impl TokenKeysRow {
-    fn read<S: Store>(writes: &WriteSet<'_, S>, tenant: &str) -> Result<Self, StoreFault> {
+    fn read(writes: &WriteSet<'_>, tenant: &str) -> Result<Self, StoreFault> {
         let row = writes.read(Table::Members, &sets::token_keys(tenant))?;
         Ok(row.unwrap_or_default())
     }
@@ -47,8 +47,8 @@ impl TokenKeysRow {
 }
 
 /// Returns whether a collector may sign its tenant's tokens with a key.
-pub(crate) fn is_registered<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn is_registered(
+    writes: &WriteSet<'_>,
     tenant: &str,
     collector_id: &str,
     id: &str,
@@ -59,8 +59,8 @@ pub(crate) fn is_registered<S: Store>(
 }
 
 /// Revokes the keys of a collector that is being revoked.
-pub(super) fn revoke_all_of<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn revoke_all_of(
+    writes: &mut WriteSet<'_>,
     collector: &v1::RegisterCollector,
 ) -> Result<(), StoreFault> {
     remove(writes, &collector.tenant_id, |known| {
@@ -69,8 +69,8 @@ pub(super) fn revoke_all_of<S: Store>(
     .map(drop)
 }
 
-fn register<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn register(
+    writes: &mut WriteSet<'_>,
     request: &v1::RegisterTokenKey,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -151,8 +151,8 @@ fn is_valid_key(key: &v1::TokenKey) -> bool {
     has_form && is_identifier(&key.key_id)
 }
 
-fn check_collector<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn check_collector(
+    writes: &WriteSet<'_>,
     request: &v1::RegisterTokenKey,
 ) -> Result<(), ApplyError> {
     let id = &request.collector_id;
@@ -169,10 +169,7 @@ fn check_collector<S: Store>(
     }
 }
 
-fn revoke<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    request: &v1::RevokeTokenKey,
-) -> Result<(), ApplyError> {
+fn revoke(writes: &mut WriteSet<'_>, request: &v1::RevokeTokenKey) -> Result<(), ApplyError> {
     if !is_identifier(&request.tenant_id) || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("it names no tenant, or the reason is too long").into());
     }
@@ -187,8 +184,8 @@ fn revoke<S: Store>(
 }
 
 /// Removes the keys that `is_meant` accepts, and returns whether there were any.
-fn remove<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn remove(
+    writes: &mut WriteSet<'_>,
     tenant: &str,
     is_meant: impl Fn(&v1::RegisterTokenKey) -> bool,
 ) -> Result<bool, StoreFault> {

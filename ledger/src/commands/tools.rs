@@ -10,7 +10,7 @@ use crate::model::event::is_identifier;
 use crate::model::refusal::Refusal;
 use crate::storage::fact_rows::{ToolRow, TrackedRow};
 use crate::storage::sets;
-use crate::storage::store::{Store, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -22,7 +22,7 @@ commands! { |ledger, writes, context|
 const DIGEST_BYTES: usize = 32;
 
 /// Executes an operator's command to pin a tool definition.
-fn pin<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::PinTool) -> Result<(), ApplyError> {
+fn pin(writes: &mut WriteSet<'_>, request: &v1::PinTool) -> Result<(), ApplyError> {
     check(request)?;
 
     let key = sets::named(

@@ -45,14 +45,14 @@ use crate::state::log::{EntryDraft, EventEntry, InSession};
 use crate::state::session::{NextSession, SessionClaim, Slot};
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{LaneRow, QuotaRow, StatementRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Applies a batch, or returns why it is refused. Idempotent: a retried batch gets its original
 /// receipt.
-pub(crate) fn apply<S: Store>(
+pub(crate) fn apply(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     batch: &PreparedBatch,
 ) -> Result<v1::AppendResponse, ApplyError> {
     let row = read_collector(writes, &batch.statement.collector_id)?;
@@ -97,8 +97,8 @@ pub(crate) fn apply<S: Store>(
 }
 
 /// Returns the statement that already occupies a batch's position.
-fn held_position<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn held_position(
+    writes: &WriteSet<'_>,
     batch: &PreparedBatch,
 ) -> Result<Option<StatementRow>, StoreFault> {
     writes.read(Table::Statements, &statement_key(batch))
@@ -172,10 +172,10 @@ struct BatchApplier<'a> {
 
 impl BatchApplier<'_> {
     /// Appends one entry for each event. A batch without events closes the epoch.
-    fn apply_events<S: Store>(
+    fn apply_events(
         mut self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         contents: &[ParsedEvent],
     ) -> Result<v1::AppendResponse, StoreFault> {
         let first_index = ledger.log.next();
@@ -222,10 +222,10 @@ impl BatchApplier<'_> {
     }
 
     /// Decides whether an event is recorded or rejected, and opens its session.
-    fn admit<'e, S: Store>(
+    fn admit<'e>(
         &mut self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         prepared: &'e PreparedEvent,
         content: &'e ParsedEvent,
     ) -> Result<Result<AdmittedEvent<'e>, EventRejection>, StoreFault> {
@@ -290,10 +290,10 @@ impl BatchApplier<'_> {
     /// Returns whether an event without an agent may join its session, judged by the session's
     /// agent. A session without an agent, including a new one, is open only to a collector scoped
     /// to all agents.
-    fn may_write_for_agent_of<S: Store>(
+    fn may_write_for_agent_of(
         &self,
         ledger: &mut Ledger,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         claim: SessionClaim<'_>,
     ) -> Result<bool, StoreFault> {
         let session = ledger
@@ -304,10 +304,10 @@ impl BatchApplier<'_> {
     }
 
     /// Decides on an admitted event, and appends its entry.
-    fn append<S: Store>(
+    fn append(
         &self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         offset: usize,
         admitted: AdmittedEvent<'_>,
     ) -> Result<v1::EventReceipt, StoreFault> {
@@ -433,10 +433,10 @@ impl BatchApplier<'_> {
     /// Records an event's rejection and the reason. From apply version 2 on, the entry names the
     /// invalid field or the sealed session. A seal does not stop an agent, so this shows what it
     /// did afterwards.
-    fn reject<S: Store>(
+    fn reject(
         &self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         offset: usize,
         (prepared, content): (&PreparedEvent, &ParsedEvent),
         EventRejection {
@@ -502,7 +502,7 @@ impl BatchApplier<'_> {
     }
 
     /// Advances the lane past this batch, and writes the quota and the statement.
-    fn close_batch<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, first_index: EntryIndex) {
+    fn close_batch(&mut self, writes: &mut WriteSet<'_>, first_index: EntryIndex) {
         let batch = self.batch;
         let digest = batch.digest.0.to_vec();
 
@@ -558,9 +558,9 @@ fn session_id(event: &v1::Event) -> &str {
 
 /// Handles a batch at an occupied position: a retry gets the original receipt, and a different
 /// batch is recorded as an equivocation.
-fn repeated<S: Store>(
+fn repeated(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     batch: &PreparedBatch,
     held: &StatementRow,
 ) -> Result<v1::AppendResponse, ApplyError> {
@@ -590,9 +590,9 @@ fn repeated<S: Store>(
 
 /// Opens a lane: assigns the next epoch, which fences the previous one. Idempotent: a nonce among
 /// the lane's most recent gets its original response.
-pub(crate) fn open_lane<S: Store>(
+pub(crate) fn open_lane(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     open: &PreparedOpenLane,
 ) -> Result<v1::OpenLaneResponse, ApplyError> {
     let row = read_collector(writes, open.collector())?;

@@ -55,9 +55,9 @@ struct ServedTree<'a> {
 
 /// Returns whether an event claims a whole memory of a tree that another memory has served. It
 /// changes nothing, because a rejection is replayed without its event.
-pub(super) fn is_stale<S: Store>(
+pub(super) fn is_stale(
     sessions: &mut SessionCache,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     collector_id: &str,
     event: &v1::Event,
 ) -> Result<bool, StoreFault> {
@@ -73,9 +73,9 @@ pub(super) fn is_stale<S: Store>(
 }
 
 /// Records which memory has served an admitted event.
-pub(super) fn note<S: Store>(
+pub(super) fn note(
     sessions: &mut SessionCache,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     collector_id: &str,
     event: &v1::Event,
 ) -> Result<(), StoreFault> {
@@ -108,8 +108,8 @@ pub(super) fn note<S: Store>(
 }
 
 /// Records the keys that an event names. Returns whether another collector has used other ones.
-pub(super) fn note_keys<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn note_keys(
+    writes: &mut WriteSet<'_>,
     collector_id: &str,
     event: &v1::Event,
 ) -> Result<bool, StoreFault> {
@@ -162,9 +162,9 @@ fn memory_of(event: &v1::Event) -> Option<&v1::CollectorMemory> {
 }
 
 impl<'a> ServedTree<'a> {
-    fn read<S: Store>(
+    fn read(
         sessions: &mut SessionCache,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         collector_id: &'a str,
         event: &'a v1::Event,
     ) -> Result<Option<Self>, StoreFault> {

@@ -32,7 +32,7 @@ use crate::rules::{Approver, Consequence, FireReason, FiredRule, Mode, Rule, Rul
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::AgentRow;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
 
 /// A larger event gets fewer findings, so that its relations fit into the entry.
@@ -58,9 +58,9 @@ pub(crate) const BUILT_IN_DENIALS: [&str; 6] = [
 
 /// Decides on the next event. `agent` is the event's or its session's; `cover` holds the
 /// containments that cover the event. A rule's containment applies from the very next event.
-pub(crate) fn decide<S: Store>(
+pub(crate) fn decide(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
     cover: &Coverage,
@@ -308,10 +308,10 @@ impl DecisionBuilder<'_> {
 
     /// Evaluates the active rules, and applies the matches that `is_relevant` accepts. Returns the
     /// action digest if the action needs an approval.
-    fn apply_rules<S: Store>(
+    fn apply_rules(
         &mut self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         observed: &Observation<'_>,
         is_relevant: impl Fn(&RuleMatch) -> bool,
     ) -> Result<Option<Hash>, StoreFault> {
@@ -382,10 +382,10 @@ impl DecisionBuilder<'_> {
 
     /// Requests an approval, or consumes one if nothing else blocks the event. `rules` has the id
     /// of each rule that requires it, and the position of its finding.
-    fn approve<S: Store>(
+    fn approve(
         &mut self,
         ledger: &Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         rules: Vec<(String, usize)>,
         approver: Approver,
     ) -> Result<Option<Hash>, StoreFault> {
@@ -613,11 +613,7 @@ fn built_in(rule: &str, severity: v1::Severity) -> v1::Finding {
 }
 
 /// Records an agent that is seen for the first time as UNREGISTERED.
-pub(crate) fn note_agent<S: Store>(
-    ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
-    agent: Option<RowHandle>,
-) {
+pub(crate) fn note_agent(ledger: &Ledger, writes: &mut WriteSet<'_>, agent: Option<RowHandle>) {
     let Some(handle) = agent else {
         return;
     };

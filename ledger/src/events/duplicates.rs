@@ -9,7 +9,7 @@ use proofline_proto::v1;
 use crate::ids::EntryIndex;
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets::{self, IntentAllowed};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The rows have the form of an intent's, so the same sweep drops them after their log has ended.
@@ -41,8 +41,8 @@ pub(crate) fn first_entry(
 }
 
 /// Returns the entry of the event that this one repeats.
-pub(super) fn find<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(super) fn find(
+    writes: &WriteSet<'_>,
     collector_id: &str,
     event: &v1::Event,
     kept_from: u64,
@@ -56,8 +56,8 @@ pub(super) fn find<S: Store>(
 }
 
 /// Remembers the id of the event that becomes entry `index`.
-pub(super) fn remember<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn remember(
+    writes: &mut WriteSet<'_>,
     collector_id: &str,
     event: &v1::Event,
     index: EntryIndex,

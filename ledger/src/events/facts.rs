@@ -66,7 +66,7 @@ use crate::state::session::Slot;
 use crate::storage::fact_rows::{AgentCounts, TrackedRow};
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets::Set;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
 
 /// An event, its facts, and the rows that it changes once its verdict is known.
@@ -124,9 +124,9 @@ impl Observation<'_> {
 
 /// Computes the facts of the next event. `agent` is empty if neither the event nor its session
 /// names one.
-pub(crate) fn observe<'a, S: Store>(
+pub(crate) fn observe<'a>(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &'a v1::Event,
     agent: &str,
     slot: Option<Slot>,

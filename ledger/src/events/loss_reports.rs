@@ -11,7 +11,7 @@ use crate::events::notices;
 use crate::ids::EntryIndex;
 use crate::state::Ledger;
 use crate::storage::lists::{self, ListKind, ListPosition, ListState};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The finding that every report gets.
@@ -25,9 +25,9 @@ pub(crate) fn of(event: &v1::Event) -> Option<&v1::LossReport> {
 }
 
 /// Returns whether a report is about a log that ended in a loss.
-pub(crate) fn is_possible<S: Store>(
+pub(crate) fn is_possible(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     report: &v1::LossReport,
 ) -> Result<bool, StoreFault> {
     if report.log >= ledger.log.size().log() {
@@ -50,9 +50,9 @@ pub(crate) fn is_possible<S: Store>(
 
 /// Lists the report in the next entry and notifies the tenant's webhooks, unless the collector has
 /// reported on that log before.
-pub(crate) fn record<S: Store>(
+pub(crate) fn record(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     (collector_id, log): (&str, u32),
 ) -> Result<(), StoreFault> {

@@ -19,13 +19,13 @@ use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::OutboxRow;
 use crate::storage::sets::{self, AccessScope, Set};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Enqueues the notices for the decision in the next entry.
-pub(crate) fn enqueue<S: Store>(
+pub(crate) fn enqueue(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
     decision: &v1::Decision,
@@ -74,9 +74,9 @@ pub(crate) fn enqueue<S: Store>(
 
 /// Enqueues a built-in finding of the next entry for every webhook of its tenant, whatever the
 /// webhook subscribes to.
-pub(crate) fn enqueue_for_all<S: Store>(
+pub(crate) fn enqueue_for_all(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     rule_id: &str,
     description: &str,
@@ -101,9 +101,9 @@ pub(crate) fn enqueue_for_all<S: Store>(
     outbox::put_for_all_webhooks(ledger, writes, &event.tenant_id, &signal)
 }
 
-fn put<S: Store>(
+fn put(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     outlet_id: &str,
     signal: v1::Signal,
 ) -> Result<(), StoreFault> {
@@ -123,9 +123,9 @@ fn put<S: Store>(
     Ok(())
 }
 
-fn listeners<S: Store>(
+fn listeners(
     ledger: &mut Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
 ) -> Result<Arc<[NoticeSubscriber]>, StoreFault> {
     if let Some(known) = &ledger.listeners {
         return Ok(Arc::clone(known));
@@ -141,8 +141,8 @@ fn listeners<S: Store>(
 
 /// Returns the subscribed findings that are new in the session, most severe first, and marks them
 /// as sent.
-fn new_findings<'a, S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn new_findings<'a>(
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     decision: &'a v1::Decision,
     listeners: &[&NoticeSubscriber],
@@ -194,9 +194,9 @@ fn gravest(decision: &v1::Decision) -> Option<&v1::Finding> {
         .min_by_key(|finding| Reverse(finding.severity))
 }
 
-fn signal<S: Store>(
+fn signal(
     ledger: &mut Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
     (kind, finding): (SignalKind, Option<&v1::Finding>),

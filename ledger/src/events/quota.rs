@@ -21,14 +21,14 @@ use crate::state::Ledger;
 use crate::state::session::SessionClaim;
 use crate::storage::key;
 use crate::storage::row::QuotaRow;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Charges a batch of `events` to its collector's hourly quota. A batch that does not fit is
 /// refused whole, before it is decoded. Writes nothing: the row belongs to the caller's entry.
-pub(crate) fn reserve<S: Store>(
+pub(crate) fn reserve(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     registration: &v1::RegisterCollector,
     events: usize,
 ) -> Result<QuotaWindow, ApplyError> {
@@ -39,9 +39,9 @@ pub(crate) fn reserve<S: Store>(
 
 /// Charges a lane opening to its collector's hourly quota. It is an entry, and allows two more that
 /// are not counted.
-pub(crate) fn reserve_opening<S: Store>(
+pub(crate) fn reserve_opening(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     registration: &v1::RegisterCollector,
 ) -> Result<QuotaRow, ApplyError> {
     let mut window = QuotaWindow::of(ledger, writes, registration)?;
@@ -59,9 +59,9 @@ pub(crate) struct QuotaWindow {
 }
 
 impl QuotaWindow {
-    fn of<S: Store>(
+    fn of(
         ledger: &Ledger,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         registration: &v1::RegisterCollector,
     ) -> Result<Self, StoreFault> {
         let now = ledger.log.now().0;
@@ -97,10 +97,10 @@ impl QuotaWindow {
     }
 
     /// Checks the batch against the payload and session quotas.
-    pub(crate) fn admit<S: Store>(
+    pub(crate) fn admit(
         self,
         ledger: &mut Ledger,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         batch: &[ParsedEvent],
     ) -> Result<QuotaRow, ApplyError> {
         self.check_payloads(batch)?;
@@ -167,9 +167,9 @@ pub(crate) fn payload_bytes(event: &v1::Event) -> u64 {
 }
 
 /// Counts the distinct sessions that a batch would start.
-fn new_sessions<S: Store>(
+fn new_sessions(
     ledger: &mut Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     batch: &[ParsedEvent],
 ) -> Result<u64, StoreFault> {
     let mut seen = BTreeSet::new();

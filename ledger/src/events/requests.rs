@@ -20,7 +20,7 @@ use crate::state::log::Log;
 use crate::state::requests::{RequestRow, row_key};
 use crate::storage::key::RowKey;
 use crate::storage::sets;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The reports of a call whose outcomes are recognized. The first is always among them.
@@ -40,9 +40,9 @@ pub(super) enum RequestMatch {
 }
 
 /// Changes nothing, because a rejection is replayed without its event.
-pub(super) fn find<S: Store>(
+pub(super) fn find(
     log: &Log,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
 ) -> Result<RequestMatch, StoreFault> {
     let Some(request) = &event.request else {
@@ -135,10 +135,10 @@ fn match_outcome(row: RequestRow, outcome: &v1::ActionOutcome) -> RequestMatch {
 
 impl RequestMatch {
     /// Updates the request's row, as part of the next entry and before its call is resolved.
-    pub(super) fn record<S: Store>(
+    pub(super) fn record(
         self,
         log: &Log,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         event: &v1::Event,
         decision: &v1::Decision,
     ) -> Result<(), StoreFault> {
@@ -219,9 +219,9 @@ fn first_row(
 }
 
 /// A call whose end is unknown is remembered like a blocked one, so that its late outcome counts once.
-fn note_end<S: Store>(
+fn note_end(
     log: &Log,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     tenant: &str,
     row: &RequestRow,
     state: CallState,

@@ -13,13 +13,13 @@ use crate::events::facts::{Observation, calls::EarlierToken};
 use crate::model::event::is_unasked;
 use crate::model::target::target;
 use crate::state::Ledger;
-use crate::storage::store::{Store, StoreFault};
+use crate::storage::store::StoreFault;
 use crate::storage::writes::WriteSet;
 
 /// Answers the token request of an allowed intent.
-pub(super) fn grant<S: Store>(
+pub(super) fn grant(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     (collector_id, event): (&str, &v1::Event),
     decision: &v1::Decision,
     observed: &Observation<'_>,
@@ -92,9 +92,9 @@ fn new_grant(
     }
 }
 
-fn repeated<S: Store>(
+fn repeated(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     request: &v1::TokenRequest,
     earlier: &EarlierToken,
@@ -122,8 +122,8 @@ fn repeated<S: Store>(
 }
 
 /// Returns whether a containment names a token itself.
-pub(crate) fn is_contained<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn is_contained(
+    writes: &WriteSet<'_>,
     tenant: &str,
     grant: &v1::TokenGrant,
 ) -> Result<bool, StoreFault> {

@@ -9,7 +9,7 @@ use v1::event::Body;
 
 use crate::ids::EntryIndex;
 use crate::storage::sets::Set;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The outcomes of a session's calls share a key for each run of this many entries.
@@ -17,12 +17,12 @@ const OUTCOME_BLOCK: u64 = 256;
 const LINKS_FROM: [u8; 1] = [Set::LinksFrom as u8];
 
 /// Records the entry after which events carry link keys.
-pub(crate) fn note_upgrade<S: Store>(writes: &mut WriteSet<'_, S>, index: EntryIndex) {
+pub(crate) fn note_upgrade(writes: &mut WriteSet<'_>, index: EntryIndex) {
     writes.put(Table::Members, LINKS_FROM, &index.0);
 }
 
 /// Returns that entry; 0 if the ledger began with them.
-pub(crate) fn links_from<S: Store>(writes: &WriteSet<'_, S>) -> Result<u64, StoreFault> {
+pub(crate) fn links_from(writes: &WriteSet<'_>) -> Result<u64, StoreFault> {
     Ok(writes.read(Table::Members, &LINKS_FROM)?.unwrap_or(0))
 }
 

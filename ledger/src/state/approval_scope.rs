@@ -16,7 +16,7 @@ use crate::limits::APPROVAL_COVERS_NS;
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::ApprovalRow;
 use crate::storage::sets;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 const ASK_FIRST: &str = "ask-first";
@@ -65,8 +65,8 @@ pub(crate) enum Scope<'a> {
 
 /// If scopes cover an intent, returns the request of the newest. `agent` is the agent within its
 /// tenant.
-pub(crate) fn covers<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn covers(
+    writes: &WriteSet<'_>,
     scope: Scope<'_>,
     agent: &[u8],
     intent: &v1::ActionIntent,
@@ -86,11 +86,7 @@ pub(crate) fn covers<S: Store>(
 }
 
 /// Opens the scopes of an approval that is being used.
-pub(crate) fn open<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    approval: &ApprovalRow,
-    intent: &v1::ActionIntent,
-) {
+pub(crate) fn open(writes: &mut WriteSet<'_>, approval: &ApprovalRow, intent: &v1::ActionIntent) {
     for (key, until_unix_ns) in rows(writes, approval, intent) {
         let row = CoveredRow {
             until_unix_ns,
@@ -101,8 +97,8 @@ pub(crate) fn open<S: Store>(
 }
 
 /// Ends what an approval still covers, and returns whether there was anything.
-pub(crate) fn close<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn close(
+    writes: &mut WriteSet<'_>,
     approval: &ApprovalRow,
     intent: &v1::ActionIntent,
     now: UnixNanos,
@@ -126,8 +122,8 @@ pub(crate) fn close<S: Store>(
 }
 
 /// Returns the key of each row in an approval's scopes, and when it ends.
-fn rows<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn rows(
+    writes: &WriteSet<'_>,
     approval: &ApprovalRow,
     intent: &v1::ActionIntent,
 ) -> Vec<(RowKey, u64)> {
@@ -170,8 +166,8 @@ fn has_tag(resource: &v1::Resource, tag: &str) -> bool {
     resource.tags.iter().any(|other| other == tag)
 }
 
-fn row_key<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn row_key(
+    writes: &WriteSet<'_>,
     scope: Scope<'_>,
     agent: &[u8],
     intent: &v1::ActionIntent,

@@ -10,7 +10,7 @@ use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::BLOCKED_CALL_KEPT_NS;
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets::Set;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The rows that one state commitment removes, apart from those of its last call.
@@ -47,8 +47,8 @@ impl BlockedCallRow {
     }
 
     /// Returns the row of a report, unless it has expired.
-    pub(crate) fn find<S: Store>(
-        writes: &WriteSet<'_, S>,
+    pub(crate) fn find(
+        writes: &WriteSet<'_>,
         index: EntryIndex,
         now: UnixNanos,
     ) -> Result<Option<Self>, StoreFault> {
@@ -57,14 +57,14 @@ impl BlockedCallRow {
         Ok(row.filter(|row| !row.has_expired(now)))
     }
 
-    pub(crate) fn write<S: Store>(&self, writes: &mut WriteSet<'_, S>, index: EntryIndex) {
+    pub(crate) fn write(&self, writes: &mut WriteSet<'_>, index: EntryIndex) {
         writes.put(Table::Members, numbered(Set::BlockedCalls, index.0), self);
     }
 }
 
 /// Remembers a report. `resources` are the keys of those that it must not access.
-pub(crate) fn remember<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn remember(
+    writes: &mut WriteSet<'_>,
     index: EntryIndex,
     now: UnixNanos,
     resources: Vec<Vec<u8>>,
@@ -95,11 +95,7 @@ pub(crate) fn remember<S: Store>(
 }
 
 /// Returns the key of the row that names the blocked call of a resource in a session.
-pub(crate) fn resource_key<S: Store>(
-    writes: &WriteSet<'_, S>,
-    session_scope: &[u8],
-    uri: &str,
-) -> Vec<u8> {
+pub(crate) fn resource_key(writes: &WriteSet<'_>, session_scope: &[u8], uri: &str) -> Vec<u8> {
     [
         &[Set::BlockedResources as u8],
         session_scope,
@@ -119,10 +115,7 @@ pub(crate) fn prompt_key(tenant: &str, index: EntryIndex) -> Vec<u8> {
 }
 
 /// Removes the oldest rows that have expired, as part of the next entry.
-pub(crate) fn expire<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    now: UnixNanos,
-) -> Result<(), StoreFault> {
+pub(crate) fn expire(writes: &mut WriteSet<'_>, now: UnixNanos) -> Result<(), StoreFault> {
     let Some(mut queue) = writes.read::<QueueEnds>(Table::Members, &QUEUE)? else {
         return Ok(());
     };

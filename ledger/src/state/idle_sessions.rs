@@ -14,7 +14,7 @@ use crate::state::log::Log;
 use crate::storage::fact_rows::{SessionCounts, TrackedRow};
 use crate::storage::session_scope;
 use crate::storage::sets::{self, Set};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The work of one commitment: sessions that it looks at, and members after which it stops early.
@@ -44,7 +44,7 @@ struct Cursor {
 }
 
 /// Starts a pass over all sessions, as part of a successor's genesis.
-pub(crate) fn begin<S: Store>(log: &Log, writes: &mut WriteSet<'_, S>) {
+pub(crate) fn begin(log: &Log, writes: &mut WriteSet<'_>) {
     if Feature::IdleSessionsForget.is_in(log.version) {
         let cursor = Cursor {
             day: log.now().day(),
@@ -55,7 +55,7 @@ pub(crate) fn begin<S: Store>(log: &Log, writes: &mut WriteSet<'_, S>) {
 }
 
 /// Continues the pass, if one is under way, as part of the next entry.
-pub(crate) fn advance<S: Store>(writes: &mut WriteSet<'_, S>) -> Result<(), StoreFault> {
+pub(crate) fn advance(writes: &mut WriteSet<'_>) -> Result<(), StoreFault> {
     let Some(mut cursor) = writes.read::<Cursor>(Table::Members, &CURSOR)? else {
         return Ok(());
     };
@@ -79,8 +79,8 @@ pub(crate) fn advance<S: Store>(writes: &mut WriteSet<'_, S>) -> Result<(), Stor
 }
 
 /// Returns how many members it removed.
-fn forget_if_idle<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn forget_if_idle(
+    writes: &mut WriteSet<'_>,
     session: &[u8],
     day: u32,
 ) -> Result<usize, StoreFault> {

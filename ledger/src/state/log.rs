@@ -236,9 +236,9 @@ impl Log {
     }
 
     /// Appends one entry. It is written once [`Self::complete`] made its hashes.
-    pub(crate) fn append<S: Store>(
+    pub(crate) fn append(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         draft: EntryDraft<'_>,
     ) -> EntryIndex {
         let index = self.next();
@@ -268,9 +268,9 @@ impl Log {
     }
 
     /// Like [`Self::append`], for an event entry.
-    pub(crate) fn append_event<S: Store>(
+    pub(crate) fn append_event(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         recorded: &EventEntry<'_>,
         session: Option<InSession<'_>>,
     ) {
@@ -299,12 +299,7 @@ impl Log {
         self.end_entry(writes, layout, slot);
     }
 
-    fn end_entry<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        layout: EntryLayout,
-        session: Option<Slot>,
-    ) {
+    fn end_entry(&mut self, writes: &mut WriteSet<'_>, layout: EntryLayout, session: Option<Slot>) {
         self.written.extend_from_slice(&[0; STATE_HEAD_BYTES]);
         writes.end_entry(&mut self.written);
 
@@ -318,9 +313,9 @@ impl Log {
     }
 
     /// Returns an entry's core. Its facts digest is zeros until the entry is complete.
-    pub(crate) fn core<S: Store>(
+    pub(crate) fn core(
         &self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         index: EntryIndex,
     ) -> Result<Option<v1::EntryCore>, StoreFault> {
         let parsed = |exact: &[u8]| {
@@ -347,11 +342,7 @@ impl Log {
     }
 
     /// Computes the leaves and digests of the appended entries, and writes them.
-    pub(crate) fn complete<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        sessions: &mut SessionCache,
-    ) {
+    pub(crate) fn complete(&mut self, writes: &mut WriteSet<'_>, sessions: &mut SessionCache) {
         // Each step needs the hashes of the one before: the core contains the facts digest, the
         // session tree is over cores, and the log's leaf covers the session root.
         let mut appended = std::mem::take(&mut self.appended);
@@ -416,7 +407,7 @@ impl Log {
         self.appended = appended;
     }
 
-    fn grow<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, leaf: Hash) {
+    fn grow(&mut self, writes: &mut WriteSet<'_>, leaf: Hash) {
         let size = self.tree.size() + 1;
         self.edge.push(leaf);
         self.tree.push(leaf, |height, root| {
@@ -443,7 +434,7 @@ impl Log {
     }
 
     /// Writes the head row; once per apply, of entries that are complete.
-    pub(crate) fn save<S: Store>(&self, writes: &mut WriteSet<'_, S>) {
+    pub(crate) fn save(&self, writes: &mut WriteSet<'_>) {
         let head = HeadRow {
             origin: self.origin.clone(),
             apply_version: self.version,

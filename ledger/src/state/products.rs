@@ -7,7 +7,7 @@ use proofline_proto::{
 
 use crate::storage::key;
 use crate::storage::row::AgentRow;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Returns an agent's product, if the apply version has products.
@@ -16,8 +16,8 @@ pub(crate) fn of(agent: &str, version: u32) -> Option<&str> {
 }
 
 /// Returns the row of an agent's product, if that applies in place of its own.
-pub(crate) fn prevailing<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn prevailing(
+    writes: &WriteSet<'_>,
     (tenant, agent): (&str, &str),
     own: Option<&AgentRow>,
     version: u32,
@@ -31,8 +31,8 @@ pub(crate) fn prevailing<S: Store>(
 }
 
 /// Returns the row that applies to an agent.
-pub(crate) fn registration<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn registration(
+    writes: &WriteSet<'_>,
     (tenant, agent): (&str, &str),
     version: u32,
 ) -> Result<Option<AgentRow>, StoreFault> {

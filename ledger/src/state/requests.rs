@@ -8,7 +8,7 @@ use crate::ids::UnixNanos;
 use crate::limits::{OPEN_REQUEST_KEPT_NS, REQUEST_KEPT_NS};
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets::Set;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// A row passes through the queue once for each day of its life, so this keeps up with any load.
@@ -89,8 +89,8 @@ impl RequestRow {
     }
 
     /// Returns a row, unless it has expired.
-    pub(crate) fn find<S: Store>(
-        writes: &WriteSet<'_, S>,
+    pub(crate) fn find(
+        writes: &WriteSet<'_>,
         key: &[u8],
         now: UnixNanos,
     ) -> Result<Option<Self>, StoreFault> {
@@ -100,9 +100,9 @@ impl RequestRow {
     }
 
     /// Writes the row with a new expiry, and removes a few that have expired.
-    pub(crate) fn write<S: Store>(
+    pub(crate) fn write(
         mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         key: &[u8],
         now: UnixNanos,
     ) -> Result<(), StoreFault> {
@@ -129,7 +129,7 @@ impl RequestQueue {
         key::join(&[&QUEUE, &number.to_be_bytes()])
     }
 
-    fn push<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, key: Vec<u8>, now: UnixNanos) {
+    fn push(&mut self, writes: &mut WriteSet<'_>, key: Vec<u8>, now: UnixNanos) {
         writes.put(
             Table::Members,
             Self::slot(self.next),
@@ -141,11 +141,7 @@ impl RequestQueue {
         self.next += 1;
     }
 
-    fn expire<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        now: UnixNanos,
-    ) -> Result<(), StoreFault> {
+    fn expire(&mut self, writes: &mut WriteSet<'_>, now: UnixNanos) -> Result<(), StoreFault> {
         for number in (self.oldest..self.next).take(CHECKED_PER_WRITE) {
             let slot = Self::slot(number);
             let queued: QueuedKey =

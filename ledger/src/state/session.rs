@@ -18,7 +18,7 @@ use crate::storage::fact_rows::CachedTraits;
 use crate::storage::key::{self, RowKey};
 use crate::storage::person_sessions;
 use crate::storage::row::{self, AwaitedRow, SessionHeadRow, SessionRow, UsesRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Maximum cached sessions; past this the cache is cleared.
@@ -69,7 +69,7 @@ impl OpenSession {
         }
     }
 
-    fn load<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<Self>, StoreFault> {
+    fn load(writes: &WriteSet<'_>, key: &[u8]) -> Result<Option<Self>, StoreFault> {
         let Some(binding) = writes.read::<SessionRow>(Table::Sessions, key)? else {
             return Ok(None);
         };
@@ -146,11 +146,7 @@ impl OpenSession {
     }
 
     /// Adds the leaves of the pending entries, and returns the session root after each.
-    fn extend<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        entries: &[(EntryIndex, Hash)],
-    ) -> Vec<Hash> {
+    fn extend(&mut self, writes: &mut WriteSet<'_>, entries: &[(EntryIndex, Hash)]) -> Vec<Hash> {
         let ordinal = SessionOrdinal(self.binding.ordinal);
         for (position, (index, leaf)) in (self.tree.size()..).zip(entries) {
             let value = key::join(&[&index.0.to_be_bytes(), &leaf.0]);
@@ -176,7 +172,7 @@ impl OpenSession {
     }
 
     /// Writes the head row, which the entries determine.
-    fn save<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
+    fn save(&mut self, writes: &mut WriteSet<'_>) {
         self.has_grown = false;
         let head = SessionHeadRow {
             size: self.tree.size(),
@@ -226,7 +222,7 @@ impl SessionCache {
     }
 
     /// Writes the heads of the sessions that grew; once per apply.
-    pub(crate) fn save<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
+    pub(crate) fn save(&mut self, writes: &mut WriteSet<'_>) {
         for slot in std::mem::take(&mut self.grown) {
             self.open
                 .get_mut(slot.0)
@@ -236,9 +232,9 @@ impl SessionCache {
     }
 
     /// Returns a session that exists, to which an entry is added next.
-    pub(crate) fn grow<S: Store>(
+    pub(crate) fn grow(
         &mut self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         key: &[u8],
     ) -> Result<Option<&mut OpenSession>, StoreFault> {
         Ok(self.slot(writes, key)?.and_then(|slot| self.grow_at(slot)))
@@ -291,9 +287,9 @@ impl SessionCache {
 
     /// Adds the leaves of entries to their sessions, and returns the session root after each entry
     /// that has a session.
-    pub(crate) fn extend<S: Store>(
+    pub(crate) fn extend(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         entries: impl Iterator<Item = (Option<Slot>, EntryIndex, Hash)>,
     ) -> Vec<Option<Hash>> {
         let mut roots = Vec::new();
@@ -330,9 +326,9 @@ impl SessionCache {
     }
 
     /// Returns a session that exists.
-    pub(crate) fn find<S: Store>(
+    pub(crate) fn find(
         &mut self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         key: &[u8],
     ) -> Result<Option<&mut OpenSession>, StoreFault> {
         Ok(self
@@ -340,11 +336,7 @@ impl SessionCache {
             .and_then(|slot| self.open.get_mut(slot.0)))
     }
 
-    fn slot<S: Store>(
-        &mut self,
-        writes: &WriteSet<'_, S>,
-        key: &[u8],
-    ) -> Result<Option<Slot>, StoreFault> {
+    fn slot(&mut self, writes: &WriteSet<'_>, key: &[u8]) -> Result<Option<Slot>, StoreFault> {
         if let Some(slot) = self.slots.get(key) {
             return Ok(Some(*slot));
         }
@@ -361,16 +353,16 @@ impl SessionCache {
 
     /// Returns the slot of a claim's session, creating the session on its first entry, or the
     /// reason for rejecting the claim.
-    pub(crate) fn enter<S: Store>(
+    pub(crate) fn enter(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         claim: SessionClaim<'_>,
         next: &mut NextSession<'_>,
         version: u32,
     ) -> Result<Result<Slot, v1::RejectionReason>, StoreFault> {
         let key = key::scoped(claim.tenant, claim.id);
         let next_ordinal = *next.ordinal;
-        let save = |writes: &mut WriteSet<'_, S>, binding: &SessionRow| {
+        let save = |writes: &mut WriteSet<'_>, binding: &SessionRow| {
             writes.put(Table::Sessions, &key, binding);
             if Feature::PersonSessions.is_in(version) {
                 person_sessions::enter(writes, (claim.tenant, claim.id), binding, next_ordinal)?;
@@ -407,9 +399,9 @@ impl SessionCache {
     /// Checks the ancestor chain of a new session. A parent may arrive after its children (other
     /// collectors, other clocks), so the height of its subtree is stored. Its arrival can then
     /// neither close a cycle nor exceed the depth limit.
-    fn place_below_parent<S: Store>(
+    fn place_below_parent(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         claim: SessionClaim<'_>,
         key: &[u8],
     ) -> Result<Result<(), v1::RejectionReason>, StoreFault> {
@@ -444,11 +436,7 @@ impl SessionCache {
     }
 }
 
-fn await_parent<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    key: RowKey,
-    height: u32,
-) -> Result<(), StoreFault> {
+fn await_parent(writes: &mut WriteSet<'_>, key: RowKey, height: u32) -> Result<(), StoreFault> {
     let known = writes
         .read::<AwaitedRow>(Table::AwaitedParents, &key)?
         .map_or(0, |row| row.height);

@@ -7,12 +7,12 @@ use crate::crypto::hash::Member;
 use crate::limits::agent_set_max;
 use crate::storage::key;
 use crate::storage::sets::{self, AccessScope, InsertOutcome, Set};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Inserts a member into a set of an agent. `added` counts the members that its ring ever got.
-pub(crate) fn enter<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn enter(
+    writes: &mut WriteSet<'_>,
     set: Set,
     agent: &[u8],
     member: Member,

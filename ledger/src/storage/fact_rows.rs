@@ -4,7 +4,7 @@ use prost::Message;
 
 use crate::limits::{ID_BYTES_MAX, session_list_max};
 use crate::storage::row;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
 
 /// A row of [`Table::SessionCounts`]: the session state that nearly every event changes.
@@ -316,9 +316,9 @@ impl CachedTraits {
     }
 
     /// Decodes the traits from a row, unless the row is unchanged.
-    pub(crate) fn read<S: Store>(
+    pub(crate) fn read(
         &mut self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         found: RowHandle,
     ) -> Result<(), StoreFault> {
         writes.see(found, |key, row| {
@@ -336,12 +336,7 @@ impl CachedTraits {
 
     /// Writes the row if the traits changed since they were read. `buffer` is scratch space for
     /// encoding.
-    pub(crate) fn write<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        key: &[u8],
-        buffer: &mut Vec<u8>,
-    ) {
+    pub(crate) fn write(&mut self, writes: &mut WriteSet<'_>, key: &[u8], buffer: &mut Vec<u8>) {
         buffer.clear();
         self.traits.encode_raw(buffer);
         if *buffer != self.row {
@@ -360,8 +355,8 @@ pub(crate) struct TrackedRow<T> {
 
 impl<T: Message + Default> TrackedRow<T> {
     #[inline]
-    pub(crate) fn read<S: Store>(
-        writes: &WriteSet<'_, S>,
+    pub(crate) fn read(
+        writes: &WriteSet<'_>,
         table: Table,
         key: &[u8],
     ) -> Result<Self, StoreFault> {
@@ -376,7 +371,7 @@ impl<T: Message + Default> TrackedRow<T> {
         })
     }
 
-    pub(crate) fn write<S: Store>(&self, writes: &mut WriteSet<'_, S>) {
+    pub(crate) fn write(&self, writes: &mut WriteSet<'_>) {
         writes.update(self.found, &self.now);
     }
 }

@@ -83,12 +83,12 @@ impl ListPosition<'_> {
     }
 
     /// Inserts a row at this position.
-    pub(crate) fn enter<S: Store>(&self, writes: &mut WriteSet<'_, S>, row_key: &[u8]) {
+    pub(crate) fn enter(&self, writes: &mut WriteSet<'_>, row_key: &[u8]) {
         writes.put_bytes(Table::Listed, self.key(), row_key);
     }
 
     /// Removes the row at this position.
-    pub(crate) fn leave<S: Store>(&self, writes: &mut WriteSet<'_, S>) {
+    pub(crate) fn leave(&self, writes: &mut WriteSet<'_>) {
         writes.remove(Table::Listed, self.key());
     }
 }

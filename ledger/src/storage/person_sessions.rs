@@ -13,8 +13,8 @@ use crate::storage::writes::WriteSet;
 const LISTED_FROM: [u8; 1] = [Set::PersonSessionsFrom as u8];
 
 /// Lists a session whose binding is new, or has changed. `complete_from` is the first ordinal that no earlier entry gave out.
-pub(crate) fn enter<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn enter(
+    writes: &mut WriteSet<'_>,
     (tenant, id): (&str, &str),
     binding: &SessionRow,
     complete_from: u64,

@@ -24,10 +24,7 @@ pub(crate) fn of(session: &[u8], stored: &[u8]) -> RowKey {
 }
 
 /// Returns the prefix of a session, during an apply.
-pub(crate) fn find<S: Store>(
-    writes: &WriteSet<'_, S>,
-    session: &[u8],
-) -> Result<RowKey, StoreFault> {
+pub(crate) fn find(writes: &WriteSet<'_>, session: &[u8]) -> Result<RowKey, StoreFault> {
     let row: Option<StoredScope> = writes.read(Table::SessionCounts, session)?;
     Ok(of(session, &row.unwrap_or_default().scope))
 }

@@ -7,7 +7,7 @@ use crate::ids::EntryIndex;
 use crate::limits::{ID_BYTES_MAX, agent_set_max, session_set_max};
 use crate::storage::key::{self, RowKey};
 pub(crate) use crate::storage::prefixes::Set;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Whether a session or only its descendants accessed a member.
@@ -37,8 +37,8 @@ fn row_key(set: Set, scope: &[u8], member: Member) -> RowKey {
 }
 
 /// Returns whether a session or only its descendants accessed a member.
-pub(crate) fn touched<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn touched(
+    writes: &WriteSet<'_>,
     set: Set,
     scope: &[u8],
     member: Member,
@@ -55,8 +55,8 @@ pub(crate) fn touched<S: Store>(
     })
 }
 
-pub(crate) fn touch<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn touch(
+    writes: &mut WriteSet<'_>,
     set: Set,
     scope: &[u8],
     member: Member,
@@ -65,18 +65,13 @@ pub(crate) fn touch<S: Store>(
     writes.put_bytes(Table::Members, row_key(set, scope, member), [by.byte()]);
 }
 
-pub(crate) fn remove<S: Store>(
-    writes: &mut WriteSet<'_, S>,
-    set: Set,
-    scope: &[u8],
-    member: Member,
-) {
+pub(crate) fn remove(writes: &mut WriteSet<'_>, set: Set, scope: &[u8], member: Member) {
     writes.remove(Table::Members, row_key(set, scope, member));
 }
 
 /// Returns every member of a set of a session.
-pub(crate) fn members<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn members(
+    writes: &WriteSet<'_>,
     set: Set,
     scope: &[u8],
 ) -> Result<Vec<Member>, StoreFault> {
@@ -89,8 +84,8 @@ pub(crate) fn members<S: Store>(
 }
 
 /// Returns members of a set, at most `limit` of them.
-pub(crate) fn first_members<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn first_members(
+    writes: &WriteSet<'_>,
     set: Set,
     scope: &[u8],
     limit: usize,
@@ -115,8 +110,8 @@ pub(crate) enum InsertOutcome {
 }
 
 /// Returns whether a member is in a set.
-pub(crate) fn knows<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn knows(
+    writes: &WriteSet<'_>,
     set: Set,
     scope: &[u8],
     member: Member,
@@ -125,8 +120,8 @@ pub(crate) fn knows<S: Store>(
 }
 
 /// Inserts a member into a set that has `size` members.
-pub(crate) fn enter<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn enter(
+    writes: &mut WriteSet<'_>,
     set: Set,
     scope: &[u8],
     member: Member,
@@ -158,8 +153,8 @@ pub(crate) fn enter<S: Store>(
 pub(crate) const OWN_WRITE: u64 = u64::MAX;
 
 /// Returns the turn in which a session first read a resource, or `OWN_WRITE`.
-pub(crate) fn turn_of_read<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn turn_of_read(
+    writes: &WriteSet<'_>,
     scope: &[u8],
     uri: &str,
 ) -> Result<Option<u64>, StoreFault> {
@@ -169,7 +164,7 @@ pub(crate) fn turn_of_read<S: Store>(
     )
 }
 
-fn turn_at<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<u64>, StoreFault> {
+fn turn_at(writes: &WriteSet<'_>, key: &[u8]) -> Result<Option<u64>, StoreFault> {
     writes.look(Table::Members, key, |row| {
         Ok(row
             .and_then(|value| value.try_into().ok())
@@ -178,8 +173,8 @@ fn turn_at<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<u64>
 }
 
 /// Records the first read of a resource, and returns whether this was it.
-pub(crate) fn note_read<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn note_read(
+    writes: &mut WriteSet<'_>,
     scope: &[u8],
     uri: &str,
     turn: u64,
@@ -193,8 +188,8 @@ pub(crate) fn note_read<S: Store>(
 }
 
 /// Records a resource returned by the outcome of the session's own write.
-pub(crate) fn note_shown<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn note_shown(
+    writes: &mut WriteSet<'_>,
     scope: &[u8],
     uri: &str,
 ) -> Result<(), StoreFault> {
@@ -206,7 +201,7 @@ pub(crate) fn note_shown<S: Store>(
 }
 
 /// The key of the calls of a session that share an id or a content.
-pub(crate) fn calls<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], name: &str) -> RowKey {
+pub(crate) fn calls(writes: &WriteSet<'_>, scope: &[u8], name: &str) -> RowKey {
     row_key(Set::SessionCalls, scope, writes.member(name))
 }
 
@@ -236,12 +231,12 @@ pub(crate) fn token_name(name: &[u8]) -> RowKey {
 }
 
 /// The key of what approvals cover for an agent.
-pub(crate) fn approved<S: Store>(writes: &WriteSet<'_, S>, agent: &[u8], name: &str) -> RowKey {
+pub(crate) fn approved(writes: &WriteSet<'_>, agent: &[u8], name: &str) -> RowKey {
     row_key(Set::AgentApprovals, agent, writes.member(name))
 }
 
 /// The key of a row about a name that may be long.
-pub(crate) fn named<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, name: &str) -> RowKey {
+pub(crate) fn named(writes: &WriteSet<'_>, tenant: &str, name: &str) -> RowKey {
     of_member(tenant, writes.member(name))
 }
 

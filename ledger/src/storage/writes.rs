@@ -16,7 +16,7 @@ use crate::ids::EntryIndex;
 use crate::storage::key;
 use crate::storage::row;
 use crate::storage::row_map::RowId;
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 /// A handle to a row, present or absent, returned by `find`. Valid until the apply ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,9 +30,29 @@ struct SortedKeys {
     writes_seen: usize,
 }
 
+/// A store of any type. With it the state machine is not generic, and so is compiled once, here.
+#[derive(Clone, Copy)]
+pub(crate) struct DynStore<'a>(&'a dyn Store);
+
+impl Store for DynStore<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+        self.0.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
+        self.0.scan(table, range, direction, limit)
+    }
+}
+
 /// A read-through view of the store that buffers all writes of the current apply.
-pub(crate) struct WriteSet<'a, S> {
-    store: &'a S,
+pub(crate) struct WriteSet<'a> {
+    store: DynStore<'a>,
     /// Reads fill the cache too.
     memory: RefCell<&'a mut RowCache>,
     /// The rows that the current entry changed.
@@ -42,11 +62,11 @@ pub(crate) struct WriteSet<'a, S> {
     encoded: Vec<u8>,
 }
 
-impl<'a, S: Store> WriteSet<'a, S> {
-    pub(crate) fn new(store: &'a S, memory: &'a mut RowCache) -> Self {
+impl<'a> WriteSet<'a> {
+    pub(crate) fn new(store: &'a dyn Store, memory: &'a mut RowCache) -> Self {
         memory.begin();
         Self {
-            store,
+            store: DynStore(store),
             memory: RefCell::new(memory),
             of_entry: Vec::new(),
             members: RefCell::default(),
@@ -56,13 +76,17 @@ impl<'a, S: Store> WriteSet<'a, S> {
 
     /// Like [`Self::new`], for the apply that appends entry `next`. The cache must see every write
     /// to the store from now on.
-    pub(crate) fn of_apply(store: &'a S, memory: &'a mut RowCache, next: EntryIndex) -> Self {
+    pub(crate) fn of_apply(
+        store: &'a dyn Store,
+        memory: &'a mut RowCache,
+        next: EntryIndex,
+    ) -> Self {
         let mut writes = Self::new(store, memory);
         writes.memory.get_mut().note_next(next);
         writes
     }
 
-    pub(crate) fn store(&self) -> &'a S {
+    pub(crate) fn store(&self) -> DynStore<'a> {
         self.store
     }
 

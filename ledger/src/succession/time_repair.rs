@@ -14,11 +14,11 @@ use crate::storage::fact_rows::{CredentialRow, SessionTraits};
 use crate::storage::row::{self, ApprovalRow, OutboxRow, OutletRow};
 use crate::storage::scan::each_row_under;
 use crate::storage::sets::Set;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-pub(super) fn redate_rows<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn redate_rows(
+    writes: &mut WriteSet<'_>,
     stretch: v1::MisdatedStretch,
 ) -> Result<(), StoreFault> {
     let v1::MisdatedStretch {
@@ -109,7 +109,7 @@ pub(super) fn redate_rows<S: Store>(
     rewrite(writes, Table::Outlets, &[], |outlet: &mut OutletRow| {
         outlet.active_since_unix_ns = outlet.active_since_unix_ns.min(now)
     })?;
-    each_row_under(writes.store(), Table::Unresolved, &[], |intent| {
+    each_row_under(&writes.store(), Table::Unresolved, &[], |intent| {
         if intent.value[..] > now.to_be_bytes()[..] {
             writes.put_bytes(Table::Unresolved, &intent.key, now.to_be_bytes());
         }
@@ -118,13 +118,13 @@ pub(super) fn redate_rows<S: Store>(
 }
 
 /// Applies a change to each row under a prefix, and writes those that it has changed.
-fn rewrite<S: Store, T: Message + Default + Clone + PartialEq>(
-    writes: &mut WriteSet<'_, S>,
+fn rewrite<T: Message + Default + Clone + PartialEq>(
+    writes: &mut WriteSet<'_>,
     table: Table,
     prefix: &[u8],
     change: impl Fn(&mut T),
 ) -> Result<(), StoreFault> {
-    each_row_under(writes.store(), table, prefix, |found| {
+    each_row_under(&writes.store(), table, prefix, |found| {
         let before: T = row::decode(table, &found.key, &found.value)?;
         let mut after = before.clone();
         change(&mut after);

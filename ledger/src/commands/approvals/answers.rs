@@ -16,7 +16,7 @@ use crate::state::Ledger;
 use crate::state::approval_scope;
 use crate::storage::key;
 use crate::storage::row::{ApprovalRow, OperatorRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -28,9 +28,9 @@ commands! { |ledger, writes, context|
 }
 
 /// Applies a responder's resolution, which becomes entry `index`.
-fn resolve<S: Store>(
+fn resolve(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::ResolveApproval,
     signed: &v1::SignedCommand,
     index: EntryIndex,
@@ -101,8 +101,8 @@ fn resolve<S: Store>(
 }
 
 /// Checks that no signer is the requester.
-fn check_approvers<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn check_approvers(
+    writes: &WriteSet<'_>,
     request: &v1::ResolveApproval,
     signed: &v1::SignedCommand,
     row: &ApprovalRow,
@@ -153,9 +153,9 @@ fn check_approvers<S: Store>(
 
 /// Checks that the requester signed, with a passkey, and that every holding rule allows that. An
 /// agent may be able to use a key file, but not a device that verifies its owner.
-fn check_confirmation<S: Store>(
+fn check_confirmation(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     request: &v1::ResolveApproval,
     signed: &v1::SignedCommand,
     row: &ApprovalRow,
@@ -197,9 +197,9 @@ fn check_confirmation<S: Store>(
 }
 
 /// Checks that a chosen scope has an end, and that the call can have one.
-fn check_scope<S: Store>(
+fn check_scope(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     request: &v1::ResolveApproval,
     row: &ApprovalRow,
 ) -> Result<(), ApplyError> {
@@ -221,9 +221,9 @@ fn check_scope<S: Store>(
     }
 }
 
-fn requested_intent<S: Store>(
+fn requested_intent(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     approval: &ApprovalRow,
 ) -> Result<v1::ActionIntent, StoreFault> {
     let index = EntryIndex(approval.intent_index);
@@ -241,9 +241,9 @@ fn requested_intent<S: Store>(
 }
 
 /// Ends what a used approval still covers, and returns whether there was anything.
-fn close_scope<S: Store>(
+fn close_scope(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     approval: &ApprovalRow,
 ) -> Result<bool, StoreFault> {
     let intent = requested_intent(ledger, writes, approval)?;
@@ -252,9 +252,9 @@ fn close_scope<S: Store>(
 
 /// Withdraws an approval that is unused, or that still covers later calls. The command becomes
 /// entry `index`.
-fn withdraw<S: Store>(
+fn withdraw(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     request: &v1::WithdrawApproval,
     index: EntryIndex,
     now: UnixNanos,

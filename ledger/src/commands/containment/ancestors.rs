@@ -7,12 +7,12 @@ use crate::model::event::{facts_tenant, is_identifier};
 use crate::state::session::{SessionCache, SessionClaim};
 use crate::storage::key;
 use crate::storage::row::{Spawner, SpawnsRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Records that a session reported spawning another, for an agent within its collector's scope.
-pub(crate) fn note_spawn<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(crate) fn note_spawn(
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     spawned: &v1::SubAgentSpawned,
 ) -> Result<(), StoreFault> {
@@ -41,9 +41,9 @@ pub(crate) fn note_spawn<S: Store>(
 
 /// Returns a claim's session and its ancestors, nearest first. If there are more than the limit,
 /// returns one extra.
-pub(crate) fn with_ancestors<S: Store>(
+pub(crate) fn with_ancestors(
     sessions: &mut SessionCache,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     claim: SessionClaim<'_>,
 ) -> Result<Vec<String>, StoreFault> {
     let mut found = vec![claim.id.to_owned()];
@@ -64,9 +64,9 @@ pub(crate) fn with_ancestors<S: Store>(
 }
 
 /// Returns a session's direct parents: the declared parent and the sessions that spawned it.
-fn parents<S: Store>(
+fn parents(
     sessions: &mut SessionCache,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     claim: SessionClaim<'_>,
     id: &str,
 ) -> Result<Vec<String>, StoreFault> {

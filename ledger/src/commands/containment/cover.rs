@@ -17,7 +17,7 @@ use crate::state::session::{SessionCache, SessionClaim};
 use crate::storage::key;
 use crate::storage::row::{HeadRow, TargetRow};
 use crate::storage::sets;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The containments that cover an event.
@@ -43,9 +43,9 @@ impl Coverage {
 
     /// Adds the containments of the credential that an event inherits. The lists of its sessions
     /// are bounded, and may lack it.
-    pub(crate) fn add_credential<S: Store>(
+    pub(crate) fn add_credential(
         &mut self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         tenant: &str,
         id: &str,
     ) -> Result<(), StoreFault> {
@@ -53,9 +53,9 @@ impl Coverage {
         Ok(())
     }
 
-    pub(crate) fn add_server<S: Store>(
+    pub(crate) fn add_server(
         &mut self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         tenant: &str,
         id: &str,
     ) -> Result<(), StoreFault> {
@@ -70,9 +70,9 @@ impl Coverage {
 }
 
 /// Finds what covers an event, before the event itself changes anything.
-pub(crate) fn cover<S: Store>(
+pub(crate) fn cover(
     ledger: &mut Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
 ) -> Result<Coverage, StoreFault> {
@@ -91,9 +91,9 @@ pub(crate) fn cover<S: Store>(
 
 /// Finds what would cover an event that names nothing but `subject`. `sessions` must be a cache of
 /// this one state.
-pub(crate) fn cover_of_subject<S: Store>(
+pub(crate) fn cover_of_subject(
     sessions: &mut SessionCache,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     subject: &v1::Target,
 ) -> Result<Coverage, StoreFault> {
     let mut event = v1::Event {
@@ -125,9 +125,9 @@ pub(crate) fn cover_of_subject<S: Store>(
 }
 
 /// Finds what would cover a recorded event now. `sessions` must be a cache of this one state.
-pub(crate) fn cover_of_event<S: Store>(
+pub(crate) fn cover_of_event(
     sessions: &mut SessionCache,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
 ) -> Result<Coverage, StoreFault> {
@@ -159,25 +159,22 @@ pub(crate) fn cover_of_event<S: Store>(
 }
 
 /// Returns the containments that name a target itself.
-pub(crate) fn cases<S: Store>(
-    writes: &WriteSet<'_, S>,
-    target: &v1::Target,
-) -> Result<Vec<u64>, StoreFault> {
+pub(crate) fn cases(writes: &WriteSet<'_>, target: &v1::Target) -> Result<Vec<u64>, StoreFault> {
     Ok(writes
         .read::<TargetRow>(Table::Contained, &target_key(target))?
         .map(|row| row.cases)
         .unwrap_or_default())
 }
 
-struct CoverageLookup<'a, 'w, S> {
+struct CoverageLookup<'a, 'w> {
     sessions: &'a mut SessionCache,
     /// Results that a session cached under another generation are stale.
     generation: u64,
     version: u32,
-    writes: &'a WriteSet<'w, S>,
+    writes: &'a WriteSet<'w>,
 }
 
-impl<S: Store> CoverageLookup<'_, '_, S> {
+impl CoverageLookup<'_, '_> {
     fn event(mut self, event: &v1::Event, agent: &str) -> Result<Coverage, StoreFault> {
         let mut cover = Coverage::default();
         for target in event_targets(event, agent) {

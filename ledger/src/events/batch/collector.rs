@@ -8,7 +8,7 @@ use crate::ids::EntryIndex;
 use crate::model::refusal::Refusal;
 use crate::storage::key;
 use crate::storage::row::CollectorRow;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 pub(super) struct CollectorRegistration<'a> {
@@ -25,8 +25,8 @@ impl<'a> CollectorRegistration<'a> {
     }
 }
 
-pub(super) fn read_collector<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(super) fn read_collector(
+    writes: &WriteSet<'_>,
     id: &str,
 ) -> Result<Option<Arc<CollectorRow>>, StoreFault> {
     writes.shared(writes.find(Table::Collectors, &key::text(id))?)

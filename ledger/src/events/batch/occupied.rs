@@ -13,13 +13,13 @@ use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::storage::key;
 use crate::storage::row::StatementRow;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Re-derives a receipt from the batch's entries.
-pub(super) fn first_receipt<S: Store>(
+pub(super) fn first_receipt(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     batch: &PreparedBatch,
     first: EntryIndex,
 ) -> Result<v1::AppendResponse, StoreFault> {
@@ -42,9 +42,9 @@ pub(super) fn first_receipt<S: Store>(
 
 /// Returns the entry that records the equivocation. Only the first of an epoch becomes an entry, so
 /// a collector cannot fill the log with them.
-pub(super) fn record_equivocation<S: Store>(
+pub(super) fn record_equivocation(
     ledger: &mut Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     batch: &PreparedBatch,
     held: &StatementRow,
 ) -> Result<EntryIndex, StoreFault> {

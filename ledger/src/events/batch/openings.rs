@@ -7,12 +7,12 @@ use crate::limits::OPENINGS_KEPT;
 use crate::prepare::PreparedOpenLane;
 use crate::storage::key;
 use crate::storage::row::OpeningRow;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Looks up the nonce among the lane's most recent openings.
-pub(super) fn original_response<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(super) fn original_response(
+    writes: &WriteSet<'_>,
     open: &PreparedOpenLane,
     current: Epoch,
 ) -> Result<Option<v1::OpenLaneResponse>, StoreFault> {
@@ -27,8 +27,8 @@ pub(super) fn original_response<S: Store>(
 }
 
 /// Stores the response with its nonce, evicting the oldest.
-pub(super) fn remember_opening<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn remember_opening(
+    writes: &mut WriteSet<'_>,
     open: &PreparedOpenLane,
     answer: &v1::OpenLaneResponse,
 ) {

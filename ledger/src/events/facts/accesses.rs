@@ -17,17 +17,17 @@ use crate::storage::fact_rows::{
 use crate::storage::key;
 use crate::storage::row::ServerRow;
 use crate::storage::sets::{self, AccessScope, InsertOutcome, Set};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
 
 /// Returns the member that stands for the event's tool, with its server, in sets and keys.
-pub(super) fn called_tool<S: Store>(writes: &WriteSet<'_, S>, facts: &v1::Facts) -> Option<Member> {
+pub(super) fn called_tool(writes: &WriteSet<'_>, facts: &v1::Facts) -> Option<Member> {
     (!facts.tool.is_empty()).then(|| writes.member(&sets::joined(&facts.server, &facts.tool)))
 }
 
 /// Tracks the accesses of one event.
-pub(super) struct AccessTracker<'w, 's, 'e, S> {
-    pub(super) writes: &'w mut WriteSet<'s, S>,
+pub(super) struct AccessTracker<'w, 's, 'e> {
+    pub(super) writes: &'w mut WriteSet<'s>,
     pub(super) event: &'e v1::Event,
     /// See [`crate::model::event::facts_tenant`].
     pub(super) tenant: &'e str,
@@ -50,7 +50,7 @@ pub(super) struct AccessTracker<'w, 's, 'e, S> {
     pub(super) budget: usize,
 }
 
-impl<'e, S: Store> AccessTracker<'_, '_, 'e, S> {
+impl<'e> AccessTracker<'_, '_, 'e> {
     /// Fills in the facts about the event's accesses, and returns what the agent uses for the first
     /// time. `inherited` is the session's credential, if the event names none.
     pub(super) fn track(

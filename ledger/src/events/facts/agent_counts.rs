@@ -8,13 +8,13 @@ use crate::ids::UnixNanos;
 use crate::model::act::EventSummary;
 use crate::storage::fact_rows::{AgentCounts, TrackedRow};
 use crate::storage::sets::Set;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 impl AgentCounts {
     /// Reads an agent's counters, and resets them if they are of another hour.
-    pub(super) fn open<S: Store>(
-        writes: &WriteSet<'_, S>,
+    pub(super) fn open(
+        writes: &WriteSet<'_>,
         scope: &[u8],
         now: UnixNanos,
     ) -> Result<TrackedRow<Self>, StoreFault> {

@@ -6,7 +6,7 @@ use crate::limits::session_set_max;
 use crate::storage::fact_rows::{SessionCounts, TrackedRow};
 use crate::storage::key::RowKey;
 use crate::storage::sets::{self, AccessScope, Set};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// A session above the event's. Its taint and classification flow down to its descendants in any
@@ -29,8 +29,8 @@ pub(super) struct Ancestor {
 /// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it.
 /// `overcounts` is that of the session below them. Returns the remaining budget; `None` if it ran
 /// out.
-pub(super) fn spread<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn spread(
+    writes: &mut WriteSet<'_>,
     set: Set,
     member: Member,
     (ancestors, overcounts): (&[Ancestor], bool),
@@ -63,8 +63,8 @@ pub(super) fn spread<S: Store>(
 }
 
 /// When a session starts after its descendants, propagates their accesses to its ancestors.
-pub(super) fn reach_from_below<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn reach_from_below(
+    writes: &mut WriteSet<'_>,
     scope: &[u8],
     counts: &SessionCounts,
     ancestors: &[Ancestor],
@@ -97,8 +97,8 @@ pub(super) fn reach_from_below<S: Store>(
 }
 
 /// Adds to the reach of the confirmed ancestors, for members that cannot be named.
-fn overcount<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn overcount(
+    writes: &mut WriteSet<'_>,
     set: Set,
     ancestors: &[Ancestor],
     members: u64,
@@ -119,8 +119,8 @@ fn overcount<S: Store>(
 ///
 /// After sets were forgotten, old members use up the room that this one would have had. So it is
 /// still counted.
-pub(super) fn overflow<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+pub(super) fn overflow(
+    writes: &mut WriteSet<'_>,
     set: Set,
     counts: &mut SessionCounts,
     ancestors: &[Ancestor],

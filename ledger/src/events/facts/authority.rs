@@ -13,7 +13,7 @@ use crate::state::approval_scope::{self, Scope};
 use crate::state::products;
 use crate::storage::key;
 use crate::storage::row::{AgentRow, SessionRow};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::{RowHandle, WriteSet};
 
 /// Compares an event with every declared purpose that limits it.
@@ -53,8 +53,8 @@ pub(super) fn purposes(
 
 /// Fills in the agent's registration facts and returns its state. Ownership is inherited from the
 /// agents of ancestor sessions that spawned it.
-pub(super) fn agent<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(super) fn agent(
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     (agent, agent_row): (&str, RowHandle),
     ancestors: &[Ancestor],
@@ -91,8 +91,8 @@ pub(super) fn agent<S: Store>(
 
 /// Returns the request whose approval covers an intent. `scope` is the key of the agent within its
 /// tenant.
-pub(super) fn approval_covers<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(super) fn approval_covers(
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
     scope: &[u8],
@@ -107,8 +107,8 @@ pub(super) fn approval_covers<S: Store>(
 }
 
 /// Returns the request whose chosen scope covers an intent.
-pub(super) fn scope_covers<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(super) fn scope_covers(
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     scope: &[u8],
     now: UnixNanos,

@@ -23,7 +23,7 @@ use crate::state::requests::RequestRow;
 use crate::storage::key::{self, RowKey};
 use crate::storage::session_scope;
 use crate::storage::sets;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Length of the digest of an action's arguments.
@@ -120,9 +120,9 @@ enum Recording {
 
 /// Returns the first report of an event's call, if the event repeats what was already reported. For
 /// an outcome, `intent` is the intent that it names.
-pub(super) fn first_report<S: Store>(
+pub(super) fn first_report(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     (tenant, scope): (&str, &[u8]),
     intent: Option<&IntentRecord>,
@@ -152,8 +152,8 @@ pub(super) fn first_report<S: Store>(
 
 /// An outcome is a duplicate if its intent was one, and the call's first report no longer awaits an
 /// outcome.
-fn first_of_outcome<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn first_of_outcome(
+    writes: &WriteSet<'_>,
     tenant: &str,
     intent: &IntentRecord,
 ) -> Result<Option<FirstReport>, StoreFault> {
@@ -179,9 +179,9 @@ fn first_of_outcome<S: Store>(
 }
 
 /// Finds the first report of an intent's call: by the call's id, or else by its content.
-fn first_of_intent<S: Store>(
+fn first_of_intent(
     ledger: &Ledger,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     (tenant, scope): (&str, &[u8]),
     recording: Recording,
@@ -327,9 +327,9 @@ fn first_of_intent<S: Store>(
 }
 
 /// Returns the token that the report in an entry got.
-fn earlier_token<S: Store>(
+fn earlier_token(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     tenant: &str,
     index: EntryIndex,
 ) -> Result<Option<EarlierToken>, StoreFault> {
@@ -360,8 +360,8 @@ fn request_digest(event: &v1::Event) -> Option<u64> {
 
 /// Returns a call's row keys: by id, and by content. A retry must not get a second token, so the
 /// request id is the key if the arguments have no digest.
-pub(crate) fn keys<S: Store>(
-    writes: &WriteSet<'_, S>,
+pub(crate) fn keys(
+    writes: &WriteSet<'_>,
     scope: &[u8],
     event: &v1::Event,
     intent: &v1::ActionIntent,
@@ -419,9 +419,9 @@ impl CallsRow {
 
 impl FirstReport {
     /// Another relay may read the same request as more, and then rules can still stop it.
-    fn of_repeat<S: Store>(
+    fn of_repeat(
         ledger: &Ledger,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         request: &RequestRow,
         again: &v1::ActionIntent,
     ) -> Result<Option<Self>, StoreFault> {
@@ -440,9 +440,9 @@ impl FirstReport {
     }
 
     /// Reads the first report; `None` if this one claims more.
-    fn read<S: Store>(
+    fn read(
         ledger: &Ledger,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         index: EntryIndex,
         event: &v1::Event,
         again: &v1::ActionIntent,

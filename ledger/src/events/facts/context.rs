@@ -14,7 +14,7 @@ use crate::state::session::SessionClaim;
 use crate::storage::fact_rows::{SessionTraits, TrackedRow};
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The context of one event.
@@ -40,9 +40,9 @@ pub(crate) struct InheritedContext {
 impl<'a> SessionContext<'a> {
     /// Binds what an event names to its session, and returns what applies to the event. `tenant` is
     /// that of the session's rows.
-    pub(super) fn bind<S: Store>(
+    pub(super) fn bind(
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         event: &'a v1::Event,
         tenant: &str,
         session: Option<&mut SessionState>,
@@ -132,9 +132,9 @@ impl<'a> SessionContext<'a> {
     }
 
     /// Adds the limits of a purpose, and returns whether it is declared.
-    fn limit_by<S: Store>(
+    fn limit_by(
         &mut self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         event: &v1::Event,
         purpose: &str,
     ) -> Result<bool, StoreFault> {
@@ -163,9 +163,9 @@ fn attributed_purpose(event: &v1::Event) -> &str {
 
 /// Returns the keys of a session's ancestors, nearest first. As for containment, every session that
 /// spawned it counts beside the parent that it names, so that naming another parent is no escape.
-fn ancestors<S: Store>(
+fn ancestors(
     ledger: &mut Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     session: &SessionState,
 ) -> Result<Vec<RowKey>, StoreFault> {
@@ -190,8 +190,8 @@ fn ancestors<S: Store>(
 }
 
 /// Tokens are renewed, so the newest credential applies.
-fn bind_credential<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn bind_credential(
+    writes: &mut WriteSet<'_>,
     session: &[u8],
     traits: &mut SessionTraits,
     credential: &v1::Credential,
@@ -203,8 +203,8 @@ fn bind_credential<S: Store>(
 }
 
 /// A child that is spawned with a credential of its own does not inherit its parent's.
-fn bind_child<S: Store>(
-    writes: &mut WriteSet<'_, S>,
+fn bind_child(
+    writes: &mut WriteSet<'_>,
     event: &v1::Event,
     tenant: &str,
 ) -> Result<(), StoreFault> {

@@ -10,7 +10,7 @@ use crate::state::blocked_calls::BlockedCallRow;
 use crate::state::intent_cache::StoredIntent;
 use crate::state::requests::{RequestRow, row_key};
 use crate::storage::sets::{self, IntentAllowed};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The intent of an outcome, read from its entry.
@@ -46,9 +46,9 @@ impl IntentRecord {
 
 /// Reads the intent that an outcome names. `None` if the event is not an outcome, or its session
 /// has no such intent.
-pub(super) fn of_outcome<S: Store>(
+pub(super) fn of_outcome(
     ledger: &mut Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     event: &v1::Event,
     (tenant, scope): (&str, &[u8]),
 ) -> Result<Option<IntentRecord>, StoreFault> {
@@ -133,9 +133,9 @@ pub(super) fn teaches_baseline(ledger: &Ledger, decision: &v1::Decision) -> bool
 }
 
 /// Reads the intent in an entry, and its decision.
-pub(super) fn read<S: Store>(
+pub(super) fn read(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     index: EntryIndex,
 ) -> Result<Option<StoredIntent>, StoreFault> {
     let Some(core) = ledger.log.core(writes, index)? else {
@@ -153,9 +153,9 @@ pub(super) fn read<S: Store>(
 
 /// Returns whether decisions may use an intent. Nodes sweep the resolved intents of earlier logs at
 /// different times, so those must count as absent on all nodes.
-pub(super) fn is_remembered<S: Store>(
+pub(super) fn is_remembered(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     tenant: &str,
     index: u64,
 ) -> Result<bool, StoreFault> {
@@ -169,9 +169,9 @@ pub(super) fn is_remembered<S: Store>(
 
 /// Finds the entry of an intent. If a session reuses an event id, the strictest verdict wins: a
 /// later intent cannot legitimize a denied one.
-fn find<S: Store>(
+fn find(
     ledger: &Ledger,
-    writes: &WriteSet<'_, S>,
+    writes: &WriteSet<'_>,
     tenant: &str,
     scope: &[u8],
     event_id: &[u8],

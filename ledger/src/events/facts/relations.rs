@@ -17,7 +17,7 @@ use crate::state::Ledger;
 use crate::state::blocked_calls::{self, BlockedCallRow};
 use crate::state::session::Slot;
 use crate::storage::key;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// What the other steps of an observation have found.
@@ -33,10 +33,10 @@ pub(super) struct Sources<'a> {
 
 impl Observation<'_> {
     /// Resolves the relations that do not depend on the verdict.
-    pub(super) fn relate<S: Store>(
+    pub(super) fn relate(
         &mut self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         sources: Sources<'_>,
     ) -> Result<(), StoreFault> {
         let event = self.event;
@@ -97,9 +97,9 @@ impl Observation<'_> {
     }
 
     /// Compares an outcome with its intent, and returns what became of the call.
-    fn end_call<S: Store>(
+    fn end_call(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         outcome: &v1::ActionOutcome,
         intent: &IntentRecord,
     ) -> CallResult {
@@ -138,10 +138,10 @@ impl Observation<'_> {
 
     /// If a target served a resource whose newest call in the session was blocked, returns the
     /// first report of that call.
-    fn blocked_call_of<S: Store>(
+    fn blocked_call_of(
         &self,
         ledger: &Ledger,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         access: &v1::DataAccess,
     ) -> Result<Option<u64>, StoreFault> {
         let is_served = self.event.vantage() == v1::Vantage::TargetObserved
@@ -172,9 +172,9 @@ impl Observation<'_> {
     }
 
     /// Remembers an intent that was not allowed, or notes that one allows what was blocked.
-    pub(super) fn settle_blocked<S: Store>(
+    pub(super) fn settle_blocked(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         index: EntryIndex,
         decision: &v1::Decision,
     ) -> Result<(), StoreFault> {

@@ -20,14 +20,14 @@ use crate::storage::prefixes;
 use crate::storage::row::{SessionRow, SpawnsRow};
 use crate::storage::session_scope;
 use crate::storage::sets;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Returns the [`session_scope`] of a session that the next entry uses, and notes that use. `depth`
 /// is its distance from the entry's own session.
-pub(super) fn open_scope<S: Store>(
+pub(super) fn open_scope(
     log: &Log,
-    writes: &mut WriteSet<'_, S>,
+    writes: &mut WriteSet<'_>,
     session: &[u8],
     depth: u8,
 ) -> Result<RowKey, StoreFault> {
@@ -66,9 +66,9 @@ pub(super) struct SessionState {
 impl SessionState {
     /// Opens the session in a slot for an event of `agent`. Its rows are those of `tenant`: see
     /// [`crate::model::event::facts_tenant`].
-    pub(super) fn open<S: Store>(
+    pub(super) fn open(
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         event: &v1::Event,
         (tenant, agent): (&str, &str),
         slot: Option<Slot>,
@@ -113,16 +113,16 @@ impl SessionState {
     }
 
     /// Writes the rows that changed.
-    pub(super) fn write<S: Store>(mut self, ledger: &mut Ledger, writes: &mut WriteSet<'_, S>) {
+    pub(super) fn write(mut self, ledger: &mut Ledger, writes: &mut WriteSet<'_>) {
         self.counts.write(writes);
         self.known.write(writes, &self.key, &mut ledger.scratch.row);
         ledger.sessions.keep_traits(self.slot, self.known);
     }
 
     /// Adds the event to the session, and fills in the session's facts.
-    pub(super) fn count<S: Store>(
+    pub(super) fn count(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         event: &v1::Event,
         act: &EventSummary<'_>,
         named_purpose: &str,
@@ -197,9 +197,9 @@ impl SessionState {
     }
 
     /// Raises the highest classification read, in the session and its confirmed ancestors.
-    fn raise_classification<S: Store>(
+    fn raise_classification(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         classification: u64,
     ) -> Result<(), StoreFault> {
         if classification <= self.counts.now.classification {
@@ -223,9 +223,9 @@ impl SessionState {
 
     /// Computes the turn facts of a write: whether its target was ever read, and whether it was
     /// first read in this same turn.
-    fn fill_turn<S: Store>(
+    fn fill_turn(
         &self,
-        writes: &WriteSet<'_, S>,
+        writes: &WriteSet<'_>,
         act: &EventSummary<'_>,
         facts: &mut v1::Facts,
     ) -> Result<(), StoreFault> {
@@ -271,9 +271,9 @@ impl SessionState {
     }
 
     /// Updates the session's traits from this event.
-    fn update_traits<S: Store>(
+    fn update_traits(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         event: &v1::Event,
         act: &EventSummary<'_>,
         facts: &v1::Facts,
@@ -482,8 +482,8 @@ fn push_time(times: &mut Vec<u64>, now: UnixNanos) {
 }
 
 /// Returns a new session's parent: the declared one, or the session that reported spawning it.
-fn parent_of<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn parent_of(
+    writes: &WriteSet<'_>,
     claim: SessionClaim<'_>,
     key: &[u8],
     agent: &str,
@@ -504,8 +504,8 @@ fn parent_of<S: Store>(
 }
 
 /// Loads a session's ancestors, nearest first, beginning with `parent`.
-fn load_ancestors<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn load_ancestors(
+    writes: &WriteSet<'_>,
     claim: SessionClaim<'_>,
     (tenant, agent): (&str, &str),
     parent: &str,
@@ -567,8 +567,8 @@ fn load_ancestors<S: Store>(
 }
 
 /// Returns whether a session recorded that it spawned another for its agent.
-fn is_spawned<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn is_spawned(
+    writes: &WriteSet<'_>,
     tenant: &str,
     parent: &str,
     child: &str,

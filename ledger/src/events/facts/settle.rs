@@ -10,7 +10,7 @@ use crate::state::Ledger;
 use crate::storage::agent_sets;
 use crate::storage::fact_rows::RefusedTool;
 use crate::storage::sets::{self, InsertOutcome, IntentAllowed, Set};
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Whether an existing containment denied the event.
@@ -34,10 +34,10 @@ impl Observation<'_> {
     ///
     /// Pending approvals do not count as denials, and neither do denials by a containment, which
     /// say nothing new about the agent.
-    pub(crate) fn settle<S: Store>(
+    pub(crate) fn settle(
         mut self,
         ledger: &mut Ledger,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         decision: &v1::Decision,
         contained: DeniedByContainment,
     ) -> Result<Box<v1::Facts>, StoreFault> {
@@ -133,12 +133,7 @@ impl Observation<'_> {
 
     /// Stores where the intent's entry is, so that its outcome can find it. An allowed call is also
     /// listed as unresolved until that outcome arrives.
-    fn record_intent<S: Store>(
-        &self,
-        writes: &mut WriteSet<'_, S>,
-        index: EntryIndex,
-        counted: CounterUpdate,
-    ) {
+    fn record_intent(&self, writes: &mut WriteSet<'_>, index: EntryIndex, counted: CounterUpdate) {
         let granted = if counted.is_allowed {
             IntentAllowed::Yes
         } else {
@@ -158,11 +153,7 @@ impl Observation<'_> {
 
     /// Records what the agent was allowed to access. Denied and unapproved self-reported accesses
     /// stay first-seen.
-    fn learn<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        version: u32,
-    ) -> Result<(), StoreFault> {
+    fn learn(&mut self, writes: &mut WriteSet<'_>, version: u32) -> Result<(), StoreFault> {
         let Some(row) = &mut self.agent else {
             return Ok(());
         };

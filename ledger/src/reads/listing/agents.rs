@@ -51,8 +51,8 @@ pub fn agents(
     Ok((found, next))
 }
 
-fn agent_summary<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn agent_summary(
+    writes: &WriteSet<'_>,
     tenant: &str,
     row: &Row,
     version: u32,

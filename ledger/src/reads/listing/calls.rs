@@ -227,10 +227,7 @@ fn is_dismissed_prompt(store: &impl Store, core: &v1::EntryCore) -> Result<bool,
 }
 
 /// Returns whether a built-in check would deny a recorded event now.
-pub(super) fn is_stopped<S: Store>(
-    writes: &WriteSet<'_, S>,
-    event: &v1::Event,
-) -> Result<bool, StoreFault> {
+pub(super) fn is_stopped(writes: &WriteSet<'_>, event: &v1::Event) -> Result<bool, StoreFault> {
     let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
     let agent = agent_of(event);
     let registration =
@@ -266,15 +263,15 @@ fn event_at(store: &impl Store, index: EntryIndex) -> Result<Option<v1::Event>, 
 }
 
 /// Returns the newest calls of a session with an id or a content, from the rows that match reports.
-fn hooked_calls<S: Store>(
-    writes: &WriteSet<'_, S>,
+fn hooked_calls(
+    writes: &WriteSet<'_>,
     tenant: &str,
     request: &v1::GetCallRequest,
 ) -> Result<Vec<u64>, StoreFault> {
     let Some(intent) = &request.intent else {
         return Ok(Vec::new());
     };
-    let scope = session_scope::read(writes.store(), tenant, &request.session_id)?;
+    let scope = session_scope::read(&writes.store(), tenant, &request.session_id)?;
     let [by_id, by_content] = keys(writes, &scope, &v1::Event::default(), intent);
     let Some(key) = by_id.or(by_content) else {
         return Ok(Vec::new());

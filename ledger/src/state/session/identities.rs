@@ -6,7 +6,7 @@ use super::OpenSession;
 use crate::ids::SessionOrdinal;
 use crate::limits::{reported_credentials_max, session_uses_max};
 use crate::storage::key;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// The digests that a session keeps. One that was dropped only makes an event a link again.
@@ -37,11 +37,7 @@ impl OpenSession {
     }
 
     /// Records a credential that a self-reported event names.
-    pub(crate) fn note_reported_use<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        credential_id: &String,
-    ) {
+    pub(crate) fn note_reported_use(&mut self, writes: &mut WriteSet<'_>, credential_id: &String) {
         let reported = &mut self.uses.reported_credentials;
         if reported.contains(credential_id) || self.uses.credentials.contains(credential_id) {
             return;
@@ -61,9 +57,9 @@ impl OpenSession {
 
     /// Records credentials and agent instances up to the limit, and returns those that are new to
     /// the session.
-    pub(crate) fn note_uses<'a, S: Store>(
+    pub(crate) fn note_uses<'a>(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         shown: &'a [(v1::TargetKind, String)],
         tokens: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> Vec<&'a (v1::TargetKind, String)> {
@@ -123,12 +119,12 @@ impl OpenSession {
 
     /// Makes room in full lists for the identities that an event shows, by dropping the oldest.
     /// A contained one goes last, or a session could escape by naming others.
-    pub(crate) fn make_room<S: Store>(
+    pub(crate) fn make_room(
         &mut self,
-        writes: &mut WriteSet<'_, S>,
+        writes: &mut WriteSet<'_>,
         event: &v1::Event,
         shown: &[(v1::TargetKind, String)],
-        is_contained: impl Fn(&WriteSet<'_, S>, v1::TargetKind, &str) -> Result<bool, StoreFault>,
+        is_contained: impl Fn(&WriteSet<'_>, v1::TargetKind, &str) -> Result<bool, StoreFault>,
     ) -> Result<(), StoreFault> {
         use v1::TargetKind::{AgentInstance, Credential};
 
@@ -204,11 +200,7 @@ impl OpenSession {
     }
 
     /// Records the digest of an event's parent, attribution and vantage. Returns whether it is new.
-    pub(crate) fn note_identity<S: Store>(
-        &mut self,
-        writes: &mut WriteSet<'_, S>,
-        digest: &[u8],
-    ) -> bool {
+    pub(crate) fn note_identity(&mut self, writes: &mut WriteSet<'_>, digest: &[u8]) -> bool {
         let known = &mut self.uses.identity_digests;
         if known.iter().any(|known| known == digest) {
             return false;
@@ -222,7 +214,7 @@ impl OpenSession {
         true
     }
 
-    fn write_uses<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
+    fn write_uses(&mut self, writes: &mut WriteSet<'_>) {
         self.shared = None;
         let key = key::session_head(SessionOrdinal(self.binding.ordinal));
         writes.put(Table::SessionUses, key, &self.uses);
