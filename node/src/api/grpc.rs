@@ -31,6 +31,7 @@ mod peer;
 mod pending_members;
 mod receipt;
 mod repair_survey;
+mod service;
 mod shared_keys;
 mod status;
 mod submit;

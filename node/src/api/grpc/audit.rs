@@ -33,6 +33,7 @@ use super::{
     lineage::LineagePageStream,
     open_log::{CheckpointView, fault, names_rejected, page, tenant},
     receipt::receipt,
+    service::grpc_service,
     status::{beyond, refused, retryable_status, unknown},
     tenant_record::TenantRecordStream,
 };
@@ -44,13 +45,7 @@ const REJECTED_MAX: usize = 1_000;
 pub(super) type CheckpointStream =
     Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
 
-#[tonic::async_trait]
-impl Audit for OpenLog {
-    type WatchCheckpointsStream = CheckpointStream;
-    type ReadEntriesStream = EntryChunkStream;
-    type TraceLineageStream = LineagePageStream;
-    type ReadTenantRecordStream = TenantRecordStream;
-
+impl OpenLog {
     async fn get_checkpoint(
         &self,
         request: Request<GetCheckpointRequest>,
@@ -591,15 +586,21 @@ impl PageBatches {
     }
 }
 
+/// Serves each RPC from the log that its request names.
 macro_rules! route_to_log {
     ($($call:ident($request:ident) -> $response:ty;)*) => {
-        #[tonic::async_trait]
-        impl Audit for LogRouter {
-            type WatchCheckpointsStream = CheckpointStream;
-            type ReadEntriesStream = EntryChunkStream;
-            type TraceLineageStream = LineagePageStream;
-            type ReadTenantRecordStream = TenantRecordStream;
+        grpc_service! {
+            impl Audit for LogRouter {
+                type WatchCheckpointsStream = CheckpointStream;
+                type ReadEntriesStream = EntryChunkStream;
+                type TraceLineageStream = LineagePageStream;
+                type ReadTenantRecordStream = TenantRecordStream;
 
+                $(fn $call($request) -> $response;)*
+            }
+        }
+
+        impl LogRouter {
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
                 self.open_for(&request).await?.$call(request).await
             })*

@@ -13,6 +13,7 @@ use super::{
     access_log::reader,
     caller,
     open_log::{CheckpointView, blocking, fault, page, tenant},
+    service::grpc_service,
     status::malformed,
 };
 use crate::api::access::{Caller, Rpc, TenantScope, check_collector, console};
@@ -20,10 +21,21 @@ use crate::api::access::{Caller, Rpc, TenantScope, check_collector, console};
 const KEYS_MAX: usize = 1_000;
 const SUBJECTS_MAX: usize = 64;
 
-#[tonic::async_trait]
-impl Browse for LogRouter {
-    type FollowTenantStream = BoxStream<'static, Result<v1::FollowTenantResponse, Status>>;
+grpc_service! {
+    impl Browse for LogRouter {
+        type FollowTenantStream = BoxStream<'static, Result<v1::FollowTenantResponse, Status>>;
 
+        fn get_own_roles(v1::GetOwnRolesRequest) -> v1::GetOwnRolesResponse;
+        fn find_sessions(v1::FindSessionsRequest) -> v1::FindSessionsResponse;
+        fn count_keys(v1::CountKeysRequest) -> v1::CountKeysResponse;
+        fn find_issuers(v1::FindIssuersRequest) -> v1::FindIssuersResponse;
+        fn follow_tenant(v1::FollowTenantRequest)
+            -> BoxStream<'static, Result<v1::FollowTenantResponse, Status>>;
+        fn list_lane_events(v1::ListLaneEventsRequest) -> v1::ListLaneEventsResponse;
+    }
+}
+
+impl LogRouter {
     async fn get_own_roles(
         &self,
         request: Request<v1::GetOwnRolesRequest>,
@@ -158,7 +170,8 @@ impl Browse for LogRouter {
     async fn follow_tenant(
         &self,
         request: Request<v1::FollowTenantRequest>,
-    ) -> Result<Response<Self::FollowTenantStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<v1::FollowTenantResponse, Status>>>, Status>
+    {
         let log = self.open_for(&request).await?;
         let (caller, purpose) = reader(&request)?;
         let v1::FollowTenantRequest {

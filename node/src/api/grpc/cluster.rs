@@ -15,6 +15,7 @@ use super::{
     access_log::reader,
     caller,
     open_log::{blocking, fault},
+    service::grpc_service,
     status::malformed,
 };
 use crate::{
@@ -26,14 +27,27 @@ use crate::{
 const ADDRESS_BYTES_MAX: usize = 260;
 const FACTS_PAGE_BYTES: usize = 1 << 20;
 
-#[tonic::async_trait]
-impl Cluster for LogRouter {
-    type ReadRecentFactsStream = BoxStream<'static, Result<v1::RecentFactsPage, Status>>;
+grpc_service! {
+    impl Cluster for LogRouter {
+        type ReadRecentFactsStream = BoxStream<'static, Result<v1::RecentFactsPage, Status>>;
 
+        fn read_recent_facts(v1::ReadRecentFactsRequest)
+            -> BoxStream<'static, Result<v1::RecentFactsPage, Status>>;
+        fn list_members(v1::ListMembersRequest) -> v1::ListMembersResponse;
+        fn announce_log_server(v1::LogServer) -> v1::AnnounceLogServerResponse;
+        fn get_admission_inputs(v1::GetAdmissionInputsRequest) -> v1::GetAdmissionInputsResponse;
+        fn prove_signers(v1::ProveSignersRequest) -> v1::GetRegistrationsResponse;
+        fn finish_backup(v1::FinishBackupRequest) -> v1::FinishBackupResponse;
+        fn accept_clock(v1::AcceptClockRequest) -> v1::AcceptClockResponse;
+        fn list_loss_reports(v1::ListLossReportsRequest) -> v1::LossReportList;
+    }
+}
+
+impl LogRouter {
     async fn read_recent_facts(
         &self,
         request: Request<v1::ReadRecentFactsRequest>,
-    ) -> Result<Response<Self::ReadRecentFactsStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<v1::RecentFactsPage, Status>>>, Status> {
         let api = self.node()?;
         let (caller, purpose) = reader(&request)?;
         api.check_role(&caller, Rpc::ReadRecentFacts, TenantScope::Everything)?;

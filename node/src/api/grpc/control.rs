@@ -22,16 +22,46 @@ use proofline_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{NodeContext, caller, containment::ContainmentStream, open_log::page};
+use super::{
+    NodeContext, caller, containment::ContainmentStream, open_log::page, service::grpc_service,
+};
 use crate::{
     api::access::{Rpc, TenantScope},
     storage::state::StateDb,
 };
 
-#[tonic::async_trait]
-impl Control for NodeContext {
-    type WatchContainmentStream = ContainmentStream;
+grpc_service! {
+    impl Control for NodeContext {
+        type WatchContainmentStream = ContainmentStream;
 
+        fn submit_command(SubmitCommandRequest) -> SubmitCommandResponse;
+        fn list_agents(ListAgentsRequest) -> ListAgentsResponse;
+        fn list_collectors(ListCollectorsRequest) -> ListCollectorsResponse;
+        fn list_containments(ListContainmentsRequest) -> ListContainmentsResponse;
+        fn get_containment_status(GetContainmentStatusRequest) -> GetContainmentStatusResponse;
+        fn watch_containment(WatchContainmentRequest) -> ContainmentStream;
+        fn list_outlets(ListOutletsRequest) -> ListOutletsResponse;
+        fn list_deliveries(ListDeliveriesRequest) -> ListDeliveriesResponse;
+        fn after_containment(AfterContainmentRequest) -> AfterContainmentResponse;
+        fn get_rules(GetRulesRequest) -> GetRulesResponse;
+        fn list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
+        fn list_unresolved(ListUnresolvedRequest) -> ListUnresolvedResponse;
+        fn list_servers(ListServersRequest) -> ListServersResponse;
+        fn list_tools(ListToolsRequest) -> ListToolsResponse;
+        fn list_purposes(ListPurposesRequest) -> ListPurposesResponse;
+        fn list_incidents(ListIncidentsRequest) -> ListIncidentsResponse;
+        fn list_holds(ListHoldsRequest) -> ListHoldsResponse;
+        fn list_operators(ListOperatorsRequest) -> ListOperatorsResponse;
+        fn list_grants(ListGrantsRequest) -> ListGrantsResponse;
+        fn cluster_status(ClusterStatusRequest) -> ClusterStatusResponse;
+        fn change_membership(ChangeMembershipRequest) -> ChangeMembershipResponse;
+        fn put_certificates(PutCertificatesRequest) -> PutCertificatesResponse;
+        fn get_certificates(GetCertificatesRequest) -> GetCertificatesResponse;
+        fn list_token_keys(ListTokenKeysRequest) -> ListTokenKeysResponse;
+    }
+}
+
+impl NodeContext {
     async fn submit_command(
         &self,
         request: Request<SubmitCommandRequest>,

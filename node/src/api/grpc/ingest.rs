@@ -26,6 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     NodeContext, caller,
+    service::grpc_service,
     status::{denied, fault_status, malformed},
     submit::{Route, SubmitResult},
 };
@@ -33,10 +34,25 @@ use crate::api::access::{Caller, check_collector};
 
 type ReceiptStream = std::pin::Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
 
-#[tonic::async_trait]
-impl Ingest for NodeContext {
-    type AppendStreamStream = ReceiptStream;
+grpc_service! {
+    impl Ingest for NodeContext {
+        type AppendStreamStream = ReceiptStream;
 
+        fn open_lane(OpenLaneRequest) -> OpenLaneResponse;
+        fn append(AppendRequest) -> AppendResponse;
+        fn propose(ProposeRequest) -> ProposeResponse;
+        fn await_approvals(AwaitApprovalsRequest) -> AwaitApprovalsResponse;
+        fn append_stream(Streaming<AppendRequest>) -> ReceiptStream;
+        fn get_collector_head(GetCollectorHeadRequest) -> GetCollectorHeadResponse;
+        fn get_session_binding(GetSessionBindingRequest) -> GetSessionBindingResponse;
+        fn find_events(FindEventsRequest) -> FindEventsResponse;
+        fn check_token(CheckTokenRequest) -> CheckTokenResponse;
+        fn get_call(GetCallRequest) -> GetCallResponse;
+        fn list_erasures(ListErasuresRequest) -> ListErasuresResponse;
+    }
+}
+
+impl NodeContext {
     async fn open_lane(
         &self,
         request: Request<OpenLaneRequest>,

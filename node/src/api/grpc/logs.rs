@@ -19,6 +19,7 @@ use super::{
     access_log::reader,
     caller,
     open_log::{blocking, fault, page},
+    service::grpc_service,
     status::{malformed, refusal_status, refused, retryable_status},
 };
 use crate::time;
@@ -33,8 +34,18 @@ const ROWS_BYTES_MAX: usize = 2 << 20;
 /// A page of a starting state ends with the row that takes it to this size.
 const STATE_PAGE_BYTES: usize = 1 << 20;
 
-#[tonic::async_trait]
-impl Logs for LogRouter {
+grpc_service! {
+    impl Logs for LogRouter {
+        fn list_logs(ListLogsRequest) -> ListLogsResponse;
+        fn prepare_successor(PrepareSuccessorRequest) -> PrepareSuccessorResponse;
+        fn admit_reader(AdmitReaderRequest) -> AdmitReaderResponse;
+        fn begin_backup(v1::BeginBackupRequest) -> v1::BeginBackupResponse;
+        fn read_signatures(v1::ReadSignaturesRequest) -> v1::SignaturesPage;
+        fn prove_rows(ProveRowsRequest) -> ProveRowsResponse;
+    }
+}
+
+impl LogRouter {
     async fn list_logs(
         &self,
         request: Request<ListLogsRequest>,

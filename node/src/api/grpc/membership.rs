@@ -33,6 +33,7 @@ use super::{
 };
 use crate::{
     api::access::Caller,
+    net::status::StatusBuilder,
     raft::{
         clock_guard::unix_ns,
         leadership::Leadership,
@@ -158,10 +159,11 @@ impl NodeContext {
                 .remove(&leader)
                 .map(|member| member.client_address)
                 .unwrap_or_default();
-            return Err(refused(
-                Reason::NotTheLeader,
-                format!("the leader is node {leader}: ask it, at {address}"),
-            ));
+            return Err(
+                StatusBuilder::new(tonic::Code::FailedPrecondition, Reason::NotTheLeader)
+                    .with("leader_address", &address)
+                    .status(format!("the leader is node {leader}: ask it, at {address}")),
+            );
         }
 
         // In a task of its own: a caller that hangs up does not leave a change half done.

@@ -23,6 +23,7 @@ use super::{
     NodeContext, caller,
     lineage::SLOW_READER_TIMEOUT,
     open_log::blocking,
+    service::grpc_service,
     status::{busy, deadline_exceeded, refused, retryable_status, unknown, vault_status},
 };
 use crate::{
@@ -41,11 +42,22 @@ const TENANTS_MAX: usize = 100;
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
-impl Payloads for NodeContext {
-    type ReadPayloadsStream = ResponseStream<v1::ReadPayloadsResponse>;
-    type SearchPayloadsStream = ResponseStream<v1::SearchPayloadsResponse>;
+grpc_service! {
+    impl Payloads for NodeContext {
+        type ReadPayloadsStream = ResponseStream<v1::ReadPayloadsResponse>;
+        type SearchPayloadsStream = ResponseStream<v1::SearchPayloadsResponse>;
 
+        fn put_payload(v1::PutPayloadRequest) -> v1::PutPayloadResponse;
+        fn put_payloads(v1::PutPayloadsRequest) -> v1::PutPayloadsResponse;
+        fn get_payload(v1::GetPayloadRequest) -> v1::GetPayloadResponse;
+        fn read_payloads(v1::ReadPayloadsRequest) -> ResponseStream<v1::ReadPayloadsResponse>;
+        fn search_payloads(v1::SearchPayloadsRequest) -> ResponseStream<v1::SearchPayloadsResponse>;
+        fn get_erasure(v1::GetErasureRequest) -> v1::GetErasureResponse;
+        fn get_retention(GetRetentionRequest) -> RetentionReport;
+    }
+}
+
+impl NodeContext {
     async fn put_payload(
         &self,
         request: Request<v1::PutPayloadRequest>,
@@ -76,7 +88,7 @@ impl Payloads for NodeContext {
     async fn read_payloads(
         &self,
         request: Request<v1::ReadPayloadsRequest>,
-    ) -> Result<Response<Self::ReadPayloadsStream>, Status> {
+    ) -> Result<Response<ResponseStream<v1::ReadPayloadsResponse>>, Status> {
         self.read_many(caller(&request)?, request.into_inner())
             .await
             .map(Response::new)
@@ -85,7 +97,7 @@ impl Payloads for NodeContext {
     async fn search_payloads(
         &self,
         request: Request<v1::SearchPayloadsRequest>,
-    ) -> Result<Response<Self::SearchPayloadsStream>, Status> {
+    ) -> Result<Response<ResponseStream<v1::SearchPayloadsResponse>>, Status> {
         self.search(caller(&request)?, request.into_inner())
             .await
             .map(Response::new)

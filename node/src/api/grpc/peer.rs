@@ -28,6 +28,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     NodeContext,
+    service::grpc_service,
     status::{denied, refused, retryable_status},
 };
 use crate::{
@@ -164,12 +165,39 @@ enum PeerCallKind {
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 type ProposeResponseStream = ResponseStream<ProposeResponse>;
 
-#[tonic::async_trait]
-impl Peer for PeerService {
-    type AppendStreamStream = ResponseStream<AppendEntriesResponse>;
-    type ProposeStreamStream = ProposeResponseStream;
-    type FetchEndedLogStream = ResponseStream<SnapshotChunk>;
+grpc_service! {
+    impl Peer for PeerService {
+        type AppendStreamStream = ResponseStream<AppendEntriesResponse>;
+        type ProposeStreamStream = ProposeResponseStream;
+        type FetchEndedLogStream = ResponseStream<SnapshotChunk>;
 
+        fn append_entries(AppendEntriesRequest) -> AppendEntriesResponse;
+        fn append_stream(Streaming<AppendEntriesRequest>) -> ResponseStream<AppendEntriesResponse>;
+        fn request_vote(VoteRequest) -> VoteResponse;
+        fn take_over(TakeOverRequest) -> TakeOverResponse;
+        fn install_snapshot(Streaming<SnapshotChunk>) -> InstallSnapshotResponse;
+        fn get_arrivals(GetArrivalsRequest) -> GetArrivalsResponse;
+        fn propose(ProposeRequest) -> ProposeResponse;
+        fn propose_stream(Streaming<ProposeRequest>) -> ProposeResponseStream;
+        fn get_read_index(GetReadIndexRequest) -> GetReadIndexResponse;
+        fn cosign(CosignRequest) -> CosignResponse;
+        fn check_commitment(CheckCommitmentRequest) -> CheckCommitmentResponse;
+        fn get_status(GetStatusRequest) -> GetStatusResponse;
+        fn accept_clock(AcceptClockRequest) -> NodeClock;
+        fn exchange_checkpoint(PublishedCheckpoint) -> PublishedCheckpoint;
+        fn store_payload(HeldPayload) -> StorePayloadResponse;
+        fn fetch_payload(PayloadPlace) -> HeldPayload;
+        fn store_payloads(StorePayloadsRequest) -> PutPayloadsResponse;
+        fn fetch_payloads(FetchPayloadsRequest) -> ReadPayloadsResponse;
+        fn list_payloads(ListPayloadsRequest) -> ListPayloadsResponse;
+        fn get_node_erasure(GetErasureRequest) -> NodeErasure;
+        fn prepare_log(PrepareLogRequest) -> Readiness;
+        fn fetch_ended_log(FetchEndedLogRequest) -> ResponseStream<SnapshotChunk>;
+        fn get_shared_keys(GetSharedKeysRequest) -> GetSharedKeysResponse;
+    }
+}
+
+impl PeerService {
     async fn append_entries(
         &self,
         request: Request<AppendEntriesRequest>,
@@ -182,7 +210,7 @@ impl Peer for PeerService {
     async fn append_stream(
         &self,
         request: Request<Streaming<AppendEntriesRequest>>,
-    ) -> Result<Response<Self::AppendStreamStream>, Status> {
+    ) -> Result<Response<ResponseStream<AppendEntriesResponse>>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
 
@@ -468,7 +496,7 @@ impl Peer for PeerService {
     async fn fetch_ended_log(
         &self,
         request: Request<FetchEndedLogRequest>,
-    ) -> Result<Response<Self::FetchEndedLogStream>, Status> {
+    ) -> Result<Response<ResponseStream<SnapshotChunk>>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
 
         let log = request.get_ref().log;
