@@ -5,8 +5,8 @@
 //! before it is acknowledged; a log that changed, or lost what its mark covers, is refused at the
 //! next start; after a failed write nothing more is written.
 //!
-//! It does not parse groups, and it never repairs. A node whose Raft log is refused rejoins the
-//! cluster as a new one.
+//! It does not parse groups, and its only repair is to drop a torn last record. A node whose Raft
+//! log is refused rejoins the cluster as a new one.
 
 mod cache;
 mod error;
@@ -17,6 +17,7 @@ mod mark;
 mod open;
 mod record;
 mod records;
+mod torn_tail;
 mod unsynced;
 mod writer;
 

@@ -19,4 +19,5 @@ mod raft_suite;
 mod recheck;
 mod state;
 mod tls;
+mod torn_tail;
 mod world;

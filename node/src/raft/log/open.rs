@@ -12,6 +12,7 @@ use super::{
     mark::{HighWaterFile, HighWaterMark, LogTip},
     record,
     records::{PurgePoint, RecordDb},
+    torn_tail::TornTail,
 };
 use crate::raft_types::{LogId, Vote};
 
@@ -55,7 +56,7 @@ pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<VerifiedRaft
     }
 
     let (mut high_water, mark) = HighWaterFile::open(mark_path)?;
-    let records = RecordDb::open(records_path)?;
+    let records = open_records(records_path, &mark)?;
     let vote = records.vote()?;
     let committed = records.committed()?;
     let purged = records.purged()?;
@@ -78,6 +79,37 @@ pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<VerifiedRaft
         tip,
         sizes,
     })
+}
+
+/// Opens the database, without a torn last record if the rest holds all that the mark promises.
+/// Any other damage leaves the files as they are.
+fn open_records(path: &Path, mark: &HighWaterMark) -> Result<RecordDb, RaftLogError> {
+    let damage = match RecordDb::open(path) {
+        Err(damage @ RaftLogError::Corrupted { .. }) => damage,
+        opened => return opened,
+    };
+    let failed = |source| RaftLogError::File {
+        action: "recovering",
+        path: path.to_owned(),
+        source,
+    };
+
+    let Some(tail) = TornTail::find(path).map_err(failed)? else {
+        return Err(damage);
+    };
+    match check_until_damage(path, mark) {
+        Ok(()) => tail.cut().map_err(failed)?,
+        Err(disk @ RaftLogError::Database { .. }) => return Err(disk),
+        Err(_) => return Err(damage),
+    }
+
+    RecordDb::open(path)
+}
+
+fn check_until_damage(path: &Path, mark: &HighWaterMark) -> Result<(), RaftLogError> {
+    let records = RecordDb::read_until_damage(path)?;
+    verify(&records, records.purged()?, mark)?;
+    check_vote(records.vote()?, mark)
 }
 
 /// Walks the whole chain and returns its end, and how large its records are.

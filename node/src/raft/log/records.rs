@@ -28,6 +28,7 @@ const PURGED: &[u8] = b"purged";
 const WRITE_BUFFER_BYTES: usize = 24 << 20;
 const FILE_BYTES: u64 = 64 << 20;
 const WAL_BYTES: u64 = 96 << 20;
+const FILES_OPEN_MAX: i32 = 64;
 /// Size limit of each RocksDB info log file.
 const INFO_LOG_BYTES: usize = 8 << 20;
 
@@ -68,16 +69,31 @@ impl RecordDb {
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         options.set_recycle_log_file_num(0);
         options.set_max_total_wal_size(WAL_BYTES);
-        options.set_max_open_files(64);
+        options.set_max_open_files(FILES_OPEN_MAX);
         // Flushed records are hardly ever read, and would push the state out of the page cache.
         options.set_use_direct_io_for_flush_and_compaction(supports_direct_io(path));
         options.set_keep_log_file_num(4);
         options.set_max_log_file_size(INFO_LOG_BYTES);
 
-        let families =
-            [RECORDS, META].map(|name| ColumnFamilyDescriptor::new(name, family_options()));
-        let db = DB::open_cf_descriptors(&options, path, families)
-            .map_err(|error| RaftLogError::database("opening", error))?;
+        Self::new(DB::open_cf_descriptors(&options, path, families()))
+    }
+
+    /// Opens what precedes the first damage in the write-ahead log, and changes no file.
+    pub(super) fn read_until_damage(path: &Path) -> Result<Self, RaftLogError> {
+        let mut options = Options::default();
+        options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+        options.set_max_open_files(FILES_OPEN_MAX);
+
+        Self::new(DB::open_cf_descriptors_read_only(
+            &options,
+            path,
+            families(),
+            false,
+        ))
+    }
+
+    fn new(opened: Result<DB, rocksdb::Error>) -> Result<Self, RaftLogError> {
+        let db = opened.map_err(|error| RaftLogError::database("opening", error))?;
 
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
@@ -244,6 +260,10 @@ fn supports_direct_io(path: &Path) -> bool {
         path.parent()
     };
     directory.is_some_and(|directory| rustix::fs::open(directory, flags, Mode::empty()).is_ok())
+}
+
+fn families() -> [ColumnFamilyDescriptor; 2] {
+    [RECORDS, META].map(|name| ColumnFamilyDescriptor::new(name, family_options()))
 }
 
 fn family_options() -> Options {
