@@ -174,6 +174,16 @@ class ClaudeCodeTests(AgentTests):
         ledger.wait_until(lambda: len(ledger.prompt_templates(self.name)) == 2)
         self.assertEqual(ledger.prompt_templates(self.name), ["", "automatic"])
 
+    def test_background_command_gets_its_real_outcome(self) -> None:
+        self.agent = ClaudeCodeWithBackgroundTasks()
+        fails = Call("Bash", {"command": "sleep 2; ls no-such-file", "run_in_background": True})
+        outlasts_timeout = Call("Bash", {"command": "true; sleep 3; true", "timeout": 1000})
+        self.play([fails, outlasts_timeout, self.agent.shell("true; sleep 5; true")])
+
+        expected = ["allow failed", "allow succeeded", "allow succeeded"]
+        ledger.wait_until(lambda: ledger.record(self.name).calls == expected)
+        self.assertEqual(ledger.record(self.name).calls, expected)
+
     def edit(self) -> Path:
         """Leaves an uncommitted change, which `git restore` would lose."""
         file = PROJECT / f"{self.name}.md"
@@ -317,6 +327,11 @@ class GeminiCliTests(AgentTests):
 
     def test_sub_agent_is_guarded(self) -> None:
         self.check_sub_agent(["allow succeeded", "allow succeeded", "deny", "allow succeeded"], sessions=1)
+
+    def test_background_command_has_no_outcome(self) -> None:
+        started = Call("run_shell_command", {"command": "sleep 3; ls no-such-file", "is_background": True})
+        script = self.play([started, self.agent.shell("true")])
+        self.assert_record(script, ["allow", "allow succeeded"])
 
 
 del AgentTests

@@ -29,6 +29,8 @@ pub(crate) struct HookReport {
     /// The request id that earlier releases gave it, or its prefix.
     pub(crate) released_id: String,
     pub(crate) has_arguments: bool,
+    /// The call's command has only started, and runs in the background.
+    pub(crate) is_start: bool,
 }
 
 /// A call that a report may be about.
@@ -94,11 +96,15 @@ impl Authorizer {
             outcome.status,
             ReportedStatus::Succeeded | ReportedStatus::Unknown
         ) || outcome.error_type.starts_with(proofline_ledger::EXIT_CODE);
+        // Telemetry takes a start for a success, so it has nothing to add to one.
         let is_final = if is_stopped {
             has_run
         } else {
-            outcome.status != ReportedStatus::Unknown
+            report.is_start || outcome.status != ReportedStatus::Unknown
         };
+
+        // A start leaves an allowed call open. For any other, only an outcome shows that it ran.
+        let mut stays_open = report.is_start && record.as_ref().is_some_and(|it| it.answer.go);
         if is_stopped && has_run {
             outcome.status = ReportedStatus::Succeeded;
         }
@@ -118,9 +124,12 @@ impl Authorizer {
                 self.outcomes.report_unasked(ran, id, outcome).await?;
             }
             outcome = OutcomeReport::of_status(ReportedStatus::Cancelled, REWRITTEN.to_owned());
+            stays_open = false;
         }
 
-        if self
+        if stays_open {
+            self.outcomes.report_start(&key, outcome).await?;
+        } else if self
             .outcomes
             .report_running(&key, logged.as_ref(), &mut outcome, false)
             .await?
@@ -154,6 +163,37 @@ impl Authorizer {
         Ok(())
     }
 
+    /// Reports the end of a background command. A failure must not cost the hook its own record, and
+    /// leaves the outcome unknown.
+    pub(crate) async fn report_end(
+        &self,
+        report: &HookReport,
+        mut outcome: OutcomeReport,
+        caller: &Caller,
+    ) {
+        let reporting = async {
+            let Candidate { key, logged, .. } = self.find_hooked(report, caller).await?;
+            let logged = logged.as_ref();
+
+            let running = self
+                .outcomes
+                .report_running(&key, logged, &mut outcome, false);
+            if running.await?.is_none() {
+                self.outcomes
+                    .report_queued(&key, (logged, None), outcome, false)
+                    .await?;
+            }
+            Ok::<_, ApiError>(())
+        };
+
+        // Agents also report the end of tasks whose calls have ended, such as sub-agents.
+        if let Err(problem) = reporting.await
+            && problem.error != ErrorCode::AlreadyReported
+        {
+            tracing::warn!("cannot record the end of a task: {}", problem.message);
+        }
+    }
+
     /// The ledger's word counts, because another relay may have ended the relay's own call.
     async fn find_hooked(
         &self,
@@ -180,11 +220,7 @@ impl Authorizer {
                 .logged
                 .as_ref()
                 .is_some_and(|it| it.state() == CallState::Open);
-            let is_running = is_open
-                && it
-                    .record
-                    .as_ref()
-                    .is_some_and(|it| it.answer.go && it.outcome.is_none());
+            let is_running = is_open && it.record.as_ref().is_some_and(|it| it.awaits_report());
             let index = it.logged.as_ref().map_or(0, |it| it.index);
             (
                 !report.differs_from(&it.key),
@@ -194,11 +230,7 @@ impl Authorizer {
         };
         let own_index = own
             .as_ref()
-            .and_then(|own| {
-                own.record
-                    .as_ref()
-                    .filter(|it| it.answer.go && it.outcome.is_none())
-            })
+            .and_then(|own| own.record.as_ref().filter(|it| it.awaits_report()))
             .map(|it| it.index());
         let is_own_unlisted = own_index.is_some_and(|index| {
             index.is_none()

@@ -91,12 +91,12 @@ impl OpenRequests {
             .collect()
     }
 
-    /// Returns the lowest key with this prefix whose call is running.
+    /// Returns the lowest key with this prefix whose call is running in the foreground.
     pub(super) fn first_running(&self, prefix: &str) -> Option<String> {
         let is_running = |open: &OpenRequest| {
-            open.state
-                .try_lock()
-                .is_ok_and(|state| matches!(*state, RequestState::Running(..)))
+            open.state.try_lock().is_ok_and(
+                |state| matches!(&*state, RequestState::Running(it) if !it.record.is_background),
+            )
         };
 
         self.lock()

@@ -167,6 +167,33 @@ impl OutcomeRecorder {
         ))
     }
 
+    /// Leaves a call open whose command has moved to the background. If another relay allowed it,
+    /// that one ends it in time.
+    pub(super) async fn report_start(
+        &self,
+        key: &str,
+        mut report: OutcomeReport,
+    ) -> Result<(), ApiError> {
+        let RequestLookup::Open(open) = self.requests.find(key)? else {
+            return Ok(());
+        };
+        let RequestState::Running(running) = &mut *open.state.lock().await else {
+            return Ok(());
+        };
+
+        self.remember_result(&running.record, running.call.as_deref(), &mut report)
+            .await?;
+        running.record.is_background = true;
+        self.storage
+            .store
+            .write(vec![running.record.write(key)])
+            .await?;
+
+        running.result.mark_received();
+        running.deadline = outcome_deadline(&self.registration.config);
+        Ok(())
+    }
+
     /// Only the log orders the events of two relays, so an outcome that `is_urgent` gets a moment to be
     /// committed.
     async fn acknowledge(
@@ -267,17 +294,23 @@ impl OutcomeRecorder {
                 && (stored.intent.event_id.is_empty() || stored.intent.event_id == intent.event_id)
             {
                 (record.answer, record.grant) = (stored.answer, stored.grant);
+                record.is_background = stored.is_background;
             }
         }
 
         let tree = self.sessions.tree(caller, session_id(intent))?;
         let call = self.sessions.memory().call(&tree.key, key).await;
+        let mut result = self.sessions.missing_results.begin(&tree, call.as_deref());
+        if record.is_background {
+            result.mark_received();
+        }
+
         let running = RunningCall {
             record,
             permit: Some(Box::new(permit)),
             deadline: outcome_deadline(&self.registration.config),
             call: None,
-            result: self.sessions.missing_results.begin(&tree, call.as_deref()),
+            result,
         };
         self.requests.open(
             key,

@@ -5,6 +5,7 @@
 //! empty. An explicit allow would skip the agent's own permission prompt.
 
 mod after_call;
+mod background;
 mod before_call;
 mod call_ids;
 mod dialect;

@@ -49,7 +49,7 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) worktrees: Vec<Worktree>,
     pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
-    #[serde(default = "timeout_ms")]
+    #[serde(default = "timeout_ms", deserialize_with = "whole_number")]
     pub(crate) timeout_ms: u64,
     /// The entry point that sends the request: a hook and a proxy may both see one call.
     #[serde(skip)]
@@ -93,6 +93,14 @@ impl TokenRecipient {
     }
 }
 
+/// Some languages write every number with a point, as in `812.0`.
+fn whole_number<'de, D: serde::Deserializer<'de>>(input: D) -> Result<u64, D::Error> {
+    let number = Value::Number(Deserialize::deserialize(input)?);
+    proofline_forms::integer(&number).ok_or_else(|| {
+        serde::de::Error::custom(format!("expected a whole number from 0 up, found {number}"))
+    })
+}
+
 fn timeout_ms() -> u64 {
     3_000
 }
@@ -131,6 +139,9 @@ impl AuthorizationRequest {
     }
 }
 
+/// The `error_type` of a command that has started, and whose end is not known.
+pub(crate) const STILL_RUNNING: &str = "exit_code_unknown";
+
 /// A caller's report of a call's outcome.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -138,15 +149,15 @@ pub(crate) struct OutcomeReport {
     pub(crate) status: ReportedStatus,
     #[serde(default)]
     pub(crate) error_type: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub(crate) records: u64,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub(crate) bytes_in: u64,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub(crate) bytes_out: u64,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub(crate) duration_ms: u64,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "whole_number")]
     pub(crate) amount_minor: u64,
     pub(crate) result: Option<Value>,
     /// Part of the request was too large to be read.

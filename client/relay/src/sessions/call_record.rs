@@ -38,6 +38,9 @@ pub(crate) struct CallRecord {
     /// It is proposed again once its approval is resolved.
     #[serde(default)]
     pub(crate) is_held: bool,
+    /// Its command runs in the background, and the agent has all of its result so far.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_background: bool,
     /// The digest of what the caller reported, and the outcome that it became.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<(String, Vec<u8>)>,
@@ -72,6 +75,7 @@ impl CallRecord {
             answer,
             intent,
             is_held: false,
+            is_background: false,
             outcome: None,
             result: None,
             grant: None,
@@ -143,6 +147,11 @@ impl CallRecord {
     /// Returns whether its response lets it run, perhaps after a confirmation.
     pub(crate) fn may_run(&self) -> bool {
         self.answer.go || self.answer.awaits_confirmation
+    }
+
+    /// Returns whether the hook after the call is still to come.
+    pub(crate) fn awaits_report(&self) -> bool {
+        self.answer.go && self.outcome.is_none() && !self.is_background
     }
 
     pub(crate) fn has_failed_open(&self) -> bool {

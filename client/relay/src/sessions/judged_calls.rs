@@ -250,6 +250,19 @@ impl CallerRecords<'_> {
             .is_some_and(|note| note.is_empty()))
     }
 
+    /// Lets a report that names only a background task find the call that started it.
+    pub(crate) async fn remember_task(self, root: &str, task: &str, call_id: &str) {
+        let write = put(self.key("task", &[root, task]), call_id.into(), CALL_KEPT_S);
+        self.store.write_best_effort(vec![write]).await;
+    }
+
+    pub(crate) fn call_of_task(self, root: &str, task: &str) -> Result<Option<String>, Fault> {
+        let id = self
+            .store
+            .idempotency_record(&self.key("task", &[root, task]))?;
+        Ok(id.map(|id| String::from_utf8_lossy(&id).into_owned()))
+    }
+
     /// `conversation` is the id that the agent's telemetry uses. Codex gives each sub-agent its
     /// own.
     pub(crate) async fn remember_session(self, conversation: &str, hooked: &HookedSession) {

@@ -84,8 +84,11 @@ impl MissingResults {
     }
 }
 
-impl Drop for AwaitedResult {
-    fn drop(&mut self) {
+impl AwaitedResult {
+    /// Notes that the result has come, although its call is still open.
+    pub(crate) fn mark_received(&mut self) {
+        self.if_lost = TreeState::default();
+
         let by_tree = &mut self.results.lock().by_tree;
         if let Some(of_tree) = by_tree.get_mut(&self.tree) {
             of_tree.remove(&self.id);
@@ -93,5 +96,11 @@ impl Drop for AwaitedResult {
                 by_tree.remove(&self.tree);
             }
         }
+    }
+}
+
+impl Drop for AwaitedResult {
+    fn drop(&mut self) {
+        self.mark_received();
     }
 }

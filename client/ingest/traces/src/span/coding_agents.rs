@@ -8,6 +8,7 @@ use super::Span;
 use crate::{
     dialects::{Dialect, fields::Field, roles::SpanRole},
     raw::{RawSpan, Signal},
+    value,
 };
 
 /// The error type of a command that was still running when its call returned.
@@ -51,6 +52,28 @@ impl Span {
             }
             _ => (),
         }
+
+        if self.is_background_start() {
+            self.set(Field::ErrorType, STILL_RUNNING.into());
+        }
+    }
+
+    /// Returns whether a call that did not fail asked for its command to run in the background.
+    fn is_background_start(&self) -> bool {
+        let has_failed = self.get(Field::ErrorType).is_some()
+            || self.text(Field::Success).as_deref() == Some("false");
+        if self.act != Some(SpanRole::ToolCall) || has_failed || !self.server().is_empty() {
+            return false;
+        }
+
+        let flag = match (self.dialect, self.tool().as_str()) {
+            (Some(Dialect::ClaudeCode), "Monitor") => return true,
+            (Some(Dialect::ClaudeCode), "Bash" | "PowerShell") => "run_in_background",
+            (Some(Dialect::GeminiCli), "run_shell_command") => "is_background",
+            _ => return false,
+        };
+        let arguments = self.get(Field::Arguments).cloned().map(value::arguments);
+        arguments.is_some_and(|it| it.get(flag) == Some(&Value::Bool(true)))
     }
 
     fn read_codex_output(&mut self) {

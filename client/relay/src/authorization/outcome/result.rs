@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::OutcomeRecorder;
 use crate::{
-    protocol::request::{OutcomeReport, ReportedStatus},
+    protocol::request::{OutcomeReport, ReportedStatus, STILL_RUNNING},
     sessions::{
         call_record::{CallRecord, request_of},
         context::ContextUpdate,
@@ -66,6 +66,21 @@ impl OutcomeRecorder {
         Ok((outcome, commitment))
     }
 
+    /// Remembers what a call that is still open has shown so far.
+    pub(super) async fn remember_result(
+        &self,
+        record: &CallRecord,
+        call: Option<&ToolCall>,
+        report: &mut OutcomeReport,
+    ) -> Result<(), Fault> {
+        let result = report.take_result();
+        let mut update = self.sessions.update(request_of(&record.intent).1);
+
+        self.read_result(&mut update, (record, call), report, result.as_ref())
+            .await?;
+        update.commit().await
+    }
+
     /// Applies the tool map to a result, and remembers the result and its records for the session's
     /// later calls.
     async fn read_result(
@@ -110,7 +125,7 @@ impl OutcomeRecorder {
             .is_some_and(|it| it.unsourced_local);
         if was_doubted
             && record.answer.awaits_confirmation
-            && report.status == ReportedStatus::Succeeded
+            && (report.status == ReportedStatus::Succeeded || report.error_type == STILL_RUNNING)
         {
             self.sessions.remember_confirmed(&tree.key, call).await?;
         }
@@ -181,9 +196,18 @@ impl OutcomeRecorder {
         let is_unread = report.is_cut
             || report.error_type == UNREADABLE_RESULT
             || (may_have_result && result.is_none());
+
+        // A background command writes to a file. The relay cannot tell when the agent reads that,
+        // and no outcome taints the session in the ledger before then.
+        let is_fetching = report.error_type == STILL_RUNNING
+            && record
+                .action()
+                .is_some_and(|intent| intent.resources.iter().any(is_untrusted));
+
         let state = TreeState {
-            read_free_text: is_unread || accessed_untrusted,
+            read_free_text: is_unread || accessed_untrusted || is_fetching,
             has_lost_text: is_unread,
+            has_unseen_text: is_fetching,
             ..TreeState::default()
         };
         update.mark(session, state)?;
@@ -249,5 +273,9 @@ fn has_untrusted_access(effects: &CallEffects) -> bool {
         .accesses
         .iter()
         .filter_map(|access| access.resource.as_ref())
-        .any(|resource| resource.tags.iter().any(|tag| tag == "untrusted"))
+        .any(is_untrusted)
+}
+
+fn is_untrusted(resource: &v1::Resource) -> bool {
+    resource.tags.iter().any(|tag| tag == "untrusted")
 }

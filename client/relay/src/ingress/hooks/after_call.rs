@@ -6,6 +6,7 @@ use proofline_ledger::EXIT_CODE;
 use serde_json::Value;
 
 use super::{
+    background,
     before_call::request_of,
     call_ids::{CallIds, id_prefix},
     dialect::{CodingAgent, HookInput},
@@ -13,7 +14,11 @@ use super::{
 use crate::{
     authorization::HookReport,
     identity::caller::Caller,
-    protocol::{report_body::ReportBody, request::OutcomeReport, response::ApiError},
+    protocol::{
+        report_body::ReportBody,
+        request::{OutcomeReport, ReportedStatus, STILL_RUNNING},
+        response::ApiError,
+    },
     tenant::Tenant,
 };
 
@@ -27,11 +32,22 @@ pub(super) async fn report(
     caller: &Caller,
     tenant: &Tenant,
 ) -> Result<(), ApiError> {
-    let error_type = agent
-        .exit_code(&call)
-        .map(|code| format!("{EXIT_CODE}{code}"));
-    let mut outcome = OutcomeReport::of_status(agent.status(&call), error_type.unwrap_or_default());
-    outcome.duration_ms = milliseconds(&call.duration_ms).unwrap_or(NOT_REPORTED);
+    if agent == CodingAgent::ClaudeCode {
+        background::follow_task(&call, caller, tenant).await?;
+    }
+
+    let is_start = background::is_start(agent, &call);
+    let mut outcome = if is_start {
+        OutcomeReport::of_status(ReportedStatus::Unknown, STILL_RUNNING.to_owned())
+    } else {
+        let error_type = agent
+            .exit_code(&call)
+            .map_or_else(String::new, |code| format!("{EXIT_CODE}{code}"));
+        OutcomeReport {
+            duration_ms: milliseconds(&call.duration_ms).unwrap_or(NOT_REPORTED),
+            ..OutcomeReport::of_status(agent.status(&call), error_type)
+        }
+    };
     outcome.result = [call.tool_response.take(), call.error.take()]
         .into_iter()
         .find(|value| !value.is_null());
@@ -41,6 +57,7 @@ pub(super) async fn report(
     let prefix = id_prefix(agent, &ids.action, tenant)?;
     let report = HookReport {
         has_arguments: !call.tool_input.is_null() && !body.has_cut("tool_input"),
+        is_start,
         call: request_of(agent, call, &ids, &prefix),
         prefix,
         released_id: ids.call.unwrap_or(ids.action),

@@ -7,6 +7,7 @@ use proofline_client::AUTOMATIC_PROMPT;
 use serde_json::json;
 
 use super::{
+    background,
     call_ids::CallIds,
     dialect::{CodingAgent, HookInput},
 };
@@ -57,6 +58,12 @@ pub(super) async fn record(
     let may_be_scheduled =
         matches!(agent, CodingAgent::ClaudeCode) && !input.is_typed() && tree.state.is_partial;
     let is_inserted = !prompt.trim().is_empty() && typed_part(&prompt).trim().is_empty();
+
+    // The agent can word a turn that it schedules as it likes.
+    let is_from_agent = !input.is_typed() && !is_scheduled;
+    if agent == CodingAgent::ClaudeCode && is_from_agent {
+        background::follow_notification(&input, &prompt, caller, tenant).await?;
+    }
 
     let mut report = EventReport {
         turn: input.turn(),

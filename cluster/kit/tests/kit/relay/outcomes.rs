@@ -49,7 +49,11 @@ impl RelayFixture {
     async fn report_failure(&self, id: &str, query: &str) {
         let path = format!("/v1/ask/{id}/outcome{query}");
         let (status, answer) = self
-            .call("POST", &path, &json!({ "status": "failed" }))
+            .call(
+                "POST",
+                &path,
+                &json!({ "status": "failed", "duration_ms": 812.0 }),
+            )
             .await;
         assert!(matches!(status, 200 | 202), "{answer}");
     }
