@@ -2,6 +2,7 @@
 
 mod caller;
 mod caller_tables;
+mod relay_paths;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +21,7 @@ use thiserror::Error;
 pub(crate) use self::caller::CallerConfig;
 use self::caller::{claims_error, resolve_keys};
 pub(crate) use self::caller_tables::CallerTables;
+pub(crate) use self::relay_paths::{RelayPaths, tenant_path};
 
 /// The default listen address.
 const HTTP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
@@ -141,6 +143,9 @@ pub struct TenantConfig {
     /// A copy of the relay's setting.
     #[serde(skip)]
     pub(crate) activated_tool_maps: bool,
+    /// The relay's own files, which no agent may read.
+    #[serde(skip)]
+    pub(crate) relay_paths: RelayPaths,
     /// What is stored as erasable payloads. Without it, as with `none`, only the arguments of calls
     /// that need approval are.
     pub content: Option<ContentLevel>,
@@ -427,8 +432,10 @@ impl Config {
             resolve_keys(&mut identity.keys, directory);
         }
 
+        let relay_paths = RelayPaths::of(self);
         for tenant in &mut self.tenants {
             tenant.activated_tool_maps = self.activated_tool_maps;
+            tenant.relay_paths = relay_paths.clone();
         }
 
         // A tool map may be named instead.

@@ -12,6 +12,7 @@ use crate::{
     program::{ProgramTable, program_name},
     spec::ToolSpec,
     token::TokenPolicy,
+    workspace::Workspace,
 };
 
 /// What shell commands do.
@@ -165,6 +166,41 @@ impl ToolMap {
         self.read_unmapped = later.read_unmapped.or(self.read_unmapped);
         self.has_outlines |= later.has_outlines;
         self
+    }
+
+    /// Adds credentials that only their owner knows the paths of. `files` count by themselves, and
+    /// `directories` with all below them. A map that guards no credentials stays as it is.
+    ///
+    /// # Errors
+    /// If the paths are too many or too long for a pattern.
+    #[doc(hidden)]
+    pub fn with_credentials(
+        self,
+        files: &[String],
+        directories: &[String],
+    ) -> Result<Self, toml::de::Error> {
+        if self
+            .when
+            .get("credentials")
+            .is_none_or(Condition::is_disabled)
+        {
+            return Ok(self);
+        }
+
+        let escaped = |path: &String| regex::escape(&Workspace::default().spell(path));
+        let below = directories.iter().map(|path| escaped(path) + "(/.*)?");
+        let paths: Vec<_> = files.iter().map(escaped).chain(below).collect();
+        let pattern = toml::Value::from(format!("^(file:)?({})$", paths.join("|")));
+
+        let map = format!(
+            "[when.proofline-files]\n\
+             of = ['reads', 'resources']\n\
+             matches = [{pattern}]\n\
+             uri = 'secret:proofline'\n\
+             classification = 'restricted'\n\
+             tags = ['credentials']"
+        );
+        Ok(self.with(map.parse()?))
     }
 
     /// Gives every intent an outline. Only a log of apply version 4 accepts that.

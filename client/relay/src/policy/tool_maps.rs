@@ -81,7 +81,11 @@ pub(crate) struct ToolMaps {
 impl ToolMaps {
     /// Reads the local maps, and the cached ones of the log.
     pub(crate) fn open(config: &TenantConfig, store: &Arc<RelayStore>) -> Result<Arc<Self>> {
-        let selection = Selection::read(&config.tools, MapScope::of(config))?;
+        let selection = Selection::read(
+            &config.tools,
+            MapScope::of(config),
+            config.relay_paths.clone(),
+        )?;
         let active = selection.select(&LoggedMaps::cached(store)?)?;
         let activated = MapChoice::unchosen(&[], LoggedMaps::cached(store)?.bundle.as_ref());
         Ok(Arc::new(Self {
@@ -244,18 +248,23 @@ fn read_map(given: &str) -> Result<MapChoice> {
 }
 
 impl ActiveMaps {
-    fn select(configured: &[MapChoice], scope: MapScope, logged: &LoggedMaps) -> Result<Self> {
+    fn select(configured: &[MapChoice], settings: &Selection, logged: &LoggedMaps) -> Result<Self> {
         let LoggedMaps {
             apply_version,
             activated_index,
             ..
         } = *logged;
-        let choices = match scope {
+        let choices = match settings.scope {
             MapScope::Configured => configured.to_vec(),
             MapScope::Activated => MapChoice::with_activated(configured, logged.bundle.as_ref()),
         };
 
-        let selection = MapSelection::new(&choices, logged.bundle.as_ref(), activated_index)?;
+        let mut selection = MapSelection::new(&choices, logged.bundle.as_ref(), activated_index)?;
+        let own = &settings.relay_paths;
+        selection.tools = selection
+            .tools
+            .with_credentials(&own.files, &own.directories)?;
+
         let digest = logged.bundle.as_ref().map(tool_maps_digest);
 
         Ok(Self {

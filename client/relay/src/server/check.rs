@@ -8,11 +8,11 @@ use proofline_client::{
 };
 
 use crate::{
+    config::tenant_path,
     config::{Config, ContentLevel, TenantConfig, redactor},
     delivery::registration::expiry_warning,
     identity::{listener::ListenerCertificate, registry::CallerRegistry},
     policy::tool_maps::local_warnings,
-    storage::directory::tenant_path,
 };
 
 /// Returns the warnings and notes on a configuration. Creates nothing.

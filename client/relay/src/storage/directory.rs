@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 use super::store::WriteOp;
 use crate::{
-    config::{Config, TenantConfig},
+    config::{Config, TenantConfig, tenant_path},
     storage::{
         TenantStorage,
         content::TenantContent,
@@ -164,10 +164,6 @@ impl TenantDirectory {
     }
 }
 
-pub(crate) fn tenant_path(data_dir: &Path, tenant: &str) -> PathBuf {
-    data_dir.join(file_name(tenant))
-}
-
 fn collector(config: &TenantConfig) -> Result<CollectorTable> {
     let path = || config.profile.display().to_string();
     let text = read_text(&config.profile).with_context(path)?;
@@ -195,33 +191,4 @@ fn collector(config: &TenantConfig) -> Result<CollectorTable> {
             .join(&own.key),
         ..own
     })
-}
-
-/// Returns the name of a directory for a tenant: any two have different ones.
-fn file_name(tenant: &str) -> String {
-    let escape = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_' {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02x}")
-        }
-    };
-    tenant.bytes().map(escape).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tenants_have_directories_of_their_own() {
-        assert_eq!(
-            (file_name("acme-1"), file_name("../acme"), file_name("%")),
-            (
-                "acme-1".to_owned(),
-                "%2e%2e%2facme".to_owned(),
-                "%25".to_owned()
-            )
-        );
-    }
 }

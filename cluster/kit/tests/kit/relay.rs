@@ -3,6 +3,7 @@
 mod agentgateway;
 mod api;
 mod approvals;
+mod background;
 mod claims;
 mod commands;
 mod confirmations;
@@ -23,6 +24,7 @@ mod observing;
 mod ordinary_input;
 mod outcomes;
 mod outlines;
+mod own_files;
 mod prompt_authors;
 mod provenance;
 mod records;

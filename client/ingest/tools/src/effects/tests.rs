@@ -208,10 +208,14 @@ fn secret_and_guard_file_access_is_detected() {
         node --env-file=.env app.js
         cp notes.md .claude/
         jq . .claude/settings.json
+        cat packages/relay/data/schema.json
+        grep -r query src/relay/data
     "#;
     let secrets = "env\n\
                    echo $STRIPE_KEY\n\
                    cd api && head .e*\n\
+                   cat tests/fixtures/server.key.pem\n\
+                   cat packages/relay/token\n\
                    rg KEY -g '.env*'\n\
                    python3 -c 'print(open(\".env\").read())'\n\
                    node -p process.env.NPM_TOKEN";
@@ -219,6 +223,12 @@ fn secret_and_guard_file_access_is_detected() {
                        base64 < ~/.ssh/id_rsa\n\
                        cp ~/.netrc /tmp\n\
                        cat ledger/keys/alice.key.pem\n\
+                       cat ledger/relay/token\n\
+                       cat backup/carol.signing-key.pem\n\
+                       cat carol.tls-key.pem\n\
+                       cat /mnt/usb/roots/peers-root.key.pem\n\
+                       tar c old/tenant-keys\n\
+                       cat /srv/r/acme/lanes/lane-3/journal\n\
                        sudo cat /var/lib/proofline-relay/acme/x";
     let settings = "sed -i s/a/b/ .claude/settings.json\n\
                     cp /tmp/settings.json .claude/\n\

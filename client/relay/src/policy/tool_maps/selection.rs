@@ -12,7 +12,7 @@ use proofline_tools::{LOG_PREFIX, MapChoice};
 
 use super::{ActiveMaps, LoggedMaps, ToolMaps, read_map};
 use crate::{
-    config::TenantConfig,
+    config::{RelayPaths, TenantConfig},
     identity::caller::{Caller, EDITORS},
     protocol::response::ApiError,
 };
@@ -36,7 +36,8 @@ impl MapScope {
 
 #[derive(Debug)]
 pub(super) struct Selection {
-    scope: MapScope,
+    pub(super) scope: MapScope,
+    pub(super) relay_paths: RelayPaths,
     /// The entries of `tools`.
     names: Vec<String>,
     configured: Vec<MapChoice>,
@@ -45,13 +46,14 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn read(names: &[String], scope: MapScope) -> Result<Self> {
+    pub(super) fn read(names: &[String], scope: MapScope, relay_paths: RelayPaths) -> Result<Self> {
         let configured = names
             .iter()
             .map(|name| read_map(name))
             .collect::<Result<_>>()?;
         Ok(Self {
             scope,
+            relay_paths,
             names: names.to_vec(),
             configured,
             of_agents: HashMap::new(),
@@ -59,7 +61,7 @@ impl Selection {
     }
 
     pub(super) fn select(&self, logged: &LoggedMaps) -> Result<ActiveMaps> {
-        ActiveMaps::select(&self.configured, self.scope, logged)
+        ActiveMaps::select(&self.configured, self, logged)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -124,11 +126,7 @@ impl ToolMaps {
 
             let mut configured = selection.configured.clone();
             configured.insert(position, read_map(name)?);
-            ActiveMaps::select(
-                &configured,
-                selection.scope,
-                &LoggedMaps::cached(&self.store)?,
-            )
+            ActiveMaps::select(&configured, &selection, &LoggedMaps::cached(&self.store)?)
         };
         let maps = select().map_err(|error| {
             ApiError::unreachable(format!(
@@ -148,7 +146,8 @@ impl ToolMaps {
         }
 
         let scope = self.selection().scope;
-        let new = Selection::read(names, scope)?;
+        let relay_paths = self.selection().relay_paths.clone();
+        let new = Selection::read(names, scope, relay_paths)?;
         let mut selection = self.selection();
         self.activate(&new)?;
         *selection = new;
