@@ -34,8 +34,8 @@ class AnswerParts:
         self.window = range(self.stretches[0].window.start, self.stretches[-1].window.stop)
         self.newest = next((part for part in reversed(self.stretches) if part.ended), self.stretches[0])
 
-    def is_complete(self, reported_logs: set[int]) -> bool:
-        """`reported_logs` are those of which a collector has reported a loss."""
+    def is_complete(self, reported_logs: set[int], first_index: int = 0) -> bool:
+        """`reported_logs` are those of which a collector has reported a loss. No start has an entry before `first_index`."""
         if not self.has_all_parts or self.is_too_narrow or not self.newest.covers_times():
             return False
 
@@ -46,7 +46,7 @@ class AnswerParts:
             return False
 
         logs = (part.checkpoint for part in self.passed)
-        return not any(log.end.has_lost or (log.end.map_root and log.number in reported_logs) for log in logs)
+        return not any((log.end.has_lost and log.first >= first_index) or (log.end.map_root and log.number in reported_logs) for log in logs)
 
     def read_stretches(self) -> bool:
         newest = self.file.logs[-1][0]

@@ -53,7 +53,8 @@ def verify(data: bytes, policy: LedgerPolicy, held: Held | None, not_checked: li
         check_query(query, first.window, range(first.newest.size or 0, newest.first + newest.size + 1))
         walk = Walk(query, lists)
         question = dict(query["question"], starts=query["question"]["starts"] + query["instances"])
-        indexes, is_complete = walk.shown, is_complete and not walk.gaps
+        first_index = min((lists.beginnings.get(evidence.key_of(start), 0) for start in question["starts"]), default=0)
+        indexes, is_complete = walk.shown, first.is_complete(lists.reported_logs, first_index) and not walk.gaps
         if walk.has_skipped_heirs:
             not_checked.append("sessions that inherited the credential only outside the window")
     else:

@@ -85,6 +85,16 @@ impl Report {
         .exit_code()
     }
 
+    /// Makes the exit code 4 unless the file is proven to hold every entry within its scope.
+    pub fn require_complete(&mut self) {
+        if self.completeness != Completeness::Complete && self.integrity() == Integrity::Verified {
+            self.facts.push(Fact {
+                name: UNPROVEN,
+                value: "completeness, which --require-complete asks for".to_owned(),
+            });
+        }
+    }
+
     /// Returns the first check that failed, else the first that could not be made.
     #[must_use]
     pub fn decisive_check(&self) -> Option<&Check> {

@@ -5,10 +5,11 @@ use std::collections::{BTreeSet, VecDeque};
 
 use proofline_proto::{
     logs,
-    v1::{self, Dimension},
+    units::DAY_NS,
+    v1::{self, Dimension, event::Body},
 };
 use proofline_verifier::{
-    AnswerError, AnswerSummary, LogSegment, Policy, VerifiedPage,
+    AnswerError, AnswerSummary, LogEntry, LogSegment, Policy, VerifiedPage,
     internal::{ProvenLists, WalkResult},
 };
 use prost::bytes::Bytes;
@@ -22,6 +23,9 @@ use crate::connection::{client::Client, retry::CallError};
 /// The entries and lists that a walk reads after its first query. They stay in memory.
 const WALK_ENTRIES_MAX: u64 = 2_000_000;
 const RESULT_PAGE_ENTRIES: usize = 500;
+/// A session whose first surviving entry follows a loss this closely may have begun among the lost
+/// entries.
+const SESSION_CONTINUATION_NS: u64 = DAY_NS;
 
 /// What a walk has received or found. All of it is verified.
 #[derive(Clone, Debug)]
@@ -48,6 +52,10 @@ pub struct WalkSummary {
     pub depth_note: Option<String>,
     /// The logs that ended in a loss within the window, or where links and outcomes were read.
     loss_logs: BTreeSet<u32>,
+    /// The other logs of the window that ended in a loss. They precede its sessions' first entries.
+    earlier_loss_logs: BTreeSet<u32>,
+    /// The earliest commit time of a session's first entry that does not start a run.
+    unannounced_start_ns: Option<u64>,
     /// The first query, as it was answered.
     pub(super) opening: v1::LineageQuestion,
     /// With its window and its horizon; `None` for every entry of a window.
@@ -64,6 +72,7 @@ pub struct Walk {
     lists: ProvenLists,
     /// A tenant whose lists the caller may read.
     tenant: Option<String>,
+    unannounced_start_ns: Option<u64>,
     summary: Option<WalkSummary>,
     result: Option<WalkResult>,
     /// Entries of the result that are still to be returned.
@@ -113,6 +122,7 @@ impl Client {
             fetcher,
             lists: ProvenLists::default(),
             tenant,
+            unannounced_start_ns: None,
             summary: None,
             result: None,
             ready: VecDeque::new(),
@@ -121,7 +131,8 @@ impl Client {
         })
     }
 
-    /// Returns what collectors have reported as lost where a walk has read.
+    /// Returns what collectors have reported as lost where a walk has read, or where one of its
+    /// sessions may have begun.
     ///
     /// # Errors
     /// [`CallError`].
@@ -129,14 +140,30 @@ impl Client {
         &self,
         walk: &WalkSummary,
     ) -> Result<Vec<v1::RecordedLossReport>, CallError> {
-        if walk.loss_logs.is_empty() {
+        let known = self.known_logs();
+        let may_hold_a_start = |log: &u32| {
+            let loss = known.end(*log).and_then(|end| end.loss());
+            walk.unannounced_start_ns.is_some_and(|start_ns| {
+                loss.is_none_or(|it| {
+                    start_ns.saturating_sub(it.at_unix_ns) < SESSION_CONTINUATION_NS
+                })
+            })
+        };
+        let mut loss_logs = walk.loss_logs.clone();
+        loss_logs.extend(
+            walk.earlier_loss_logs
+                .iter()
+                .copied()
+                .filter(may_hold_a_start),
+        );
+        if loss_logs.is_empty() {
             return Ok(Vec::new());
         }
 
         let mut reports = self
             .loss_reports_for(&walk.summary.question.to_message())
             .await?;
-        reports.retain(|report| walk.loss_logs.contains(&report.log));
+        reports.retain(|report| loss_logs.contains(&report.log));
         Ok(reports)
     }
 
@@ -193,6 +220,23 @@ fn opening_query(query: &v1::WalkQuery, kind: v1::AccessKind) -> v1::LineageQues
         (opening.starts, opening.depth) = (vec![instance.clone()], 0);
     }
     opening
+}
+
+/// Returns the logs whose ends the segments pass, and that ended in a loss.
+fn passed_losses(segments: &[LogSegment]) -> BTreeSet<u32> {
+    let is_loss = |segment: &&LogSegment| segment.passed_end().is_some_and(|end| end.is_loss());
+    segments
+        .iter()
+        .filter(is_loss)
+        .map(LogSegment::log)
+        .collect()
+}
+
+/// Returns whether an entry is its session's first in a log, and does not say that a run starts.
+fn is_unannounced_start(entry: &LogEntry) -> bool {
+    let body = entry.event.as_ref().and_then(|event| event.body.as_ref());
+    entry.session.as_ref().is_some_and(|it| it.position.0 == 0)
+        && !matches!(body, Some(Body::RunStarted(_)))
 }
 
 impl Walk {
@@ -255,6 +299,15 @@ impl Walk {
             .take()
             .or_else(|| Some(events.next()?.tenant_id.clone()));
 
+        let starts_ns = traced
+            .verified
+            .found
+            .iter()
+            .map(|found| &found.entry)
+            .filter(|entry| is_unannounced_start(entry))
+            .map(|entry| entry.committed_unix_ns);
+        self.unannounced_start_ns = starts_ns.chain(self.unannounced_start_ns).min();
+
         // The entries of the starts belong to every result, so they need not wait for the rest.
         let of_starts = traced.page.ranges.iter().filter(|range| {
             range
@@ -308,12 +361,10 @@ impl Walk {
             .map_or(0, |(_, size)| size.0)
             .max(asked.to_index);
 
-        let losses = segments
-            .iter()
-            .filter_map(LogSegment::passed_end)
-            .filter(|end| end.is_loss());
         self.summary = Some(WalkSummary {
-            loss_logs: losses.map(|end| logs::log_of(end.size().0)).collect(),
+            loss_logs: passed_losses(&segments),
+            earlier_loss_logs: BTreeSet::new(),
+            unannounced_start_ns: self.unannounced_start_ns,
             opening: summary.question.to_message(),
             summary,
             segments,
@@ -351,7 +402,11 @@ impl Walk {
         walk.gap = result
             .summarize(&mut walk.summary, &mut walk.segments)
             .map(|gap| gap + cause);
-        walk.loss_logs.extend(&result.loss_logs);
+
+        let loss_logs = &passed_losses(&walk.segments) | &result.loss_logs;
+        walk.earlier_loss_logs = &walk.loss_logs - &loss_logs;
+        walk.loss_logs = loss_logs;
+
         walk.depth_note = result.depth_note();
         walk.query = Some(self.query.clone());
 

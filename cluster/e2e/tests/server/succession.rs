@@ -2,6 +2,7 @@
 
 mod backup;
 mod backup_keys;
+mod later_sessions;
 mod loss;
 mod nodes;
 mod reading;

@@ -28,6 +28,8 @@ pub struct LogSegment {
     /// The query extends beyond the end of this log, so it also covers any entries that were lost
     /// there.
     pub passes_end: bool,
+    /// The log ended in a loss before the sessions of the query began, so `passes_end` is unset.
+    pub(crate) precedes_sessions: bool,
 }
 
 impl LogSegment {
@@ -40,6 +42,7 @@ impl LogSegment {
             is_unsigned: false,
             end: under.end,
             passes_end: false,
+            precedes_sessions: false,
         }
     }
 
@@ -72,10 +75,12 @@ impl fmt::Display for LogSegment {
             self.from,
             self.to
         )?;
-        if self.is_unsigned {
-            out.write_str("; signatures are missing")
-        } else {
-            Ok(())
+        if self.precedes_sessions {
+            out.write_str("; it ended in a loss before the session's first entry")?;
         }
+        if self.is_unsigned {
+            out.write_str("; signatures are missing")?;
+        }
+        Ok(())
     }
 }

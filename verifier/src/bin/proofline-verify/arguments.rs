@@ -20,6 +20,7 @@ Exit codes:
   4  nothing is proven wrong, but a file could not be decided:
      a key, a registration or a format version is missing, or the file cannot be read;
      or an audit pack, or the evidence for a control, is verified but not proven complete;
+     or --require-complete is given, and a file is not proven complete;
      or --require-time is given, and the time is in doubt";
 
 /// Includes the commit if it is known at build time.
@@ -67,6 +68,9 @@ pub(crate) struct Arguments {
     /// End with exit code 4 unless an authority or a witness that you trust dates every entry in time
     #[arg(long)]
     pub(crate) require_time: bool,
+    /// End with exit code 4 unless each file is proven to hold every entry within its scope
+    #[arg(long)]
+    pub(crate) require_complete: bool,
 
     /// Checkpoint that you kept earlier: proves that the log has only grown since
     #[arg(long, value_name = "OLDER_CHECKPOINT")]

@@ -143,6 +143,9 @@ fn print(
         if arguments.require_time {
             report.require_time();
         }
+        if arguments.require_complete {
+            report.require_complete();
+        }
         let report = reports.add(name, report);
         if arguments.output == OutputFormat::Human {
             write!(output, "{report}")?;

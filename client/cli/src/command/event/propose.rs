@@ -223,7 +223,12 @@ pub(super) async fn run(
         Err(error) => Err(no_verdict(error)),
     };
 
-    match tokio::time::timeout(CLOSE_TIMEOUT, proposer.close()).await {
+    // Until a loss is reported, a session that began among the lost events looks complete.
+    let closing = async {
+        let reported = proposer.report_losses().await;
+        proposer.close().await.and(reported)
+    };
+    match tokio::time::timeout(CLOSE_TIMEOUT, closing).await {
         Ok(Ok(())) => {}
         // The missing verdict is the error to report.
         Ok(Err(_)) | Err(_) if output.is_err() => {}

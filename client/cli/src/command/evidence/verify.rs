@@ -44,6 +44,9 @@ pub(crate) struct VerifyArguments {
     /// End with exit code 4 unless an authority or a witness that you trust dates every entry in time
     #[arg(long)]
     pub(crate) require_time: bool,
+    /// End with exit code 4 unless each file is proven to hold every entry within its scope
+    #[arg(long)]
+    pub(crate) require_complete: bool,
 }
 
 /// Verifies every file, without network or clock.
@@ -67,6 +70,9 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
         };
         if arguments.require_time {
             report.require_time();
+        }
+        if arguments.require_complete {
+            report.require_complete();
         }
         reports.add(file.to_string_lossy().into_owned(), report);
     }

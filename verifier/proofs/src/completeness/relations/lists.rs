@@ -27,7 +27,7 @@ pub struct ProvenLists {
     interner: KeyInterner,
     links_from: Option<u64>,
     /// The first entry of each session that the pages have it of.
-    pub(super) beginnings: BTreeMap<Key, u64>,
+    beginnings: BTreeMap<Key, u64>,
     /// The size of each log that ended in a loss.
     pub(super) losses: BTreeSet<u64>,
     /// Those of them beyond which a checkpoint shows entries.
@@ -162,6 +162,12 @@ impl ProvenLists {
         self.links.retain(|index, _| self.exact.contains_key(index));
         self.interner = KeyInterner::default();
         self.beginnings.clear();
+    }
+
+    /// Returns the log of a session's first entry; 0 for any other key, or without that entry.
+    pub(super) fn first_log_of(&self, subject: &EntryKey) -> u32 {
+        let first = self.beginnings.get(subject);
+        first.map_or(0, |index| logs::log_of(*index))
     }
 
     pub(super) fn event(&self, index: u64) -> Option<&EventLinks> {

@@ -53,11 +53,7 @@ impl<'a> ListReader<'a> {
 
     /// Notes the parts of a window in which a list is not proven.
     pub(super) fn require(&mut self, subject: &EntryKey, key: &EntryKey, window: &Range<u64>) {
-        let first_log = self
-            .lists
-            .beginnings
-            .get(subject)
-            .map_or(0, |index| logs::log_of(*index));
+        let first_log = self.lists.first_log_of(subject);
         let losses = self
             .lists
             .losses

@@ -33,6 +33,9 @@ pub struct WalkResult {
     pub(super) losses: BTreeSet<u64>,
     /// The logs that ended in a loss where the walk read. A collector's loss report cuts it too.
     pub loss_logs: BTreeSet<u32>,
+    /// No start has entries before this log. It is 0 unless all are sessions whose first entries
+    /// are proven.
+    pub(super) first_log: u32,
     /// A followed write outside the window that lists only some of its resources.
     pub(super) cut_write: Option<u64>,
     /// A call from before link keys that has no session, so that no list leads to its outcome.
@@ -99,9 +102,10 @@ impl WalkResult {
             to_unix_ns: summary.question.to_unix_ns,
             ..self.query.clone()
         };
-        for segment in segments {
+        for segment in &mut *segments {
             segment.entries = self.shown.range(segment.from.0..segment.to.0).count() as u64;
         }
+        self.disregard_earlier_losses(summary, segments);
 
         let gap = self
             .gap()
@@ -119,6 +123,32 @@ impl WalkResult {
             from: entry.unwrap_or(0),
         };
         Some(gap)
+    }
+
+    /// The answer that fixed the window counts every loss in it. One that precedes all starts, and
+    /// that the walk did not meet, takes nothing from the result.
+    fn disregard_earlier_losses(&self, summary: &mut AnswerSummary, segments: &mut [LogSegment]) {
+        let extent_by_losses = |segments: &[LogSegment]| {
+            let first_lost = segments.iter().find_map(|it| it.passed_end()?.lost_from());
+            first_lost.map_or(AnswerExtent::Complete, |from| AnswerExtent::CutShort {
+                list: None,
+                from,
+            })
+        };
+        let has_no_other_gap = summary.extent == extent_by_losses(segments);
+
+        for segment in &mut *segments {
+            let is_loss = segment.passed_end().is_some_and(|end| end.is_loss());
+            let log = segment.log();
+            if is_loss && log < self.first_log && !self.loss_logs.contains(&log) {
+                segment.passes_end = false;
+                segment.precedes_sessions = true;
+            }
+        }
+
+        if has_no_other_gap {
+            summary.extent = extent_by_losses(segments);
+        }
     }
 }
 

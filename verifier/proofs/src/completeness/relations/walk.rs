@@ -43,6 +43,9 @@ impl ProvenLists {
             .filter(|keys| keys.iter().all(|key| key.dimension == Dimension::Agent))
             .ok_or(LineageQueryError::Unknown("start"))?;
 
+        let starts = query.starts.iter().chain(&instances);
+        let first_log = starts.map(|start| self.first_log_of(start)).min();
+
         let mut walk = RelationWalk {
             reader: ListReader::new(self),
             window: query.from.0..query.to.0,
@@ -62,6 +65,7 @@ impl ProvenLists {
                 missing: Vec::new(),
                 losses: BTreeSet::new(),
                 loss_logs: BTreeSet::new(),
+                first_log: first_log.unwrap_or(0),
                 cut_write: None,
                 sessionless_call: None,
                 has_skipped_heirs: false,

@@ -160,18 +160,16 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
             summary.pages += self.members.list_pages;
             let mut gap = result.summarize(&mut summary, &mut segments);
             let reported = self.members.loss_reports()?.reports;
-            let is_outside = |log| {
-                !segments
-                    .iter()
-                    .filter_map(LogSegment::passed_end)
-                    .any(|end| proofline_proto::logs::log_of(end.size().0) == log)
+
+            // The report on a file adds the losses of the logs whose ends the answer passes.
+            let is_unmentioned_loss = |log| match segments.iter().find(|it| it.log() == log) {
+                Some(segment) if segment.passed_end().is_some() => false,
+                Some(segment) if segment.precedes_sessions => true,
+                _ => result.loss_logs.contains(&log),
             };
-            if let Some(report) = reported
-                .iter()
-                .find(|it| result.loss_logs.contains(&it.log) && is_outside(it.log))
-            {
+            if let Some(report) = reported.iter().find(|it| is_unmentioned_loss(it.log)) {
                 gap.get_or_insert(format!(
-                    "links or outcomes may be among the events of log {} that \
+                    "entries, links or outcomes may be among the events of log {} that \
                      collectors report as lost",
                     report.log
                 ));

@@ -1,0 +1,120 @@
+//! A restore makes a session incomplete only if the session may have had entries before it.
+
+use std::{fs, process::Command};
+
+use proofline_client::SourceEvent;
+use proofline_cluster::{TENANT, Tls};
+use proofline_kit::{
+    REGISTRARS, World, eventually, expect, in_checkout,
+    inputs::intent,
+    prelude::*,
+    succession::{collector, events, signer},
+};
+use proofline_proto::v1::ActionVerb;
+use prost::Message as _;
+
+fn call(session: &str) -> Vec<SourceEvent> {
+    let event = intent(session, ActionVerb::ToolCall, 0).encode_to_vec();
+    vec![SourceEvent {
+        event: event.into(),
+        source: None,
+    }]
+}
+
+/// Replaces the only node with one that is restored from `backup`.
+async fn restore(world: &mut World) {
+    let (node, _) = world.cluster.add_node().unwrap();
+    world.cluster.kill(0).unwrap();
+
+    let plan = "plan --config node-2.toml --backup backup --reason flood --out plan";
+    expect(&world.recover(plan), 0, "");
+    let sign = format!("log sign plan/order --yes {REGISTRARS}");
+    expect(&world.typed("admin", &sign), 0, "");
+    world.cluster.plan.new_peer_root(&node).unwrap();
+    expect(
+        &world.recover("begin --config node-2.toml --plan plan"),
+        0,
+        "",
+    );
+    world.cluster.start_all().await.unwrap();
+
+    for client in ["auditor", "gateway", "spare"] {
+        world.plan().add_client(client).unwrap();
+    }
+    expect(
+        &world.typed("auditor", "node policy --out all.policy"),
+        0,
+        "",
+    );
+    fs::copy(world.plan().root.join("all.policy"), world.plan().policy()).unwrap();
+}
+
+/// Asserts that the table of calls, the export and both verifiers agree.
+#[track_caller]
+fn assert_completeness(world: &World, session: &str, completeness: &str) {
+    let exit_code = if completeness == "complete" { 0 } else { 4 };
+    let file = format!("{session}.zip");
+    let ask = |line: &str| {
+        world.typed(
+            "auditor",
+            &format!("{line} --session {session} --tenant {TENANT}"),
+        )
+    };
+
+    expect(&ask("log calls"), exit_code, "");
+    expect(
+        &ask(&format!("evidence export --out {file}")),
+        exit_code,
+        "",
+    );
+    let verify = |option: &str| world.typed("auditor", &format!("verify {file}{option}"));
+    expect(&verify(""), 0, &format!("completeness: {completeness}"));
+    expect(&verify(" --require-complete"), exit_code, "");
+
+    let mut python = Command::new(in_checkout("verifier/interop/run.sh"));
+    python.args([
+        "verify_evidence.py",
+        &world.path(&file),
+        "--policy",
+        &world.path("all.policy"),
+    ]);
+    expect(&python.output().unwrap(), 0, &format!("{completeness:?}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn session_that_began_after_a_restore_is_complete() {
+    let mut world = World::start(1, Tls::Mutual).await;
+    let gateway_key = signer(&world, "gateway").await;
+    let spare_key = signer(&world, "spare").await;
+    let mut gateway = collector(&world, &gateway_key);
+    gateway.append(call("before")).await.unwrap();
+    expect(&world.typed("auditor", "backup backup"), 0, "verified");
+    gateway
+        .append(call("began-in-the-lost-part"))
+        .await
+        .unwrap();
+    drop(gateway);
+
+    restore(&mut world).await;
+    let mut spare = collector(&world, &spare_key);
+    for session in ["before", "after"] {
+        spare.append(call(session)).await.unwrap();
+    }
+    assert_completeness(&world, "before", "incomplete");
+    assert_completeness(&world, "after", "complete");
+
+    // Once a collector reports lost events, only the start of a run shows that a session is new.
+    let mut gateway = collector(&world, &gateway_key);
+    gateway
+        .append(call("began-in-the-lost-part"))
+        .await
+        .unwrap();
+    gateway.append(events("announced", 1)).await.unwrap();
+    let auditor = world.client("auditor");
+    eventually("the loss is reported", async || {
+        !auditor.loss_reports(TENANT).await.unwrap().is_empty()
+    })
+    .await;
+    assert_completeness(&world, "began-in-the-lost-part", "incomplete");
+    assert_completeness(&world, "announced", "complete");
+}
