@@ -95,6 +95,30 @@ impl Address {
         }
     }
 
+    /// Returns a number for the storage location, however the address spells it. It is never 0.
+    ///
+    /// # Errors
+    /// If the directory does not exist.
+    pub fn digest(&self) -> io::Result<u64> {
+        let location = match self {
+            Self::Directory(path) => path.canonicalize()?.into_os_string(),
+            Self::Bucket(url) => {
+                let endpoint = url.query_pairs().find(|(name, _)| name == "endpoint");
+                let endpoint = endpoint.map(|(_, value)| value).unwrap_or_default();
+                let (bucket, prefix) = (url.authority(), url.path().trim_matches('/'));
+                format!("{} {bucket}/{prefix}", endpoint.trim_end_matches('/')).into()
+            }
+        };
+
+        let mut digest = [0; 8];
+        let mut hasher = blake3::Hasher::new();
+        hasher
+            .update(location.as_encoded_bytes())
+            .finalize_xof()
+            .fill(&mut digest);
+        Ok(u64::from_be_bytes(digest).max(1))
+    }
+
     /// Returns the directory, unless it is a bucket.
     #[must_use]
     pub fn directory(&self) -> Option<&Path> {

@@ -50,13 +50,23 @@ impl BackupRecords {
 
         let mut merged = self.all();
         merged.extend(others);
-        merged.sort_by_key(|record| (Reverse(record.size), record.backup_id));
-        let mut seen = BTreeSet::new();
-        merged.retain(|record| seen.insert(record.backup_id));
+        merged.sort_by_key(|it| (Reverse(it.size), it.backup_id, Reverse(it.address_digest)));
+
+        // A copy that is continued elsewhere has the same id, and is a backup of its own. A node of
+        // an earlier release repeats a record without its address.
+        let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+        merged.retain(|record| {
+            let is_new_id = ids.insert(record.backup_id);
+            match record.address_digest {
+                0 => is_new_id,
+                address => addresses.insert(address),
+            }
+        });
         merged.truncate(RECORDS_MAX);
 
         if merged != self.all() {
-            let line = |record: &BackupRecord| format!("{} {}\n", record.backup_id, record.size);
+            let line =
+                |it: &BackupRecord| format!("{} {} {}\n", it.backup_id, it.size, it.address_digest);
             let text: String = merged.iter().map(line).collect();
             durable::replace(&file, text.as_bytes())?;
             self.records.send_replace(merged);
@@ -67,10 +77,12 @@ impl BackupRecords {
 
 fn read(file: &Path) -> io::Result<Vec<BackupRecord>> {
     let parse = |line: &str| {
-        let (id, size) = line.split_once(' ')?;
+        let mut numbers = line.split(' ').map(|number| number.parse().ok());
         Some(BackupRecord {
-            backup_id: id.parse().ok()?,
-            size: size.parse().ok()?,
+            backup_id: numbers.next()??,
+            size: numbers.next()??,
+            // Release 0.5.0 wrote none.
+            address_digest: numbers.next().unwrap_or(Some(0))?,
         })
     };
 

@@ -7554,8 +7554,9 @@ func (x *NodeStatus) GetBackups() []*BackupRecord {
 // How far the finished runs of one backup have reached.
 type BackupRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	BackupId      uint64                 `protobuf:"fixed64,1,opt,name=backup_id,json=backupId,proto3" json:"backup_id,omitempty"` // from its manifest; 0 for a backup in tiles
-	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`                          // the index after its last entry
+	BackupId      uint64                 `protobuf:"fixed64,1,opt,name=backup_id,json=backupId,proto3" json:"backup_id,omitempty"`                // from its manifest; 0 for a backup in tiles
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`                                         // the index after its last entry
+	AddressDigest uint64                 `protobuf:"fixed64,3,opt,name=address_digest,json=addressDigest,proto3" json:"address_digest,omitempty"` // of where the run wrote; 0 from releases up to 0.5.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7600,6 +7601,13 @@ func (x *BackupRecord) GetBackupId() uint64 {
 func (x *BackupRecord) GetSize() uint64 {
 	if x != nil {
 		return x.Size
+	}
+	return 0
+}
+
+func (x *BackupRecord) GetAddressDigest() uint64 {
+	if x != nil {
+		return x.AddressDigest
 	}
 	return 0
 }
@@ -10670,10 +10678,11 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\bproblems\x18\x1a \x03(\v2\x1b.proofline.v1.HealthProblemR\bproblems\x12*\n" +
 	"\x11retention_unix_ns\x18\x1b \x01(\x06R\x0fretentionUnixNs\x12+\n" +
 	"\x11unchecked_entries\x18\x1c \x01(\x04R\x10uncheckedEntries\x124\n" +
-	"\abackups\x18\x1d \x03(\v2\x1a.proofline.v1.BackupRecordR\abackups\"?\n" +
+	"\abackups\x18\x1d \x03(\v2\x1a.proofline.v1.BackupRecordR\abackups\"f\n" +
 	"\fBackupRecord\x12\x1b\n" +
 	"\tbackup_id\x18\x01 \x01(\x06R\bbackupId\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"q\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12%\n" +
+	"\x0eaddress_digest\x18\x03 \x01(\x06R\raddressDigest\"q\n" +
 	"\rHealthProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x122\n" +
 	"\x06effect\x18\x02 \x01(\x0e2\x1a.proofline.v1.HealthEffectR\x06effect\x12\x18\n" +

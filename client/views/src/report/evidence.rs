@@ -315,6 +315,8 @@ pub struct BackupVerification {
     /// The size that the ledger recorded for the backup. Absent if they were not compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recorded_size: Option<Decimal>,
+    /// It ends before that size, which a run at another address reached.
+    pub is_older_copy: bool,
     /// The number of intact logs.
     pub logs: Decimal,
     /// The number of entries in the intact logs.

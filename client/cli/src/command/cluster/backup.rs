@@ -252,8 +252,12 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         .as_ref()
         .map_or(0, |payloads| payloads.unavailable.0);
     if unavailable == 0 && failure.is_none() {
-        let size = checkpoint.size.0;
-        report_finished(connection, v1::BackupRecord { backup_id, size }).await;
+        let record = v1::BackupRecord {
+            backup_id,
+            size: checkpoint.size.0,
+            address_digest: Address::parse(&arguments.directory)?.digest()?,
+        };
+        report_finished(connection, record).await;
     }
 
     let state = failure
@@ -471,7 +475,8 @@ async fn check(
     let found = backup.check(policy.as_ref(), advancing(&bar));
     bar.finish_and_clear();
     let mut found = found?;
-    let reach = Reach::of(&found, status);
+    let address = Address::parse(&arguments.directory)?;
+    let reach = Reach::of(&found, &address, status);
     if let Some(segment) = &found.continuation {
         errln!("{}", continuation_warning(segment));
     }
@@ -507,7 +512,7 @@ async fn check(
         "repair it with `proofline cluster backup {} --reread all{with_payloads}`",
         shell::quote(&directory)
     );
-    let hint = Address::parse(&arguments.directory)?.deletion_hint();
+    let hint = address.deletion_hint();
     let (verdict, exit) = if !found.damaged.is_empty() {
         (format!("DAMAGED: {repair}"), Exit::ProvenWrong)
     } else if found.missing == [Manifest::name(1)] {
@@ -534,8 +539,8 @@ async fn check(
     } else if reach.is_short() {
         (
             format!(
-                "INCOMPLETE: it is shorter than the ledger recorded, so it is an old copy or has \
-                 lost its last runs{hint}"
+                "INCOMPLETE: it is shorter than the ledger recorded, so it has lost its last runs, \
+                 or an old copy has replaced it{hint}"
             ),
             Exit::Undecided,
         )
@@ -578,7 +583,8 @@ async fn check(
         compared_with_policy: has_policy,
         size: reach.size.map(Into::into),
         last_committed_unix_ns: reach.last_committed_unix_ns.map(Into::into),
-        recorded_size: reach.recorded.ok().map(Into::into),
+        is_older_copy: reach.is_older_copy(),
+        recorded_size: reach.recorded.ok().map(|it| it.size.into()),
         logs: logs.into(),
         entries: entries.into(),
         files: found.files.into(),

@@ -1333,12 +1333,14 @@ class NodeStatus(_message.Message):
     def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ...) -> None: ...
 
 class BackupRecord(_message.Message):
-    __slots__ = ("backup_id", "size")
+    __slots__ = ("backup_id", "size", "address_digest")
     BACKUP_ID_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_DIGEST_FIELD_NUMBER: _ClassVar[int]
     backup_id: int
     size: int
-    def __init__(self, backup_id: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
+    address_digest: int
+    def __init__(self, backup_id: _Optional[int] = ..., size: _Optional[int] = ..., address_digest: _Optional[int] = ...) -> None: ...
 
 class HealthProblem(_message.Message):
     __slots__ = ("kind", "effect", "message")

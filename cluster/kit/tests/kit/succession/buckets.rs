@@ -233,6 +233,36 @@ async fn probes_judge_what_the_server_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn older_copy_passes_only_at_another_address() {
+    let kit = Kit::start();
+    let back_up = |arguments: &str| kit.typed("auditor", &format!("cluster backup {arguments}"));
+    let shell = |line: &str| {
+        let mut command = std::process::Command::new("sh");
+        let status = command
+            .args(["-c", line])
+            .current_dir(&kit.plan().root)
+            .status();
+        assert!(status.unwrap().success(), "{line}");
+    };
+
+    expect(&back_up("nightly"), 0, "verified");
+    shell("cp -r nightly off-site && ln -s nightly link");
+    expect(&back_up("nightly"), 0, "verified");
+    expect(&back_up("off-site --check"), 0, "OLDER COPY");
+
+    shell("rm -r nightly && cp -r off-site nightly");
+    for spelling in ["nightly", "./link/"] {
+        expect(&back_up(&format!("{spelling} --check")), 4, "it is shorter");
+    }
+
+    // Once a copy is continued, it has a record of its own, and hides no loss of the original.
+    expect(&back_up("off-site"), 0, "verified");
+    expect(&back_up("nightly --check"), 4, "it is shorter");
+    shell("rm -r off-site && cp -r nightly off-site");
+    expect(&back_up("off-site --check"), 4, "it is shorter");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn backup_without_its_last_run_is_not_verified() {
     let mut kit = Kit::start();
     let bucket = MockBucket::start().await;
