@@ -5,6 +5,7 @@ mod continuing;
 mod effect;
 mod index;
 mod list;
+mod outlets;
 mod state;
 
 pub(crate) use self::list::history;
@@ -17,5 +18,6 @@ pub use self::{
     list::{
         Containment, ContainmentChange, ContainmentList, accounts, find, find_on_any_node, list,
     },
+    outlets::{NotificationState, OutletNotification, notifications},
     state::ContainmentState,
 };

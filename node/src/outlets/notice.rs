@@ -21,6 +21,9 @@ const RESOURCE_CHARACTERS_MAX: usize = 500;
 struct NoticeData<'a> {
     /// The whole message in a sentence, for a chat or a pager.
     text: String,
+    /// The event is a target's record of an access that is over.
+    #[serde(skip)]
+    is_of_target: bool,
     origin: &'a str,
     entry_index: String,
     tenant_id: &'a str,
@@ -129,6 +132,7 @@ fn data<'a>(
 
     NoticeData {
         text: String::new(),
+        is_of_target: proofline_verifier::model::targets::is_report(event),
         origin: links.origin,
         entry_index: message.entry.to_string(),
         tenant_id: &event.tenant_id,
@@ -192,8 +196,16 @@ fn sentence(data: &NoticeData<'_>, kind: SignalKind) -> String {
     } else if kind == SignalKind::ApprovalWaits {
         format!("{agent} asks for an approval{whom}: {action}{on}{more}. {why}.")
     } else {
+        let caveat = match (data.is_of_target, data.agent_id.is_empty()) {
+            (false, _) => "",
+            (true, false) => " A target reported it afterwards, so the access was not stopped.",
+            (true, true) => {
+                " A target reported it afterwards, and named no agent: neither the access nor an \
+                 agent was stopped."
+            }
+        };
         format!(
-            "{agent}{whom}: {action}{on}{more}. {} finding, {}: {why}.",
+            "{agent}{whom}: {action}{on}{more}. {} finding, {}: {why}.{caveat}",
             data.severity, data.verdict
         )
     }

@@ -17,4 +17,6 @@ pub use self::class::AccessClass;
 pub use self::reconciler::{
     CLOCK_SKEW_NS, CreatedCredential, INTENT_WINDOW_S, Lookup, ReconciledAccess, Reconciler,
 };
-pub use self::record::{Source, SourceTally, TargetRecord, is_report, is_token_id};
+pub use self::record::{
+    Source, SourceTally, TargetRecord, is_import_session, is_report, is_token_id,
+};

@@ -3,6 +3,7 @@
 mod continuing;
 pub(crate) mod effect;
 mod open_calls;
+mod outlets;
 mod warnings;
 
 use std::time::Duration;
@@ -361,7 +362,14 @@ async fn stop(mut command: StopCommand, connection: &Connection) -> Result<Comma
 
     let (continuing, continuing_sessions) = continuing::of(&began, connection).await;
     let (open, open_calls) = open_calls::of(began.containment_id, &tenant, &quick_connection).await;
+
+    // Messages have had no time to be delivered, but some never will be.
+    let is_final = |state| state == views::containment::NotificationState::CannotNameTarget;
+    let (unreached, outlets) = outlets::of(&began, &tenant, is_final, &quick_connection).await;
+
     let report = NewContainment {
+        outlets,
+        target_warning: (!doubt.is_empty()).then(|| doubt.trim_end().to_owned()),
         open_calls,
         uncovered_credentials,
         containment: began,
@@ -370,7 +378,7 @@ async fn stop(mut command: StopCommand, connection: &Connection) -> Result<Comma
         checkpoint_size,
     };
     Ok(CommandOutput::new(
-        format!("{doubt}{text}{continuing}{open}"),
+        format!("{doubt}{text}{unreached}{continuing}{open}"),
         report,
     ))
 }

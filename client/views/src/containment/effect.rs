@@ -103,6 +103,12 @@ pub struct EffectReport {
     /// is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub continuing_sessions: Option<Vec<String>>,
+    /// Each outlet that follows the tenant. Absent if they could not be listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outlets: Option<Vec<super::OutletNotification>>,
+    /// Why it may stop nobody. Absent if nothing suggests that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_warning: Option<String>,
 }
 
 impl EffectReport {
@@ -122,6 +128,8 @@ impl EffectReport {
             effect,
             entries,
             continuing_sessions: None,
+            outlets: None,
+            target_warning: None,
         }))
     }
 }

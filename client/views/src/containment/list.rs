@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use proofline_client::{Client, Link};
 use proofline_proto::v1;
+use proofline_verifier::model::targets::is_import_session;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -191,10 +192,25 @@ impl Containment {
         )
     }
 
+    /// Returns whether it covers only a session that an importer made. A rule on a target's record
+    /// falls back to that one, and no agent acts in it.
+    pub fn covers_only_importer(&self) -> bool {
+        matches!(
+            self.targets.as_slice(),
+            [only] if only.kind() == v1::TargetKind::Session && is_import_session(&only.id)
+        )
+    }
+
     /// Returns "in force", or says who released it, when and why.
     pub fn state_label(&self) -> String {
+        let in_force = if self.covers_only_importer() {
+            "in force, but stops no agent"
+        } else {
+            "in force"
+        };
+
         self.released_by().map_or_else(
-            || "in force".to_owned(),
+            || in_force.to_owned(),
             |index| {
                 format!(
                     "released by {}",

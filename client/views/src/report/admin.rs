@@ -90,6 +90,12 @@ pub struct NewContainment {
     /// Only with `--with-identities`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uncovered_credentials: Option<UncoveredCredentials>,
+    /// Each outlet that follows the tenant. Absent if they could not be listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outlets: Option<Vec<crate::containment::OutletNotification>>,
+    /// Why it may stop nobody. Absent if nothing suggests that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_warning: Option<String>,
 }
 
 /// The credentials of a contained session that other sessions can still use.

@@ -1,5 +1,6 @@
 //! Outlets of a real cluster, with a TLS receiver and third-party verification of the messages.
 
+mod effect;
 mod notices;
 mod outside;
 mod receiver;

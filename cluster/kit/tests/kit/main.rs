@@ -15,6 +15,7 @@ mod bystanders;
 mod calls;
 mod collectors;
 mod console_role;
+mod containment_reach;
 mod discovery;
 mod drill;
 mod extreme_values;

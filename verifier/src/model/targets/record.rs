@@ -63,6 +63,13 @@ pub struct Source {
 #[derive(Clone, Debug, Default)]
 pub struct SourceTally(pub BTreeMap<Source, u64>);
 
+/// Returns whether an id is that of a session which an importer made for a target's records.
+#[doc(hidden)]
+#[must_use]
+pub fn is_import_session(id: &str) -> bool {
+    IMPORT_SESSIONS.iter().any(|prefix| id.starts_with(prefix))
+}
+
 /// Returns whether an event is a target's report. Its verdict decided nothing.
 #[must_use]
 pub fn is_report(event: &v1::Event) -> bool {
@@ -145,7 +152,7 @@ impl TargetRecord {
 
         // An alias may be any text, and a node refuses a query for one that is no id.
         let session = call::session_id(entry);
-        let own = Some(session).filter(|id| !IMPORT_SESSIONS.iter().any(|it| id.starts_with(it)));
+        let own = Some(session).filter(|id| !is_import_session(id));
         let aliases = event.session.iter().flat_map(|it| &it.aliases);
         let named = aliases.map(|it| it.value.as_str()).chain(own);
 

@@ -11,6 +11,10 @@ use proofline_views::{
     targets::TargetReport,
 };
 
+use super::{
+    could_not_check,
+    warnings::{TargetNote, unknown_target_warning},
+};
 use crate::{
     command::targets,
     exit::Exit,
@@ -21,8 +25,16 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
     let report = EffectReport::load(id, tenant, connection).await?.value;
     let (continuing, continuing_sessions) =
         super::continuing::of(&report.effect.containment, connection).await;
+    let (notified, outlets) =
+        super::outlets::of(&report.effect.containment, tenant, |_| true, connection).await;
+    let target_warning = target_warning(&report.effect, connection).await;
+    let doubt = target_warning
+        .as_ref()
+        .map_or_else(String::new, |it| format!("{it}\n"));
     let report = EffectReport {
         continuing_sessions,
+        outlets,
+        target_warning,
         ..report
     };
 
@@ -51,7 +63,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         None => String::new(),
     };
     let text = format!(
-        "{}{}{continuing}{at_targets}\n{entries}",
+        "{doubt}{}{}{notified}{continuing}{at_targets}\n{entries}",
         served_line(&report.effect)
             + &first_lines(&report.effect)
             + &undecided_line(&report.effect),
@@ -66,6 +78,24 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         Exit::Done
     };
     Ok(CommandOutput::new(text, report).with_exit(exit))
+}
+
+/// Says why the containment may have stopped nobody. One that covered an agent's event needs no check.
+async fn target_warning(effect: &ContainmentEffect, connection: &Connection) -> Option<String> {
+    let subject = effect.containment.subject()?;
+    let is_importer = effect.containment.covers_only_importer();
+    if !is_importer && (!effect.verdicts.is_empty() || effect.containment.targets.len() > 1) {
+        return None;
+    }
+
+    match unknown_target_warning(subject, connection).await {
+        Ok(Some(TargetNote::Doubt(line))) => Some(line.trim_end().to_owned()),
+        Ok(Some(TargetNote::Coverage(_)) | None) => None,
+        Err(error) => Some(could_not_check(
+            "whether anything matches the target",
+            &error,
+        )),
+    }
 }
 
 /// The first line says what a responder needs first: whether the agent continued despite the

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use proofline_client::SessionName;
 use proofline_proto::feature::Feature;
 use proofline_proto::{shell::quote_printable as quote, v1};
-use proofline_verifier::{escape, model::targets::is_token_id};
+use proofline_verifier::{
+    escape,
+    internal::walk_of_subjects,
+    model::targets::{is_import_session, is_token_id},
+};
 use proofline_views::{
     self as views, Connection,
     connection::Listing,
@@ -34,6 +38,10 @@ pub(super) async fn unknown_target_warning(
 ) -> Result<Option<TargetNote>> {
     let v1::Target { tenant_id, id, .. } = target;
     let doubt = match target.kind() {
+        v1::TargetKind::Session if is_import_session(id) => Some(
+            "this stops NO agent: an importer made this session for a target's records. `proofline \
+             review unasked` shows the calls behind them\n",
+        ),
         v1::TargetKind::Session => {
             let name = SessionName {
                 tenant_id: tenant_id.clone(),
@@ -78,10 +86,19 @@ pub(super) async fn unknown_target_warning(
                 id.strip_prefix(name)
                     .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
             };
-            (!agents.iter().any(|agent| matches_id(&agent.agent_id))).then_some(
-                "no agent with this id is registered, or in the log yet. Check that it is spelled \
-                 right\n",
-            )
+            if !agents.iter().any(|agent| matches_id(&agent.agent_id)) {
+                Some(
+                    "no agent with this id is registered, or in the log yet. Check that it is \
+                     spelled right\n",
+                )
+            } else if target.kind() == v1::TargetKind::AgentInstance {
+                is_new_instance(target, connection).await?.then_some(
+                    "no event has named this instance, so this may stop nobody. Calls through a \
+                     relay name none: contain the agent or its sessions instead\n",
+                )
+            } else {
+                None
+            }
         }
         v1::TargetKind::Server => {
             let servers = views::registry::servers(tenant_id, connection)
@@ -120,6 +137,29 @@ async fn is_new(target: &v1::Target, kind: v1::Dimension, connection: &Connectio
 
     // The command and its containment carry the key too.
     Ok(counts.iter().all(|count| count.entries <= 2))
+}
+
+/// An instance has no key of its own, so a walk looks for its sessions among its agent's.
+async fn is_new_instance(instance: &v1::Target, connection: &Connection) -> Result<bool> {
+    let mut walk = walk_of_subjects([instance]).context("an instance has a walk")?;
+    walk.question.get_or_insert_default().depth = 1;
+
+    let mut is_found = false;
+    let purpose = "the sessions of a contained instance".to_owned();
+    let lookup = views::lineage::trace(walk, purpose, connection, |page| {
+        is_found |= !page.verified.edges.is_empty();
+        Ok(())
+    });
+    let result = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(lookup))
+        .await
+        .context("the search for its sessions took too long")??;
+
+    ensure!(
+        is_found || result.completeness() == Completeness::Complete,
+        "{}",
+        result.detail()
+    );
+    Ok(!is_found)
 }
 
 /// Warns if the containment names an incident that is not open yet. It is linked once that is

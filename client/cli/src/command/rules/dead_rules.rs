@@ -1,11 +1,12 @@
-//! Finds the rules that can never match, by themselves or under the tool maps.
+//! Finds the rules that can never match, by themselves or under the tool maps, and those whose
+//! containment would reach only an importer.
 //!
 //! Conditions are evaluated with some facts fixed and the others unknown. A rule is reported only if
 //! it is false whatever the unknown ones are.
 
 use std::{cell::LazyCell, collections::BTreeMap};
 
-use proofline_ledger::RuleSet;
+use proofline_ledger::{Consequence, Rule, RuleSet};
 use proofline_proto::v1::ActionVerb;
 use proofline_tools::ToolMap;
 use proofline_verifier::escape;
@@ -39,6 +40,12 @@ pub(super) fn warnings(set: &RuleSet, activated: &ToolMap) -> String {
         let rule = Definition { policy, actions };
         let problem = match rule.contradiction() {
             Some(why) => format!("never matches: {why}"),
+            None if set.rule(id).is_some_and(needs_an_agent) && rule.is_about_targets() => {
+                "stops no agent when it matches a record of a target's log: such a record seldom \
+                 names one, and only the importer's session is contained. Use `alert`, or page with \
+                 `proofline review unasked --fail-on`"
+                    .to_owned()
+            }
             None if rule.needs_maps() => {
                 format!("matches no call that tool maps read: {}", rule.gap(&maps)?)
             }
@@ -52,7 +59,37 @@ pub(super) fn warnings(set: &RuleSet, activated: &ToolMap) -> String {
         .collect()
 }
 
+/// Returns whether a rule contains the event's session, agent or server, and no credential.
+fn needs_an_agent(rule: &Rule) -> bool {
+    match rule.consequence {
+        Consequence::SuspendSession | Consequence::RevokeSession => !rule.with_identities,
+        Consequence::QuarantineAgent | Consequence::BlockServer => true,
+        Consequence::Alert
+        | Consequence::StepUp
+        | Consequence::RequireApproval
+        | Consequence::Deny
+        | Consequence::RevokeCredential => false,
+    }
+}
+
 impl Definition {
+    /// Returns whether it matches targets' records, and names their vantage or only their actions.
+    fn is_about_targets(&self) -> bool {
+        let holds_at = |vantage: &str| self.may_hold(&[("vantage", json!(vantage))].into());
+        let others = ["self_reported", "gateway_observed", "idp_observed"];
+        let is_reported = |action: &str| {
+            matches!(
+                action,
+                "data_access" | "credential_used" | "credential_issued"
+            )
+        };
+        let matches_other_action = self.actions.iter().any(|(action, _)| {
+            !is_reported(action) && self.may_hold(&[("action", json!(action))].into())
+        });
+
+        holds_at("target_observed") && !(matches_other_action && others.into_iter().any(holds_at))
+    }
+
     fn contradiction(&self) -> Option<String> {
         if self.actions.is_empty() {
             return Some(
@@ -284,6 +321,36 @@ mod tests {
                 said.starts_with("warning: rule mine") && said.contains(remedy),
                 "{condition}: {said}"
             );
+        }
+    }
+
+    #[test]
+    fn containment_of_an_importer_gets_a_warning() {
+        let at_target = r#"context.vantage == "target_observed""#;
+        for (containment, scope, condition, is_warned) in [
+            ("quarantine_agent", "", at_target, true),
+            (
+                "revoke_session",
+                r#"== Action::"data_access""#,
+                "true",
+                true,
+            ),
+            ("revoke_credential", "", at_target, false),
+            ("alert", "", at_target, false),
+            ("quarantine_agent", "", "context.records > 9", false),
+            (
+                "revoke_session",
+                r#"== Action::"data_access""#,
+                r#"context.vantage == "gateway_observed""#,
+                false,
+            ),
+        ] {
+            let rule = format!(
+                r#"@id("mine") @containment("{containment}") @severity("high")
+                forbid(principal, action {scope}, resource) when {{ {condition} }};"#
+            );
+            let said = warnings(&RuleSet::parse(&rule).unwrap(), &ToolMap::default());
+            assert_eq!(said.contains("stops no agent"), is_warned, "{rule}: {said}");
         }
     }
 

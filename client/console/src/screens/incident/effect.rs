@@ -33,6 +33,9 @@ pub(super) fn show(
             "Begun " (html::time(containment.began_unix_ns)) " by "
             (html::text(&containment.ordered_by())) ": " (html::text(&containment.reason))
         }
+        @if containment.covers_only_importer() {
+            (note(Tone::Bad, "This stops no agent: it covers only the session of an importer."))
+        }
         @if !containment.is_in_force() {
             (note(
                 Tone::Open,
