@@ -3,6 +3,7 @@
 
 mod call;
 mod collector;
+pub(crate) mod empty_window;
 mod names;
 mod query;
 mod registry;

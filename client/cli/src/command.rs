@@ -133,10 +133,10 @@ impl Arguments {
         program: clap::Command,
         line: impl IntoIterator<Item = impl Into<OsString>>,
     ) -> Result<Self, clap::Error> {
-        Self::from_arg_matches(&legacy::try_get_matches(
-            program,
-            line.into_iter().map(Into::into).collect(),
-        )?)
+        let matches = legacy::try_get_matches(program, line.into_iter().map(Into::into).collect())?;
+
+        crate::arguments::empty_window::check(&matches)?;
+        Self::from_arg_matches(&matches)
     }
 }
 

@@ -184,7 +184,7 @@ impl RequestContext {
             verdicts: verdict.map_or_else(Vec::new, CallFilter::verdicts_named),
             outcome: params.choice("outcome", &CallOutcome::ALL.map(|it| (it.name(), it)))?,
             from_unix_ns: params.time("from")?,
-            to_unix_ns: params.time("to")?,
+            to_unix_ns: params.end_time()?,
             ..CallFilter::default()
         };
 

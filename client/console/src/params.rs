@@ -98,6 +98,18 @@ impl QueryParams {
             })
             .transpose()
     }
+
+    /// Reads the end of a period. An empty period is refused, because it would look like a quiet one.
+    pub(crate) fn end_time(&self) -> Result<Option<u64>> {
+        let to = self.time("to")?;
+        if let Some((to, from)) = to.zip(self.time("from")?) {
+            anyhow::ensure!(
+                to > from,
+                "the field \"to\" must be after the field \"from\""
+            );
+        }
+        Ok(to)
+    }
 }
 
 impl fmt::Display for QueryParams {

@@ -83,7 +83,7 @@ pub(crate) fn parse_query(tenant: &str, params: &QueryParams) -> Result<(v1::Wal
 
     let window = Window {
         from: params.time("from")?.map(WindowBound::UnixNs),
-        to: params.time("to")?.map(WindowBound::UnixNs),
+        to: params.end_time()?.map(WindowBound::UnixNs),
         purpose: params.get("purpose").unwrap_or(PURPOSE).to_owned(),
     };
     let direction = params
@@ -168,7 +168,7 @@ impl<S: Screen> View<S> {
             views::names::query(walk.question.unwrap_or_default(), self.connection()).await?;
         let mut lineage = LiveLineage::new(&query);
         lineage.period =
-            Some(params.time("from")?.unwrap_or(0)..params.time("to")?.unwrap_or(u64::MAX));
+            Some(params.time("from")?.unwrap_or(0)..params.end_time()?.unwrap_or(u64::MAX));
         self.update(|screen| part(screen).0 = lineage);
 
         walk.question = Some(query);

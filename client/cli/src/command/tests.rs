@@ -21,6 +21,30 @@ fn arguments_are_consistent() {
 }
 
 #[test]
+fn empty_period_is_refused() {
+    for period in [
+        "log calls --from 2026-11-03 --to 2026-11-03",
+        "log calls --from today --to yesterday",
+        "log calls --from 24h --to 24h",
+        "log query --session s --happened-from 2026-11-03 --happened-to 2026-11-03",
+        "evidence export --session s --out s.zip --from 2026-11-03 --to 2026-11-02",
+        "review unasked --from 2026-11-03 --to 2026-11-03",
+    ] {
+        assert_error(
+            parse(&format!("proofline {period} --tenant a")),
+            "must be after",
+        );
+    }
+
+    for period in [
+        "log calls --from yesterday --to today",
+        "log query --session s --from 7 --to 7",
+    ] {
+        parse(&format!("proofline {period} --tenant a")).unwrap();
+    }
+}
+
+#[test]
 fn every_leaf_command_has_an_example() {
     fn check(command: &clap::Command, path: &str) {
         let path = format!("{path} {}", command.get_name());
