@@ -1,4 +1,4 @@
-//! Membership changes. They are sent to the leader, and never retried.
+//! Membership changes. They are sent to the leader, and never retried once it may have begun one.
 
 use std::time::Duration;
 
@@ -11,6 +11,11 @@ use crate::connection::{
     refusal::Reason,
     retry::CallError,
 };
+
+/// How often a change follows the leader that a refusal names.
+const REDIRECTS_MAX: u32 = 8;
+/// While an election settles, two nodes may name each other. Each redirect waits this much longer.
+const REDIRECT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// An error changing the membership. The change may or may not have happened.
 #[derive(Debug, Error)]
@@ -53,24 +58,53 @@ impl Client {
     /// and removed ones do not.
     ///
     /// # Errors
-    /// [`MembershipError`]. Never retried automatically.
+    /// [`MembershipError`]. Only a node's refusal because it is not the leader is retried.
     pub async fn change_membership(
         &self,
         change: v1::ChangeMembershipRequest,
         within: Duration,
     ) -> Result<Vec<u64>, MembershipError> {
-        let link = self.leader().await?;
-        match with_timeout(within, link.control_api().change_membership(change)).await {
-            Ok(answer) => Ok(answer.into_inner().voters),
-            Err(fault) if is_settled(&fault) => Err(MembershipError::Refused {
-                endpoint: link.endpoint().to_owned(),
-                fault,
-            }),
-            Err(fault) => Err(MembershipError::FateUnknown {
-                endpoint: link.endpoint().to_owned(),
-                fault,
-            }),
-        }
+        let mut link = self.leader().await?;
+        let mut redirects = 0;
+
+        let fault = loop {
+            let mut api = link.control_api();
+            let refusal = match with_timeout(within, api.change_membership(change.clone())).await {
+                Ok(answer) => return Ok(answer.into_inner().voters),
+                Err(Fault::Refused(refusal))
+                    if refusal.reason == Reason::NotTheLeader && redirects < REDIRECTS_MAX =>
+                {
+                    refusal
+                }
+                Err(fault) => break fault,
+            };
+
+            tokio::time::sleep(REDIRECT_BACKOFF * redirects).await;
+            redirects += 1;
+
+            // Nodes of earlier releases name the leader only in words.
+            let named = refusal.values.get("leader_address");
+            link = match named.and_then(|address| self.link_to(address)) {
+                Some(leader) => leader,
+                None => self.leader().await?,
+            };
+        };
+
+        let endpoint = link.endpoint().to_owned();
+        Err(if is_settled(&fault) {
+            MembershipError::Refused { endpoint, fault }
+        } else {
+            MembershipError::FateUnknown { endpoint, fault }
+        })
+    }
+
+    /// Finds the endpoint with a member's client address.
+    fn link_to(&self, address: &str) -> Option<Link> {
+        let has_address = |link: &&Link| {
+            let parts = link.endpoint().split_once("://");
+            parts.is_some_and(|(_, own)| own == address)
+        };
+        self.current_links().iter().find(has_address).cloned()
     }
 
     /// Tries each node until one names a leader: a joining or partitioned node may know none while
@@ -105,12 +139,7 @@ impl Client {
         }
 
         let leader = named.ok_or(MembershipError::NoLeader)?;
-        let is_leader = |link: &&Link| {
-            link.endpoint()
-                .split_once("://")
-                .is_some_and(|(_, address)| address == leader.client_address)
-        };
-        let link = self.current_links().iter().find(is_leader).cloned();
+        let link = self.link_to(&leader.client_address);
         link.ok_or(MembershipError::LeaderNotInProfile {
             name: leader.name,
             address: leader.client_address,

@@ -31,7 +31,7 @@ pub(crate) fn change_membership(world: &World, arguments: &[&str]) -> String {
         if output.status.success() {
             return said;
         }
-        let is_passing = ["may still take effect", "has no leader", "NOT_THE_LEADER"]
+        let is_passing = ["may still take effect", "has no leader"]
             .iter()
             .any(|words| said.contains(words));
         assert!(
