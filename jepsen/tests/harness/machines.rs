@@ -296,7 +296,10 @@ impl Machines {
                 if typed.ends_with("--start") {
                     self.start(who, typed);
                 } else {
-                    said = self.run(who, typed);
+                    said = self.run(
+                        who,
+                        &typed.replace("--person SUBJECT", &format!("--person id-of-{who}")),
+                    );
                 }
             }
             printed.push(said);

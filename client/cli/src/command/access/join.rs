@@ -63,6 +63,16 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 "give the tenant whose records you need as --tenant, or '*' for all tenants",
             )?;
 
+            let is_responder = signs
+                .iter()
+                .any(|it| matches!(it, arguments::SigningRoleName::Responder));
+            if is_responder && subject.is_empty() {
+                errln!(
+                    "note: without --person you can contain agents, but not approve their calls. \
+                     Give your subject at the identity provider, as events name you"
+                );
+            }
+
             let wants = RequestedIdentity::Person {
                 roles,
                 tenant,
