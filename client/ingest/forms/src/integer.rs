@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 const EXACT_FLOAT_LIMIT: f64 = 1e15;
 
 /// Returns `None` for a fraction, and for a number that is out of range or may have been rounded.
-pub(crate) fn integer<T: TryFrom<i128>>(json: &Json) -> Option<T> {
+pub fn integer<T: TryFrom<i128>>(json: &Json) -> Option<T> {
     let wide = match json {
         Json::String(text) => parse(text)?,
         Json::Number(number) if number.is_f64() => {

@@ -34,7 +34,7 @@ use prost_reflect::{
 use serde_json::{Map, Value as Json};
 use thiserror::Error;
 
-use integer::integer;
+pub use integer::integer;
 pub use phrase::command_phrase;
 pub use schema::{MessageSchema, json_schema};
 

@@ -151,7 +151,14 @@ impl NumberingBuilder {
             .numbering
             .dropped
             .saturating_add(heartbeat.dropped_since_last);
-        if self.has_begun && heartbeat.events_since_last != self.since_heartbeat {
+
+        // An importer keeps no count, and sends a heartbeat only to report a record that it lost.
+        let reports_only_a_gap =
+            heartbeat.events_since_last == 0 && heartbeat.dropped_since_last > 0;
+        if self.has_begun
+            && !reports_only_a_gap
+            && heartbeat.events_since_last != self.since_heartbeat
+        {
             self.numbering.miscounted.push((
                 entry.index,
                 heartbeat.events_since_last,
