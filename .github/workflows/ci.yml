@@ -43,3 +43,5 @@ jobs:
           restore-keys: ci-
       - run: make setup-runner
       - run: .ci/run
+        env:
+          CARGO_INCREMENTAL: 0

@@ -23,6 +23,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["proofline-proto"],
         &["proofline-verifier"],
     ),
+    (
+        "proofline-ledger-tests",
+        &[],
+        &["proofline-ledger", "proofline-proto", "proofline-verifier"],
+    ),
     ("proofline-proofs", &["proofline-proto"], &[]),
     (
         "proofline-verifier",
@@ -458,6 +463,26 @@ fn no_unit_tests_in_untested_binaries() {
             assert!(
                 !has_tests,
                 "the tests in {} never run: remove `test = false` from its program",
+                path.display()
+            );
+        }
+    }
+}
+
+#[test]
+fn no_unit_test_is_left_out_of_an_untested_library() {
+    let sources = sources();
+    for package in packages().into_iter().filter(|it| it.has_untested_library) {
+        let units =
+            fs::read_to_string(package.directory.join("tests/units.rs")).unwrap_or_default();
+        let is_own = |path: &&PathBuf| path.starts_with(package.directory.join("src"));
+
+        for path in sources.iter().filter(is_own) {
+            let has_tests = fs::read_to_string(path).unwrap().contains("#[cfg(test)]");
+            let module = format!("mod {};", path.file_stem().unwrap().display());
+            assert!(
+                !has_tests || units.contains(&module),
+                "the tests in {} never run: add it to its package's tests/units.rs",
                 path.display()
             );
         }

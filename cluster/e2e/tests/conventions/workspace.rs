@@ -26,6 +26,8 @@ pub(crate) struct Package {
     pub(crate) uses: BTreeSet<(String, bool, bool)>,
     /// The main files of programs that are not compiled a second time for unit tests.
     pub(crate) untested: Vec<PathBuf>,
+    /// Whether it has a library that is not compiled a second time for unit tests.
+    pub(crate) has_untested_library: bool,
     /// Whether `cargo test` runs the examples in its documentation.
     pub(crate) has_doctests: bool,
 }
@@ -66,6 +68,11 @@ pub(crate) fn packages() -> Vec<Package> {
                 .filter(|it| it["kind"][0] == "bin" && it["test"] == false)
                 .map(|it| it["src_path"].as_str().unwrap().into())
                 .collect(),
+            has_untested_library: package["targets"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|it| it["kind"][0] == "lib" && it["test"] == false),
             has_doctests: package["targets"]
                 .as_array()
                 .unwrap()

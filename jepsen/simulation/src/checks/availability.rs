@@ -289,7 +289,8 @@ pub(super) fn not_vacuous(reading: &RunIndex<'_>) -> Judgement {
     }
     let is_unknown = |it: &&Operation| matches!(it.outcome, Outcome::Info { .. });
     if scheduled.iter().any(|fault| fault.is_of_relay()) {
-        Deliveries::of(reading).check_not_vacuous(&mut found);
+        Deliveries::of(reading.operations(), reading.log, &reading.entries)
+            .check_not_vacuous(&mut found);
     }
     if scheduled.iter().any(|fault| !fault.is_of_relay())
         && !reading.operations().iter().any(|it| is_unknown(&it))

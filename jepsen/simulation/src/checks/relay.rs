@@ -11,8 +11,7 @@ use prost::{Message as _, bytes::Bytes};
 
 use super::{
     anomaly::{Anomaly, AnomalyCollector},
-    entry::EntryBody,
-    run_index::RunIndex,
+    entry::{Entry, EntryBody},
 };
 use crate::history::{Action, Operation, Outcome, RELAY_COLLECTOR, RelayEvent};
 
@@ -43,15 +42,19 @@ pub(super) struct Deliveries<'a> {
 }
 
 impl<'a> Deliveries<'a> {
-    pub(super) fn of(reading: &RunIndex<'a>) -> Self {
-        let relayed = (0..).zip(reading.log).zip(&reading.entries);
+    pub(super) fn of(
+        operations: &'a [Operation],
+        log: &[Bytes],
+        entries: &[Option<Entry>],
+    ) -> Self {
+        let relayed = (0..).zip(log).zip(entries);
         let relayed = relayed.filter(|(_, entry)| {
             entry
                 .as_ref()
                 .is_some_and(|entry| is_from(RELAY_COLLECTOR, &entry.body))
         });
         Self::new(
-            reading.operations(),
+            operations,
             relayed.filter_map(|((index, exact), _)| Some((index, decode(exact)?))),
         )
     }

@@ -78,7 +78,8 @@ pub(super) fn nothing_lost(reading: &RunIndex<'_>) -> Judgement {
     let reported = marks
         .filter(|marked| matches!(marked.what, Mark::RelayDamageReported { records: 1.. }))
         .count() as u64;
-    Deliveries::of(reading).check_nothing_lost(&mut found, reported);
+    Deliveries::of(reading.operations(), reading.log, &reading.entries)
+        .check_nothing_lost(&mut found, reported);
     found.judgement()
 }
 
@@ -204,7 +205,8 @@ pub(super) fn nothing_invented(reading: &RunIndex<'_>) -> Judgement {
         }
     }
     check_refused(reading, &mut found);
-    Deliveries::of(reading).check_nothing_invented(&mut found);
+    Deliveries::of(reading.operations(), reading.log, &reading.entries)
+        .check_nothing_invented(&mut found);
     check_observed_after_sent(reading, &mut found);
     found.judgement()
 }
@@ -375,7 +377,8 @@ pub(super) fn at_most_once(reading: &RunIndex<'_>) -> Judgement {
             | EntryBody::Other => {}
         }
     }
-    Deliveries::of(reading).check_at_most_once(&mut found);
+    Deliveries::of(reading.operations(), reading.log, &reading.entries)
+        .check_at_most_once(&mut found);
     check_second_batches(reading, &mut found, |lane, epoch| {
         accused.contains_key(&(lane, epoch))
     });
