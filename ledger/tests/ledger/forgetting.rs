@@ -1,7 +1,8 @@
 //! Erasing a subject, holds that forbid it, and how long payloads are kept.
 
 use proofline_ledger::{
-    CommittedPayload, EntryIndex, Refusal, Replay, RetentionStatus, Subject, WrongPayload, payloads,
+    CommittedPayload, EntryIndex, ErasureScope, Refusal, Replay, RetentionStatus, Subject,
+    WrongPayload, payloads,
 };
 use proofline_proto::{peer, v1};
 use proofline_testing::assert_error;
@@ -185,8 +186,22 @@ fn subject_of_sessionless_event_is_erasable() {
         ..unattributed("s")
     };
     lone.session = None;
-    append(&mut world, &mut collector, vec![lone]);
-    world.command(&[ALICE, BOB], erase("u-9")).unwrap();
+    let first = append(
+        &mut world,
+        &mut collector,
+        vec![lone, with_payload("s", "a", "")],
+    );
+
+    let erasure = world.command(&[ALICE, BOB], erase("u-9")).unwrap();
+
+    let is_erased = |index, content: &[u8]| {
+        let found = CommittedPayload::find(&world.store, EntryIndex(index), &blake3_of(content));
+        let scopes = found.unwrap().unwrap().scopes();
+        scopes.contains(&ErasureScope::Subject(subject("u-9")))
+    };
+    assert_eq!(erased(&world, "u-9"), Some(erasure));
+    assert_eq!(erased(&world, "u-1"), None);
+    assert!(is_erased(first, b"x") && !is_erased(first + 1, b"a prompt"));
 }
 
 #[test]

@@ -344,17 +344,27 @@ async fn new_connection_uses_replaced_certificate() {
 #[tokio::test]
 async fn half_replaced_pair_keeps_current_certificate() {
     let cluster = Cluster::new().await;
-    let fresh = cluster.peers.issue(&node("beta"), VALID);
+    let alpha = CertificateFiles::new(&cluster.peers.issue(&node("alpha"), VALID), &cluster.peers);
+
+    // A caller accepts only the certificate with the name that it expects.
+    let served_names = async || {
+        let mut names = Vec::new();
+        for name in ["beta", "renamed-beta"] {
+            let transport = Transport::mutual(alpha.credentials()).unwrap();
+            let is_served = call(&transport, &cluster.listener.member(name))
+                .await
+                .is_ok();
+            names.extend(is_served.then_some(name));
+        }
+        names
+    };
+
+    let fresh = cluster.peers.issue(&node("renamed-beta"), VALID);
     fs::write(cluster.beta.path("certificate.pem"), &fresh.certificate).unwrap();
-    cluster
-        .called_by(&cluster.peers.issue(&node("alpha"), VALID))
-        .await
-        .unwrap();
+    assert_eq!(served_names().await, ["beta"]);
+
     fs::write(cluster.beta.path("key.pem"), &fresh.key).unwrap();
-    cluster
-        .called_by(&cluster.peers.issue(&node("alpha"), VALID))
-        .await
-        .unwrap();
+    assert_eq!(served_names().await, ["renamed-beta"]);
 }
 
 #[tokio::test]

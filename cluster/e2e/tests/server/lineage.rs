@@ -158,16 +158,20 @@ async fn open_ended_query_covers_all_earlier_entries() {
 async fn commitments_resume_after_all_nodes_die() {
     let mut world = World::start(3, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
-    let mut size = fill(&world, &mut gateway).await;
+    let size = fill(&world, &mut gateway).await;
+    committed(&world, size).await;
+
+    // The first to die misses an event, and must catch up too.
+    world.cluster.kill(0).unwrap();
+    world.append_through(&mut gateway, &[1, 2]).await;
+    for place in 1..3 {
+        world.cluster.kill(place).unwrap();
+    }
+
+    world.cluster.start_all().await.unwrap();
+    let size = world.append_through(&mut gateway, &[0, 1, 2]).await + 1;
     committed(&world, size).await;
     for place in 0..3 {
-        world.cluster.kill(place).unwrap();
-        let others: Vec<usize> = (0..3).filter(|other| *other != place).collect();
-        world.append_through(&mut gateway, &others).await;
-        world.cluster.start(place).unwrap();
-        world.cluster.start_all().await.unwrap();
-        size = world.append_through(&mut gateway, &others).await + 1;
-        committed(&world, size).await;
         answered(&world, place, size).await;
     }
 }
