@@ -8,8 +8,9 @@ export ROCKSDB_LIB_DIR = $(ROCKSDB)/lib
 export ROCKSDB_INCLUDE_DIR = $(ROCKSDB)/include
 export ROCKSDB_STATIC = 1
 
-# Packages and benchmarks link a fully optimised RocksDB, and jemalloc.
-package bench bench-compare bench-core bench-go bench-index: ROCKSDB = $(CACHE)/rocksdb/optimised
+# Packages, benchmarks and suites under load link a fully optimised RocksDB. Packages and most benchmarks also link jemalloc.
+UNDER_LOAD := faults jepsen jepsen-long kills object-storage succession
+package bench bench-apply bench-compare bench-console bench-core bench-go bench-index $(UNDER_LOAD): ROCKSDB = $(CACHE)/rocksdb/optimised
 JEMALLOC := --features proofline-node/jemalloc,proofline-relay/jemalloc
 
 # What `--version` and `status` say. Where there is no git, they name the version alone.
@@ -32,6 +33,9 @@ help:
 
 setup: ## install what the build and the tests need
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh
+
+setup-optimised:
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh test optimised
 
 build: ## build the programs
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build
@@ -76,7 +80,7 @@ e2e-slow: build-tests
 	PROOFLINE_TIER=slow .ci/test.sh --tests -- --test-threads 3
 
 faults: export RUST_TEST_THREADS = 1
-faults: setup #+ inject faults and load into real clusters, and check that planted bugs are caught; most of it needs root
+faults: setup-optimised #+ inject faults and load into real clusters, and check that planted bugs are caught; most of it needs root
 	cargo build $(PROGRAMS) --bin proofline-node-planted
 	status=0; .ci/test.sh $(E2E) --test pure --test storage -- $(FAULTS) || status=$$?; .ci/test.sh --test harness -- && exit $$status
 
@@ -123,7 +127,7 @@ mcp: setup build #+ test the MCP proxies with the official conformance suite and
 tokens: build #+ exchange access tokens at Vault for users of PostgreSQL, and send them to an MCP server; needs micromamba
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/tokens/run.sh $(CARGO_TARGET_DIR)/debug
 
-object-storage: setup #+ back up to a real S3 server under load, lose all disks, and restore; needs root and micromamba
+object-storage: setup-optimised #+ back up to a real S3 server under load, lose all disks, and restore; needs root and micromamba
 	cargo build $(PROGRAMS) --bin proofline-jepsen --test kit
 	kit="$$(ls -t $$(find $(CARGO_TARGET_DIR)/debug/deps -name 'kit-*' -type f -executable) | head -1)" && \
 		PROOFLINE_CACHE=$(CACHE) .ci/object-storage.sh $(CARGO_TARGET_DIR)/debug "$$kit"
@@ -194,7 +198,7 @@ outside: build-e2e #+ try Proofline against other people's receivers, Prometheus
 lint-outside: #- lint the code of those suites without running them
 	@PROOFLINE_CACHE=$(CACHE) .ci/lint-outside.sh
 
-bench-console: build #- time the first view of the console's screens on a million entries
+bench-console: setup-optimised build #- time the first view of the console's screens on a million entries
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug size.js
 
@@ -236,7 +240,7 @@ released: setup ## try the earlier releases with today's programs
 	.ci/releases.sh $(CACHE)/releases
 	cargo build $(PROGRAMS)
 	PROOFLINE_RELEASED=$(CACHE)/releases .ci/test.sh --test released -- \
-		contract::plan_gives contract::relay_api imports:: mixed:: packages:: payloads::batches rules::rule_packs upgrade::rolling_upgrade
+		contract::plan_gives contract::relay_api imports:: mixed:: newest_log:: packages:: payloads::batches rules::rule_packs upgrade::rolling_upgrade
 	@echo "released: SKIPPED the tests of the releases' recorded data, gRPC descriptors and command lines, which only FROM has. \`make test\` opens a small archive of each release"
 endif
 
@@ -245,7 +249,7 @@ releases: setup #+ `make released`, with mixed clusters of every release, and th
 	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-jepsen
 	PROOFLINE_FULL_TESTS=1 $(MAKE) --no-print-directory released
 
-kills: setup build #- kill the relay, its agents and nodes for ten minutes (KILLS_S=600)
+kills: setup-optimised build #- kill the relay, its agents and nodes for ten minutes (KILLS_S=600)
 	PROOFLINE_KILLS_S=$(or $(KILLS_S),600) cargo test --workspace --test server kills_lose_nothing -- --nocapture
 
 package: ## write a tarball, a Debian package and a container image
@@ -298,16 +302,16 @@ package-lint: package-test #+ check that package against Debian's policy with li
 	lintian --allow-root --fail-on error --suppress-tags uses-no-compression-for-control-tarball,uses-no-compression-for-data-tarball \
 		$(CARGO_TARGET_DIR)/package-test/proofline_$(subst -,~,$(VERSION))_*.deb
 
-jepsen: setup #- break a cluster of real processes for five minutes, needs root (SEED=1)
+jepsen: setup-optimised #- break a cluster of real processes for five minutes, needs root (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --for 5m --seed $(or $(SEED),1)
 
-jepsen-long: setup #+ break five voters for 15 minutes, then three voters with a learner; needs root and a quiet machine
+jepsen-long: setup-optimised #+ break five voters for 15 minutes, then three voters with a learner; needs root and a quiet machine
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --seed 7 --for 15m --nodes 5
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --seed 9 --for 150s --learner --faults network,process,relay
 
-succession: setup #- end logs under kill -9 and after a lost majority, then with planted bugs (SEED=1)
+succession: setup-optimised #- end logs under kill -9 and after a lost majority, then with planted bugs (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen --bin proofline-node-planted
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1)
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1) --planted
@@ -326,7 +330,7 @@ fuzz: #- fuzz what the verifier and the tool maps read, a minute for each of eig
 # The other libraries are those of the development build, so a change to the ledger compiles in minutes.
 optimised = $(foreach setting,opt-level=3 debug-assertions=false overflow-checks=false,--config profile.dev.package.$(1).$(setting))
 bench-apply: #- measure a varied event in the ledger, the key index and RocksDB (WITH='--data DIR')
-	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
 	cargo build --workspace --bin proofline-apply-bench $(call optimised,proofline-ledger) $(call optimised,proofline-apply-bench)
 	$(CARGO_TARGET_DIR)/debug/proofline-apply-bench $(WITH)
 

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Compiles the RocksDB that the crate `librocksdb-sys` holds into DIRECTORY/lib and DIRECTORY/include.
 #
-#   .ci/rocksdb.sh DIRECTORY OPTIMISATION
+#   .ci/rocksdb.sh DIRECTORY development|optimised
 #
 # The flags and the sources are those of the crate's own build script. One compiler run takes 24 sources, so that the headers,
 # which cost more than the sources themselves, are read 15 times instead of 344 times.
 set -euo pipefail
 
 target="$1"
-optimisation="$2"
+kind="$2"
 here="$(cd "$(dirname "$0")/.." && pwd)"
 work="$target.partial"
 sources_in_unit=24
@@ -27,17 +27,28 @@ lz4="$(crate_directory lz4-sys)/liblz4/lib"
 sources="$(grep -v '^util/build_version.cc$' "$crate/rocksdb_lib_sources.txt" | sed 's|^|rocksdb/|'; echo build_version.cc)"
 echo "$sources" | sed 's/.*/#include "&"/' | split --lines "$sources_in_unit" --numeric-suffixes --additional-suffix .cc - "$work/units/"
 
-flags=(-std=c++20 "$optimisation" -fPIC -ffunction-sections -fdata-sections -include cstdint -w
+flags=(-std=c++20 -fPIC -ffunction-sections -fdata-sections -w
   -I . -I rocksdb -I rocksdb/include -I "$lz4"
   -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
   -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
-# xxHash forces inlining that -Og cannot do.
-[ "$optimisation" != -Og ] || flags+=(-DXXH_NO_INLINE_HINTS=1)
 [ "$(uname -m)" != x86_64 ] || flags+=(-msse2)
 
 cd "$crate"
+if [ "$kind" = optimised ]; then
+  # As in RocksDB's own releases.
+  export CXX="${CXX:-g++}"
+  flags+=(-O2 -include cstdint)
+else
+  # Clang can instantiate the templates of the most common headers once, for all units.
+  export CXX=clang++
+  flags+=(-O0 -DXXH_NO_INLINE_HINTS=1)
+  printf '#include "%s"\n' cstdint db/db_impl/db_impl.h table/block_based/block_based_table_reader.h \
+    rocksdb/utilities/options_type.h >"$work/units/common.h"
+  "$CXX" "${flags[@]}" -x c++-header -fpch-instantiate-templates "$work/units/common.h" -o "$work/units/common.pch"
+  flags+=(-include-pch "$work/units/common.pch")
+fi
+
 units=("$work"/units/*.cc)
-export CXX="${CXX:-g++}"
 # shellcheck disable=SC2016 # the inner shell expands it
 printf '%s\0' "${units[@]}" \
   | xargs -0 -P "$(nproc)" -I UNIT sh -c 'unit="$1"; shift; "$CXX" "$@" -c "$unit" -o "$unit.partial" && mv "$unit.partial" "$unit.o"' - UNIT "${flags[@]}" &

@@ -17,7 +17,7 @@
 #   .ci/setup.sh go        also protoc and jq; Go itself must be installed
 #   .ci/setup.sh outside   also Prometheus and rsyslog
 #
-# A second argument `optimised` asks for the RocksDB of packages and benchmarks.
+# A second argument `optimised` asks for the RocksDB of packages, benchmarks and suites under load.
 set -euo pipefail
 
 cache="${PROOFLINE_CACHE:-$HOME/.cache/proofline}"
@@ -80,12 +80,12 @@ fi
 # The version comes from the lockfile: another RocksDB gets another directory.
 version="$(awk '/^name = "librocksdb-sys"$/ { getline; gsub(/[^0-9A-Za-z.+-]/, "", $3); print $3 }' "$here/Cargo.lock")"
 
-# -O2 is what RocksDB's own releases use, and -Og compiles in half the time. Development uses the optimised one if it is there.
+# Development uses the optimised one if it is there, and otherwise one that compiles several times faster.
 name="$version"
-optimisation=-O2
+kind=optimised
 if [ "${2:-}" != optimised ] && [ ! -f "$cache/rocksdb/$version/lib/librocksdb.a" ]; then
   name="$version-dev"
-  optimisation=-Og
+  kind=development
 fi
 
 rocksdb="$cache/rocksdb/$name"
@@ -93,15 +93,15 @@ if [ ! -f "$rocksdb/lib/librocksdb.a" ]; then
   echo "setup: compiling RocksDB ($name) once for this machine"
   mkdir -p "$cache/rocksdb"
   began=$SECONDS
-  "$here/.ci/rocksdb.sh" "$rocksdb" "$optimisation"
+  "$here/.ci/rocksdb.sh" "$rocksdb" "$kind"
 
   # Measured on two cores.
   took=$((SECONDS - began))
   estimate=""
-  [ "$optimisation" = -O2 ] || estimate="; a first build of the programs takes about $(((took * 7 / 2 + 30) / 60)) min"
+  [ "$kind" = optimised ] || estimate="; a first build of the programs takes about $(((took * 7 / 2 + 30) / 60)) min"
   echo "setup: RocksDB took $(((took + 30) / 60)) min$estimate"
 fi
 
 ln -sfn "$name" "$cache/rocksdb/current"
-[ "$optimisation" != -O2 ] || ln -sfn "$name" "$cache/rocksdb/optimised"
+[ "$kind" != optimised ] || ln -sfn "$name" "$cache/rocksdb/optimised"
 echo "setup: ready (RocksDB in $rocksdb)"
