@@ -51,3 +51,4 @@ build 14ba2b2 . "${programs[@]}"
 build 7fd4103 7fd4103 "${programs[@]}" proofline-relay
 build 4699202e 4699202e "${programs[@]}" proofline-relay
 build d6e51258 d6e51258 "${programs[@]}" proofline-relay proofline-guard
+build f4bacbc3 f4bacbc3 "${programs[@]}" proofline-relay proofline-guard

@@ -38,7 +38,7 @@ fn feed_ids(directory: &Path) -> Vec<Value> {
         .collect()
 }
 
-for_each_release!(offline_check_finds_bit_flip_in_every_file, since 0.2);
+for_each_release!(offline_check_finds_bit_flip_in_every_file, since 0.2, exhaustive);
 fn offline_check_finds_bit_flip_in_every_file(version: Version) {
     let release = version.unpack(&["backup"]);
     let check = || {
@@ -54,7 +54,8 @@ fn offline_check_finds_bit_flip_in_every_file(version: Version) {
     let entries = match version {
         Version::V0_2 => "636",
         Version::V0_3 => "628",
-        _ => "603",
+        Version::V0_4 => "603",
+        _ => "647",
     };
     assert_eq!(
         lacks(
@@ -138,7 +139,7 @@ async fn restore(stored: &StoredCluster, cluster: &mut Cluster, source: &str) {
     fs::copy(stored.release.path("all.policy"), stored.plan.policy()).unwrap();
 }
 
-for_each_release!(async feed_and_backup_continue_and_restore_works, since 0.2);
+for_each_release!(async feed_and_backup_continue_and_restore_works, since 0.2, exhaustive);
 async fn feed_and_backup_continue_and_restore_works(version: Version) {
     let has_payloads = version >= Version::V0_3;
     let (archives, back_up, source): (&[&str], _, _) = if has_payloads {
@@ -180,14 +181,14 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
         &continued[old_lines - 1..]
     );
 
-    let damaged: &[&str] = if version >= Version::V0_4 {
-        &["segments/0/000000000000-afc922f89cf28f18", "genesis.bin"]
-    } else {
-        &[
+    let damaged: &[&str] = match version {
+        Version::V0_5 => &["segments/0/000000000000-330d6a7fed8c2ae8", "genesis.bin"],
+        Version::V0_4 => &["segments/0/000000000000-afc922f89cf28f18", "genesis.bin"],
+        _ => &[
             "archive/tile/entries/001",
             "genesis.bin",
             "signatures/0/0/000000",
-        ]
+        ],
     };
     damaged
         .iter()
@@ -225,7 +226,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async released_keys_survive_a_restore_without_payloads, since 0.3);
+for_each_release!(async released_keys_survive_a_restore_without_payloads, since 0.3, exhaustive);
 async fn released_keys_survive_a_restore_without_payloads(version: Version) {
     let stored = StoredCluster::unpack(version, &["backup", "backup-keys"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
@@ -251,6 +252,17 @@ async fn released_keys_survive_a_restore_without_payloads(version: Version) {
     assert_ne!(report["payloads"]["missing"].as_str().unwrap(), "0");
     assert!(!before.is_empty() && read_keys() == before);
     cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_in_tiles_is_checked_continued_and_restored() {
+    offline_check_finds_bit_flip_in_every_file(Version::V0_3);
+    feed_and_backup_continue_and_restore_works(Version::V0_3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_keys_survive_a_restore_without_payloads() {
+    released_keys_survive_a_restore_without_payloads(Version::V0_3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

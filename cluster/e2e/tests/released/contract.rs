@@ -1,11 +1,19 @@
 //! Messages, calls and command lines: nothing that was there is gone, or means something else.
 
-use std::{collections::BTreeMap, fs, path::Path, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+    process::Command,
+};
 
 use ed25519_dalek::SigningKey;
 use proofline_kit::in_checkout;
 use prost::Message as _;
-use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto,
+    FileDescriptorSet,
+};
 use serde_json::Value;
 
 use crate::{Version, say, today};
@@ -72,13 +80,18 @@ fn add_enum(parts: &mut BTreeMap<String, String>, scope: &str, values: &EnumDesc
     }
 }
 
+fn released_descriptors(version: Version) -> FileDescriptorSet {
+    FileDescriptorSet::decode(fs::read(version.file("api.binpb")).unwrap().as_slice()).unwrap()
+}
+
+fn todays_descriptors() -> FileDescriptorSet {
+    FileDescriptorSet::decode(proofline_proto::DESCRIPTORS).unwrap()
+}
+
 for_each_release!(api_has_no_breaking_changes);
 fn api_has_no_breaking_changes(version: Version) {
-    let old = parts(
-        &FileDescriptorSet::decode(fs::read(version.file("api.binpb")).unwrap().as_slice())
-            .unwrap(),
-    );
-    let new = parts(&FileDescriptorSet::decode(proofline_proto::DESCRIPTORS).unwrap());
+    let old = parts(&released_descriptors(version));
+    let new = parts(&todays_descriptors());
     assert!(
         old.len() > 800,
         "the old descriptors are read: {}",
@@ -90,6 +103,93 @@ fn api_has_no_breaking_changes(version: Version) {
         .filter(|(name, what)| !name.starts_with("proofline.peer.") && new.get(*name) != Some(what))
         .collect();
     assert!(changed.is_empty(), "gone or changed: {changed:#?}");
+}
+
+/// The entry, and the messages that it holds as bytes or as a digest.
+const ENTRY_ROOTS: [&str; 7] = [
+    "Entry",
+    "EntryCore",
+    "Event",
+    "Command",
+    "Facts",
+    "LineageQuestion",
+    "ChangeMembershipRequest",
+];
+
+/// Returns the [`parts`] of every message and enum that an entry can hold.
+fn entry_parts(set: &FileDescriptorSet) -> BTreeSet<(String, String)> {
+    let all = parts(set);
+    let mut pending = Vec::from(ENTRY_ROOTS.map(|name| format!("proofline.v1.{name}")));
+    let mut reached = BTreeSet::new();
+
+    while let Some(owner) = pending.pop() {
+        let members = all
+            .iter()
+            .filter(|(name, _)| name.rsplit_once('.').unwrap().0 == owner);
+        for (name, what) in members {
+            if reached.insert((name.clone(), what.clone())) {
+                // Only the name of a field's type begins with a dot.
+                let types = what.split(' ').filter_map(|word| word.strip_prefix('.'));
+                pending.extend(types.map(str::to_owned));
+            }
+        }
+    }
+
+    for root in ENTRY_ROOTS {
+        let prefix = format!("proofline.v1.{root}.");
+        assert!(
+            reached.iter().any(|(name, _)| name.starts_with(&prefix)),
+            "no message is called {root}"
+        );
+    }
+    reached
+}
+
+/// Returns the fields and enum values in which entries differ from those of release 0.5.0.
+fn changes_to_entries(set: &FileDescriptorSet) -> Vec<String> {
+    let released = entry_parts(&released_descriptors(Version::V0_5));
+    released
+        .symmetric_difference(&entry_parts(set))
+        .map(|(name, _)| name.clone())
+        .collect()
+}
+
+/// Its readers refuse an entry with a field that they do not know, and must read apply version 6.
+#[test]
+fn entries_hold_only_what_release_0_5_knows() {
+    assert_eq!(changes_to_entries(&todays_descriptors()), [""; 0]);
+}
+
+#[test]
+fn additions_count_only_if_an_entry_can_hold_them() {
+    let mut set = released_descriptors(Version::V0_5);
+    for file in &mut set.file {
+        for message in &mut file.message_type {
+            if ["Resource", "AppendResponse"].contains(&message.name()) {
+                let name = Some("added".to_owned());
+                message.field.push(FieldDescriptorProto {
+                    name,
+                    ..Default::default()
+                });
+            }
+        }
+        for values in file
+            .enum_type
+            .iter_mut()
+            .filter(|it| it.name() == "Severity")
+        {
+            let name = Some("ADDED".to_owned());
+            values.value.push(EnumValueDescriptorProto {
+                name,
+                ..Default::default()
+            });
+        }
+    }
+
+    assert_eq!(
+        changes_to_entries(&set),
+        ["proofline.v1.Resource.added", "proofline.v1.Severity.ADDED"]
+    );
 }
 
 /// The words of a usage line that must be given: those outside of brackets, each with its
@@ -248,8 +348,8 @@ fn plan_gives_same_genesis_and_policy() {
     }
 }
 
-/// Returns the JSON paths at which an OpenAPI document lacks a route, member, status or value of an
-/// older one, or requires more.
+/// Returns the JSON paths at which an OpenAPI document or a JSON schema lacks a route, member,
+/// status or value of an older one, or requires more.
 fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
     // A schema of a request is closed, or open to the bodies of events; one of an answer says
     // nothing of other members.
@@ -303,4 +403,14 @@ fn relay_api_is_backward_compatible(version: Version) {
         .unwrap()
         .remove(0);
     assert_eq!(breaking_changes("", &old, &new).len(), 3);
+}
+
+for_each_release!(chart_accepts_released_values, since 0.5);
+fn chart_accepts_released_values(version: Version) {
+    let release = version.unpack(&["packages"]);
+    let schema = "cluster/deploy/kubernetes/chart/values.schema.json";
+    let [old, new] = [release.path(schema), in_checkout(schema)]
+        .map(|file| serde_json::from_slice::<Value>(&fs::read(file).unwrap()).unwrap());
+
+    assert_eq!(breaking_changes("", &old, &new), [""; 0]);
 }

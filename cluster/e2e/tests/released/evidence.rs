@@ -32,6 +32,13 @@ fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
             ("two-logs.evidence.zip", "policy.txt", true),
             ("year.audit.zip", "policy.txt", true),
         ],
+        Version::V0_5 => &[
+            ("run-42.evidence.zip", "policy.txt", true),
+            ("run-42.evidence.zip", "policy-log-0.txt", true),
+            ("two-logs.evidence.zip", "policy.txt", true),
+            ("year.audit.zip", "policy.txt", true),
+            ("run-42.dated-proof", "policy-log-0.txt", true),
+        ],
     }
 }
 
@@ -58,7 +65,10 @@ fn without_warnings_of_release(version: Version, file: &str, mut said: Said) -> 
     let is_old_pack = version == Version::V0_3 && file.ends_with(".audit.zip");
 
     for (release, is_due) in [
-        ("release 0.4.0", file.ends_with(".zip")),
+        (
+            "release 0.4.0",
+            version <= Version::V0_4 && file.ends_with(".zip"),
+        ),
         ("release 0.3.0", is_old_pack),
     ] {
         if is_due {
@@ -166,9 +176,10 @@ fn archive_is_checked_and_replayed_as_before(version: Version) {
     }
 }
 
-/// Even about entries that they know, and although they know most members of these files.
+/// Releases before 0.5.0 leave them undecided, although they know their entries and most of their
+/// members.
 #[tokio::test(flavor = "multi_thread")]
-async fn released_verifiers_leave_new_files_undecided() {
+async fn released_verifiers_call_no_new_file_forged() {
     let release = release_with_a_key(Version::V0_4);
     let plan = Plan::create(&release.path("cluster"), 1, Tls::Off).unwrap();
     plan.begin_under(4).unwrap();
@@ -187,7 +198,12 @@ async fn released_verifiers_leave_new_files_undecided() {
 
         for version in Version::ALL {
             let said = mixed.run(&version.program("proofline-verify"), &line);
-            assert_eq!(said.code, Some(4), "{version:?}, {export}: {said:?}");
+            let expected = match version {
+                _ if export.starts_with("audit") => version.exit_code_for_new_pack(),
+                Version::V0_5 => 0,
+                _ => 4,
+            };
+            assert_eq!(said.code, Some(expected), "{version:?}, {export}: {said:?}");
         }
     }
 }

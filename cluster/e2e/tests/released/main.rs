@@ -14,11 +14,21 @@
 
 /// Makes a test for each release of a function that takes a [`Version`]. With `since`, earlier
 /// releases lack what it tests.
+///
+/// With `exhaustive`, CI runs only the newest release, and leaves the repeats to the acceptance
+/// suite `releases`. A path that only an earlier release takes then needs a test of its own.
 macro_rules! for_each_release {
-    (@since 0.1, $($rest:tt)*) => { for_each_release!(@tests [v0_1 V0_1, v0_2 V0_2, v0_3 V0_3, v0_4 V0_4] $($rest)*); };
-    (@since 0.2, $($rest:tt)*) => { for_each_release!(@tests [v0_2 V0_2, v0_3 V0_3, v0_4 V0_4] $($rest)*); };
-    (@since 0.3, $($rest:tt)*) => { for_each_release!(@tests [v0_3 V0_3, v0_4 V0_4] $($rest)*); };
-    (@since 0.4, $($rest:tt)*) => { for_each_release!(@tests [v0_4 V0_4] $($rest)*); };
+    (@since 0.1 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.2 [$($rows)* (v0_1 exhaustive_v0_1 V0_1)] $($rest)*); };
+    (@since 0.2 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.3 [$($rows)* (v0_2 exhaustive_v0_2 V0_2)] $($rest)*); };
+    (@since 0.3 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.4 [$($rows)* (v0_3 exhaustive_v0_3 V0_3)] $($rest)*); };
+    (@since 0.4 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.5 [$($rows)* (v0_4 exhaustive_v0_4 V0_4)] $($rest)*); };
+    (@since 0.5 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@name [$($rows)* (v0_5 v0_5 V0_5)] $($rest)*); };
+    (@name [$(($name:ident $_repeat:ident $version:ident))*] [] $($test:ident)+) => {
+        for_each_release!(@tests [$($name $version),*] $($test)+);
+    };
+    (@name [$(($_name:ident $repeat:ident $version:ident))*] [exhaustive] $($test:ident)+) => {
+        for_each_release!(@tests [$($repeat $version),*] $($test)+);
+    };
     (@tests [$($name:ident $version:ident),*] async $test:ident) => {
         mod $test {
             $(
@@ -39,16 +49,8 @@ macro_rules! for_each_release {
             )*
         }
     };
-    ($($test:ident)+, since $first:tt) => { for_each_release!(@since $first, $($test)+); };
-    ($($test:ident)+) => { for_each_release!(@since 0.1, $($test)+); };
-}
-
-/// The same for a test of mixed clusters. CI runs it with the newest release, and leaves the names
-/// that begin with `exhaustive_` to the acceptance suite `releases`.
-macro_rules! mixed_with_each_release {
-    ($test:ident) => {
-        for_each_release!(@tests [exhaustive_v0_1 V0_1, exhaustive_v0_2 V0_2, exhaustive_v0_3 V0_3, v0_4 V0_4] async $test);
-    };
+    ($($test:ident)+, since $first:tt $(, $mode:ident)?) => { for_each_release!(@since $first [] [$($mode)?] $($test)+); };
+    ($($test:ident)+ $(, $mode:ident)?) => { for_each_release!(@since 0.1 [] [$($mode)?] $($test)+); };
 }
 
 mod backup;
@@ -56,6 +58,7 @@ mod contract;
 mod evidence;
 mod imports;
 mod mixed;
+mod newest_log;
 mod packages;
 mod payloads;
 mod public_api;
@@ -102,10 +105,11 @@ pub(crate) enum Version {
     V0_2,
     V0_3,
     V0_4,
+    V0_5,
 }
 
 impl Version {
-    pub(crate) const ALL: [Self; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
+    pub(crate) const ALL: [Self; 5] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
 
     fn folder(self) -> PathBuf {
         let directory = std::env::var_os("PROOFLINE_RELEASED")
@@ -115,6 +119,7 @@ impl Version {
             Self::V0_2 => "7fd4103",
             Self::V0_3 => "4699202e",
             Self::V0_4 => "d6e51258",
+            Self::V0_5 => "f4bacbc3",
         };
         Path::new(&directory).join(folder)
     }
@@ -133,7 +138,13 @@ impl Version {
             Self::V0_2 => 2,
             Self::V0_3 => 3,
             Self::V0_4 => 4,
+            Self::V0_5 => 5,
         }
+    }
+
+    /// The exit code of its verifier for one of today's audit packs: verified, or undecided.
+    pub(crate) fn exit_code_for_new_pack(self) -> i32 {
+        if self >= Self::V0_5 { 0 } else { 4 }
     }
 
     /// The tool map of its `traces.jsonl.gz`.
@@ -208,10 +219,10 @@ impl Release {
         self.version.program(name)
     }
 
-    /// The key of its collector, as a file that only its owner reads.
-    pub(crate) fn collector_key(&self) -> PathBuf {
-        let key = self.path("gateway.key.pem");
-        fs::copy(self.version.file("gateway.key.pem"), &key).unwrap();
+    /// The key of one of its collectors, as a file that only its owner reads.
+    pub(crate) fn key(&self, name: &str) -> PathBuf {
+        let key = self.path(name);
+        fs::copy(self.version.file(name), &key).unwrap();
         fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
         key
     }

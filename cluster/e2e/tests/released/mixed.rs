@@ -10,6 +10,7 @@ use std::{
 };
 
 use proofline_cluster::{Binaries, Cluster, Plan, Tls, http, spiffe};
+use proofline_ledger::limits::APPLY_VERSION;
 use serde_json::Value;
 
 use crate::{Release, Said, Version, say, today};
@@ -70,6 +71,13 @@ impl Mixed {
             said.err
         );
         said.json().remove(0)
+    }
+
+    /// Tries to raise the log to the newest apply version, which may be a draft.
+    pub(crate) fn raise_apply_version(&self) -> Said {
+        let line =
+            format!("cluster upgrade --to {APPLY_VERSION} --draft --signer ALICE --signer BOB");
+        self.run(&today("proofline"), &line)
     }
 
     /// Appends an event of a session, and returns the verdicts.
@@ -253,7 +261,7 @@ pub(crate) fn release_with_a_key(version: Version) -> Release {
     release
 }
 
-mixed_with_each_release!(mixed_cluster_runs_upgrades_and_downgrades);
+for_each_release!(async mixed_cluster_runs_upgrades_and_downgrades, exhaustive);
 async fn mixed_cluster_runs_upgrades_and_downgrades(version: Version) {
     let release = release_with_a_key(version);
     let (old, new) = (release.program("proofline"), today("proofline"));
@@ -313,7 +321,7 @@ async fn mixed_cluster_runs_upgrades_and_downgrades(version: Version) {
     mixed.cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async old_witness_cosigns_for_new_nodes);
+for_each_release!(async old_witness_cosigns_for_new_nodes, exhaustive);
 async fn old_witness_cosigns_for_new_nodes(version: Version) {
     let release = release_with_a_key(version);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();

@@ -1,5 +1,5 @@
-//! The Python and TypeScript packages of a release: they work with today's relay, and their tests
-//! pass with today's packages.
+//! The packages of a release: they work with today's programs, and their tests pass with today's
+//! packages.
 
 use std::{
     fs,
@@ -105,6 +105,13 @@ impl Released {
     }
 }
 
+/// Prepares Python to run with the package of a release, its collector included.
+pub(crate) fn released_python(release: &Release) -> Command {
+    let mut command = python(&PYTHON_TOOLS.join("python"), &release.path("client/python"));
+    command.env("GRPC_ENABLE_FORK_SUPPORT", "0");
+    command
+}
+
 /// The packages' own tests read these from the checkout around them.
 fn link_vectors_and_contract(release: &Release) {
     for folder in ["docs", "proto", "verifier"] {
@@ -124,6 +131,33 @@ fn exhaustive_released_go_example_works_with_new_nodes(version: Version) {
 /// Kills the released collector with a signed batch in its journal, and lets today's deliver it.
 const JOURNAL_UPGRADE: &str = r#"
 import os, pathlib, sys
+root, checkout = map(pathlib.Path, sys.argv[1:3])
+sys.path.append(str(checkout / "conformance"))
+from driver import Driver
+from local_cluster import Cluster
+cluster = Cluster(root)
+def start(command):
+    os.environ["PROOFLINE_DRIVER"] = command
+    return Driver(profile=str(cluster.profile), journals=str(root / "journals"), lane=0, session="s")
+try:
+    cluster.start(1, "--apply-version", sys.argv[3])
+    old = start(f"'{sys.executable}' conformance_driver.py")
+    old.call("append", content="a")
+    old.call("propose", tool="refund", content="{}")
+    assert old.run([{"op": "report", "content": "b"}], until="after-store_signed")
+    old.kill()
+    assert len(cluster.entries("--session", "s")) == 2
+    os.environ["PYTHONPATH"] = str(checkout / "python/src")
+    new = start(f"'{sys.executable}' '{checkout}/python/tests/cluster/conformance_driver.py'")
+    new.call("close")
+    new.kill()
+    print(cluster.entries("--session", "s"))
+finally:
+    cluster.stop()
+"#;
+/// The same for release 0.4.0, which has no conformance driver.
+const JOURNAL_UPGRADE_V0_4: &str = r#"
+import os, pathlib, sys
 from local_cluster import Cluster
 from test_kills import Run
 cluster = Cluster(pathlib.Path(sys.argv[1]))
@@ -133,23 +167,28 @@ try:
     assert old.reaches_its_step()
     old.kill()
     assert len(cluster.entries("--session", "lane-0")) == 2
-    os.environ["PYTHONPATH"] = sys.argv[2]
+    os.environ["PYTHONPATH"] = f"{sys.argv[2]}/python/src"
     assert not Run(cluster, 0, "recover", "never").reaches_its_step()
     print(cluster.entries("--session", "lane-0"))
 finally:
     cluster.stop()
 "#;
 
-for_each_release!(python_collector_continues_a_released_journal, since 0.4);
+for_each_release!(python_collector_continues_a_released_journal, since 0.4, exhaustive);
 fn python_collector_continues_a_released_journal(version: Version) {
     let release = version.unpack(&["packages"]);
+    let script = if version == Version::V0_4 {
+        JOURNAL_UPGRADE_V0_4
+    } else {
+        JOURNAL_UPGRADE
+    };
+    let root = tempfile::tempdir().unwrap();
     let entries = succeed(
-        python(&PYTHON_TOOLS.join("python"), &release.path("client/python"))
-            .args(["-c", JOURNAL_UPGRADE])
-            .args([release.path(""), in_checkout("client/python/src")])
+        released_python(&release)
+            .args(["-c", script])
+            .args([root.path(), &in_checkout("client")])
             .arg(version.apply_version().to_string())
             .env("PROOFLINE_PROGRAMS", today("proofline").parent().unwrap())
-            .env("GRPC_ENABLE_FORK_SUPPORT", "0")
             .current_dir(release.path("client/python/tests/cluster")),
     );
 
@@ -162,7 +201,7 @@ fn python_collector_continues_a_released_journal(version: Version) {
     }
 }
 
-for_each_release!(released_python_tests_still_pass, since 0.2);
+for_each_release!(released_python_tests_still_pass, since 0.2, exhaustive);
 fn released_python_tests_still_pass(version: Version) {
     let release = version.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
@@ -174,7 +213,7 @@ fn released_python_tests_still_pass(version: Version) {
     );
 }
 
-for_each_release!(released_typescript_tests_still_pass, since 0.2);
+for_each_release!(released_typescript_tests_still_pass, since 0.2, exhaustive);
 fn released_typescript_tests_still_pass(version: Version) {
     let release = version.unpack(&["packages"]);
     let package = release.path("client/typescript");

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use proofline_client::{Client, PayloadUpload, Profile, RetryPolicy, commit_to};
 use proofline_cluster::{Plan, Tls};
-use proofline_ledger::limits::APPLY_VERSION_FINAL;
+use proofline_ledger::limits::APPLY_VERSION;
 use serde_json::json;
 
 use crate::{
@@ -62,7 +62,7 @@ async fn wait_until_it_has(node: &Client, payloads: u64) {
     }
 }
 
-mixed_with_each_release!(batches_on_old_nodes_stay_erasable);
+for_each_release!(async batches_on_old_nodes_stay_erasable, exhaustive);
 async fn batches_on_old_nodes_stay_erasable(version: Version) {
     let (release, new) = (release_with_a_key(version), today("proofline"));
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
@@ -100,8 +100,9 @@ async fn batches_on_old_nodes_stay_erasable(version: Version) {
 
     mixed.cluster.stop_all().await.unwrap();
     mixed.cluster.start_all().await.unwrap();
-    if version.apply_version() < APPLY_VERSION_FINAL {
-        mixed.done(&new, "upgrade --signer ALICE --signer BOB");
+    if version.apply_version() < APPLY_VERSION {
+        let raised = mixed.raise_apply_version();
+        assert_eq!(raised.code, Some(0), "{raised:?}");
     }
     for node in &nodes {
         wait_until_it_has(node, 40).await;

@@ -152,7 +152,7 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
     }
 }
 
-for_each_release!(async new_relay_drains_old_queue_serves_old_callers, since 0.2);
+for_each_release!(async new_relay_drains_old_queue_serves_old_callers, since 0.2, exhaustive);
 async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
     let packages = packages::Released::build(version);
     let stored = StoredCluster::unpack(version, &[]).await;
@@ -199,7 +199,7 @@ async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
     cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async old_relay_works_with_new_nodes, since 0.2);
+for_each_release!(async old_relay_works_with_new_nodes, since 0.2, exhaustive);
 async fn old_relay_works_with_new_nodes(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
@@ -210,7 +210,7 @@ async fn old_relay_works_with_new_nodes(version: Version) {
     cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async upgrade_keeps_approvals_leaves_no_cleartext, since 0.2);
+for_each_release!(async upgrade_keeps_approvals_leaves_no_cleartext, since 0.2, exhaustive);
 async fn upgrade_keeps_approvals_leaves_no_cleartext(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
@@ -325,6 +325,11 @@ async fn upgrade_keeps_approvals_leaves_no_cleartext(version: Version) {
     cluster.stop_all().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn unencrypted_relay_directory_is_migrated() {
+    upgrade_keeps_approvals_leaves_no_cleartext(Version::V0_2).await;
+}
+
 /// Stops a development cluster when dropped.
 struct Up<'a>(&'a Path);
 
@@ -345,7 +350,7 @@ impl Drop for Up<'_> {
     }
 }
 
-for_each_release!(async dev_cluster_starts_old_data_status_is_readable, since 0.2);
+for_each_release!(async dev_cluster_starts_old_data_status_is_readable, since 0.2, exhaustive);
 async fn dev_cluster_starts_old_data_status_is_readable(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let up = Up(&stored.plan.root);

@@ -65,7 +65,7 @@ fn without_operands(said: Said) -> Said {
     }
 }
 
-for_each_release!(rule_packs_judge_as_before, since 0.2);
+for_each_release!(rule_packs_judge_as_before, since 0.2, exhaustive);
 fn rule_packs_judge_as_before(version: Version) {
     for (pack, scenarios) in [
         ("proofline.cedar", "scenarios"),
@@ -179,7 +179,7 @@ fn assert_same_events(version: Version, traces: &Path, maps: &[PathBuf]) {
     });
 }
 
-for_each_release!(released_tool_maps_give_the_same_events, since 0.2);
+for_each_release!(released_tool_maps_give_the_same_events, since 0.2, exhaustive);
 fn released_tool_maps_give_the_same_events(version: Version) {
     assert_same_events(
         version,

@@ -145,7 +145,8 @@ impl StoredCluster {
     pub(crate) fn assert_content_as_left(&self) {
         let (kept, erased, erasure) = match self.release.version {
             Version::V0_3 => (584, 591, "598"),
-            _ => (541, 551, "561"),
+            Version::V0_4 => (541, 551, "561"),
+            _ => (576, 585, "594"),
         };
 
         self.answer(&format!("payload get {kept} --name prompt --out kept.txt"));
@@ -208,7 +209,7 @@ fn append(program: &Path, release: &Release, plan: &Plan, session: &str) -> Valu
         "--key",
     ]);
     command
-        .arg(release.collector_key())
+        .arg(release.key("gateway.key.pem"))
         .arg("--profile")
         .arg(plan.profile("admin"));
     let said = say(&mut command);
@@ -244,7 +245,7 @@ fn assert_knows_its_imports(stored: &StoredCluster) {
     command
         .arg(traces)
         .arg("--key")
-        .arg(stored.release.collector_key());
+        .arg(stored.release.key("gateway.key.pem"));
     command.args(tools.iter().flat_map(|tools| [Path::new("--tools"), tools]));
     let summary = &succeed(&mut command).json()[0]["summary"];
     assert_eq!(summary["appended"], "0", "{summary}");
@@ -252,6 +253,22 @@ fn assert_knows_its_imports(stored: &StoredCluster) {
         summary["known"].as_str().unwrap().parse::<u64>().unwrap() > events,
         "{summary}"
     );
+
+    if version >= Version::V0_5 {
+        let mut command = stored.command(
+            &today("proofline"),
+            "event import audit --collector targets",
+        );
+        command
+            .arg(version.file("kubernetes.log"))
+            .arg("--key")
+            .arg(stored.release.key("targets.key.pem"));
+        let summary = &succeed(&mut command).json()[0]["summary"];
+        assert!(
+            summary["appended"] == "0" && summary["known"] == "4",
+            "{summary}"
+        );
+    }
 }
 
 for_each_release!(async released_cluster_opens_and_continues);
@@ -274,7 +291,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
             ],
         ]
         .concat(),
-        Version::V0_4 => [
+        Version::V0_4 | Version::V0_5 => [
             &QUESTIONS_SINCE_V0_2[..],
             &[
                 "entry 572",
@@ -355,6 +372,10 @@ async fn released_cluster_opens_and_continues(version: Version) {
             stored.assert_content_as_left();
         }
     }
+    if version >= Version::V0_5 {
+        assert_calls_as_recorded(&stored);
+        assert_proves_growth(&stored);
+    }
     cluster.stop_all().await.unwrap();
 }
 
@@ -381,6 +402,35 @@ fn assert_answers_as_recorded(stored: &StoredCluster) {
     assert_eq!(
         lacks(&recorded("approvals.json"), &approvals, &["live"]),
         [""; 0]
+    );
+}
+
+/// Columns may be added at the end of a row.
+fn assert_calls_as_recorded(stored: &StoredCluster) {
+    let old = fs::read_to_string(stored.release.version.file("calls-run-42.csv")).unwrap();
+    let line = "log calls --session run-42 --format csv";
+    let new = succeed(&mut stored.command(&today("proofline"), line)).out;
+
+    assert_eq!(old.lines().count(), new.lines().count(), "{new}");
+    for (old, new) in old.lines().zip(new.lines()) {
+        assert!(new.starts_with(old), "was {old}, is {new}");
+    }
+}
+
+fn assert_proves_growth(stored: &StoredCluster) {
+    let version = stored.release.version;
+    fs::copy(
+        version.file("log-0.checkpoint"),
+        stored.release.path("held"),
+    )
+    .unwrap();
+    stored.answer("evidence export --session run-42 --consistent-with held --out grown.zip");
+
+    succeed(
+        Command::new(today("proofline-verify"))
+            .args(["grown.zip", "--consistent-with", "held", "--policy"])
+            .arg(version.file("policy.txt"))
+            .current_dir(stored.release.path("")),
     );
 }
 

@@ -255,7 +255,7 @@ async fn call(relay: &Relay, session: &str) {
     assert_eq!(relay.post("/v1/ask", &request).await["verdict"], "allow");
 }
 
-for_each_release!(async passkeys_index_and_settings_survive_upgrade, since 0.3);
+for_each_release!(async passkeys_index_and_settings_survive_upgrade, since 0.3, exhaustive);
 async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let old = Binaries::in_directory(version.programs());
@@ -317,9 +317,11 @@ async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
     let is_verified = by_new.out.contains(": VERIFIED") && by_new.out.contains("Incidents: 3 ");
     assert!(is_verified && by_new.code == Some(0), "{by_new:?}");
 
-    // A released verifier calls a new pack neither complete nor forged.
-    let is_undecided = by_old.out.contains("COULD NOT BE DECIDED");
-    assert!(is_undecided && by_old.code == Some(4), "{by_old:?}");
+    assert_eq!(
+        by_old.code,
+        Some(version.exit_code_for_new_pack()),
+        "{by_old:?}"
+    );
 
     stored.answer("replay");
     drop(relay);

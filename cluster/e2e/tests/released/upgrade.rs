@@ -12,7 +12,7 @@ use std::{
 
 use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{Binaries, Plan, PlannedRelay, RelaySettings, Tls, http, terminate};
-use proofline_ledger::limits::APPLY_VERSION_FINAL;
+use proofline_ledger::limits::APPLY_VERSION;
 use proofline_proto::v1;
 use prost::bytes::Bytes;
 use serde_json::json;
@@ -24,7 +24,6 @@ use crate::{
 };
 
 const IN_TIME: Duration = Duration::from_secs(60);
-const UPGRADE: &str = "cluster upgrade --signer ALICE --signer BOB";
 
 /// Counts the events that one writer had acknowledged.
 #[derive(Default)]
@@ -99,7 +98,7 @@ async fn entries(plan: &Plan) -> Vec<Bytes> {
     entries
 }
 
-mixed_with_each_release!(rolling_upgrade_works_under_load);
+for_each_release!(async rolling_upgrade_works_under_load, exhaustive);
 async fn rolling_upgrade_works_under_load(version: Version) {
     let release = release_with_a_key(version);
     let (old, new, node) = (
@@ -110,9 +109,9 @@ async fn rolling_upgrade_works_under_load(version: Version) {
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(version.apply_version()).unwrap();
     let mut mixed = Mixed::of_old_nodes(plan.clone(), release, &node).await;
-    let can_be_raised = version.apply_version() < APPLY_VERSION_FINAL;
+    let can_be_raised = version.apply_version() < APPLY_VERSION;
     if can_be_raised {
-        let early = mixed.run(&new, UPGRADE);
+        let early = mixed.raise_apply_version();
         assert_ne!(
             early.code,
             Some(0),
@@ -170,7 +169,8 @@ async fn rolling_upgrade_works_under_load(version: Version) {
         version.apply_version()
     );
     if can_be_raised {
-        mixed.done(&new, UPGRADE);
+        let raised = mixed.raise_apply_version();
+        assert_eq!(raised.code, Some(0), "{raised:?}");
         all_progress(&loads).await;
     }
     loads
@@ -202,7 +202,7 @@ async fn rolling_upgrade_works_under_load(version: Version) {
     }
     assert_eq!(
         mixed.done(&new, "status")["status"]["apply_version"],
-        APPLY_VERSION_FINAL
+        APPLY_VERSION
     );
     assert!(
         entries(&plan).await.starts_with(&before),
@@ -232,7 +232,7 @@ async fn rolling_upgrade_works_under_load(version: Version) {
         let reason = if version == Version::V0_1 {
             "unknown field `apply_version`".to_owned()
         } else {
-            format!("apply version {APPLY_VERSION_FINAL}")
+            format!("apply version {APPLY_VERSION}")
         };
         assert!(log.contains(&reason), "{log}");
     } else {

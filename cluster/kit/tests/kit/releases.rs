@@ -86,7 +86,7 @@ fn assert_collector_continues_its_lane(kit: &Kit) {
 
 #[test]
 fn node_journal_and_evidence_open() {
-    for release in ["0.1.0", "0.2.0", "0.3.0", "0.4.0"] {
+    for release in ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
         println!("release {release}");
         let kit = open(release);
 
@@ -97,7 +97,7 @@ fn node_journal_and_evidence_open() {
 
 #[tokio::test]
 async fn relay_delivers_its_queue_once() {
-    for release in ["0.2.0", "0.3.0", "0.4.0"] {
+    for release in ["0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
         let kit = open(release);
         let mut relay =
             Relay::start(PlannedRelay::configure(kit.plan(), RelaySettings::default()).unwrap());

@@ -1,0 +1,261 @@
+//! The programs of release 0.5.0 on a log of apply version 6, which today's nodes serve under
+//! today's packs and tool maps.
+//!
+//! That version changes how events are judged, and no format. So only a replay and new audit packs
+//! may need a later release.
+
+use std::fs;
+
+use proofline_cluster::{Binaries, Plan, PlannedRelay, RelaySettings, Tls};
+use proofline_kit::eventually;
+use serde_json::{Value, json};
+
+use crate::{
+    Version,
+    mixed::{Mixed, release_with_a_key},
+    packages::released_python,
+    relay::Relay,
+    succeed, today,
+};
+
+const RELEASE: Version = Version::V0_5;
+const APPLY_VERSION: u32 = 6;
+const REGISTRARS: &str = "--signer ALICE --signer BOB";
+
+/// Questions about the history that [`write_history`] leaves.
+const QUERIES: [&str; 12] = [
+    "session list",
+    "session show work",
+    "session blast-radius work",
+    "log calls",
+    "log query --session work",
+    "log query --agent agent-1",
+    "log query --verdict deny",
+    "approval list --all",
+    "agent list",
+    "contain effect 1",
+    "incident scope drill",
+    "rules show",
+];
+
+/// It verifies each of its entries.
+const PYTHON_COLLECTOR: &str = r#"
+import sys
+from proofline.collector import PROMPT, Collector, Session
+from proofline.v1 import event_pb2 as pb
+free, suspended = (Session(name, agent="agent-1", subject="you") for name in ("python", "suspended"))
+intent = pb.ActionIntent(verb=pb.ACTION_VERB_TOOL_CALL, tool=pb.Tool(name="search"))
+with Collector(sys.argv[1], timeout_s=60) as collector:
+    assert collector.append(free.event(pb.IntentDeclared()), {PROMPT: "Find it"}).proof
+    allowed = collector.propose(free.event(intent), "{}")
+    assert allowed.allowed and allowed.receipt.proof
+    assert collector.report(allowed, pb.OUTCOME_STATUS_SUCCEEDED, result="found").proof
+    denied = collector.propose(suspended.event(intent), "{}")
+    assert denied.receipt.verdict == pb.VERDICT_DENY and denied.receipt.proof
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_programs_work_on_apply_version_6() {
+    let release = release_with_a_key(RELEASE);
+    let plan = Plan::create(&release.path("cluster"), 1, Tls::Mutual).unwrap();
+    plan.begin_under(APPLY_VERSION).unwrap();
+    let mut mixed = Mixed::found(plan, release, None).await;
+    let old_relay = add_collector(&mixed, "old-relay").await;
+    add_collector(&mixed, "python").await;
+    write_history(&mixed).await;
+
+    assert_relay_and_approving_work(&mixed, old_relay).await;
+    assert_python_collector_works(&mixed);
+    assert_queries_work(&mixed);
+    assert_backup_works(&mixed);
+    assert_feed_works(&mixed);
+    assert_verifier_works(&mixed);
+
+    let status = mixed.done(&today("proofline"), "cluster status");
+    assert_eq!(status["status"]["apply_version"], APPLY_VERSION);
+    mixed.cluster.stop_all().await.unwrap();
+}
+
+/// Writes, with today's programs, what the release must then read. Each feature of apply version 6
+/// belongs here, before the log's end, and in the session `work` if it can.
+async fn write_history(mixed: &Mixed) {
+    let run = |line: &str| mixed.done(&today("proofline"), line);
+    let maps = [
+        "claude-code",
+        "codex",
+        "cursor",
+        "gemini-cli",
+        "mcp-servers",
+        "vscode",
+    ];
+    run(&format!(
+        "rules activate proofline coding-agents --tools {} --reason test {REGISTRARS}",
+        maps.join(" --tools ")
+    ));
+
+    let planned = add_collector(mixed, "new-relay").await;
+    let relay = start_relay(mixed, planned, &Binaries::beside_current().unwrap()).await;
+    finish_a_call(&relay, "work").await;
+    run_shell(&relay, "work", "git push --force origin main", "deny").await;
+    run_shell(&relay, "work", "npm publish", "require_approval").await;
+
+    run_shell(&relay, "suspended", "cargo test", "allow").await;
+    run("contain suspend suspended --reason drill --signer RITA");
+    run("incident open drill --title Drill --severity low --containment 1 --signer RITA");
+    run_shell(&relay, "suspended", "cargo build", "deny").await;
+
+    run(&format!("log end --reason yearly {REGISTRARS}"));
+    run_shell(&relay, "work", "cargo test", "allow").await;
+}
+
+/// Registers a collector, and writes its profile and the files of a relay. It needs the first log.
+async fn add_collector(mixed: &Mixed, name: &str) -> PlannedRelay {
+    let settings = RelaySettings {
+        name,
+        lines: "content = \"all\"",
+        ..RelaySettings::default()
+    };
+    PlannedRelay::add(&mixed.cluster.plan, settings)
+        .await
+        .unwrap()
+}
+
+/// Starts a relay that has no tool maps but those in the log.
+async fn start_relay(mixed: &Mixed, planned: PlannedRelay, binaries: &Binaries) -> Relay {
+    let config = fs::read_to_string(&planned.config).unwrap();
+    fs::write(
+        &planned.config,
+        format!("activated_tool_maps = true\n{config}"),
+    )
+    .unwrap();
+    let relay = Relay::of(planned, binaries).await;
+
+    // On a busy machine, it listens before it has read them.
+    eventually("the relay uses the maps in the log", async || {
+        let index = run_shell(&relay, "probes", "true", "allow").await;
+        let entry = mixed.done(&today("proofline"), &format!("log show {index}"));
+        let maps = &entry["core"]["event"]["event"]["correlation"]["tool_maps"];
+        maps.to_string().contains("claude-code entry:")
+    })
+    .await;
+    relay
+}
+
+async fn finish_a_call(relay: &Relay, session: &str) {
+    let request = json!({
+        "id": session, "session": session, "prompt": "Repair the build", "timeout_ms": 30_000,
+        "tool": "Read", "arguments": { "file_path": "/srv/app/main.py" },
+    });
+    let answer = relay.post("/v1/ask", &request).await;
+    assert_eq!(answer["verdict"], "allow", "{answer}");
+
+    let outcome = json!({ "status": "succeeded", "result": "print(42)" });
+    relay
+        .post(&format!("/v1/ask/{session}/outcome?wait=1"), &outcome)
+        .await;
+}
+
+/// Asks for a shell command, asserts its verdict, and returns the index of its entry.
+async fn run_shell(relay: &Relay, session: &str, command: &str, verdict: &str) -> String {
+    let request = json!({ "session": session, "tool": "Bash", "arguments": { "command": command }, "timeout_ms": 30_000 });
+    let answer = relay.post("/v1/ask", &request).await;
+    assert_eq!(answer["verdict"], verdict, "{command}: {answer}");
+    answer["index"].as_str().unwrap().to_owned()
+}
+
+fn run_released(mixed: &Mixed, line: &str) -> Value {
+    mixed.done(&RELEASE.program("proofline"), line)
+}
+
+async fn assert_relay_and_approving_work(mixed: &Mixed, planned: PlannedRelay) {
+    let relay = start_relay(mixed, planned, &Binaries::in_directory(RELEASE.programs())).await;
+    finish_a_call(&relay, "old").await;
+    run_shell(&relay, "old", "git push --force origin main", "deny").await;
+    run_shell(&relay, "suspended", "cargo check", "deny").await;
+    run_shell(&relay, "old", "npm publish", "require_approval").await;
+
+    // One request is from the history, and one is from this relay.
+    let pending = run_released(mixed, "approval list");
+    let pending = pending["approvals"].as_array().unwrap();
+    assert!(pending.len() >= 2, "{pending:?}");
+    for request in pending {
+        let index = request["intent_index"].as_str().unwrap();
+        run_released(mixed, &format!("approval show {index}"));
+        run_released(
+            mixed,
+            &format!("approval grant {index} --reason checked --signer RITA"),
+        );
+    }
+    run_shell(&relay, "old", "npm publish", "allow").await;
+}
+
+fn assert_python_collector_works(mixed: &Mixed) {
+    succeed(
+        released_python(&RELEASE.unpack(&["packages"]))
+            .args(["-c", PYTHON_COLLECTOR])
+            .arg(mixed.cluster.plan.profile("python")),
+    );
+}
+
+fn assert_queries_work(mixed: &Mixed) {
+    for query in QUERIES {
+        run_released(mixed, query);
+    }
+
+    let [old, new] = [RELEASE.program("proofline"), today("proofline")].map(|program| {
+        let listed = mixed.done(&program, "log calls");
+        let calls = listed["calls"].as_array().unwrap().iter();
+        Vec::from_iter(calls.map(|call| ["index", "verdict"].map(|field| call[field].clone())))
+    });
+    assert!(old.len() >= 13, "{old:?}");
+    assert_eq!(old, new);
+}
+
+fn assert_backup_works(mixed: &Mixed) {
+    let written = run_released(mixed, "backup backup --payloads --keys backup-keys");
+    assert_ne!(written["payloads"]["added"].as_str().unwrap(), "0");
+
+    for program in [RELEASE.program("proofline"), today("proofline")] {
+        let checked = mixed.done(&program, "backup backup --check");
+        assert!(
+            checked["logs"] == "2" && checked["entries"] == written["entries"],
+            "{checked}"
+        );
+    }
+}
+
+fn assert_feed_works(mixed: &Mixed) {
+    let size = |text: &Value| text.as_str().unwrap().parse::<u64>().unwrap();
+    let checkpoint = run_released(mixed, "evidence checkpoint");
+    let fed = run_released(mixed, "log tail --once --format ocsf --out siem");
+    assert!(
+        size(&fed["next_index"]) >= size(&checkpoint["size"]),
+        "{fed}"
+    );
+
+    let feed = fs::read_to_string(mixed.release.path("siem/0000000000000000.ocsf.jsonl")).unwrap();
+    assert!(feed.contains("code-rewrites"), "{feed}");
+}
+
+/// On the exports of both releases, but on no audit pack of today's.
+fn assert_verifier_works(mixed: &Mixed) {
+    run_released(mixed, "cluster trust-policy --out both-logs.policy");
+    let verify = |file: &str| {
+        let line = format!("{file} --policy both-logs.policy");
+        mixed.done(&RELEASE.program("proofline-verify"), &line);
+    };
+
+    for program in [RELEASE.program("proofline"), today("proofline")] {
+        for export in [
+            "evidence export --window --from 0",
+            "evidence export --session work --payloads",
+            "evidence prove --session work --dated",
+        ] {
+            mixed.done(&program, &format!("{export} --out file --force"));
+            verify("file");
+        }
+    }
+
+    run_released(mixed, "audit --from 0 --out pack.zip");
+    verify("pack.zip");
+}
