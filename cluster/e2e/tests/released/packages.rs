@@ -114,7 +114,7 @@ pub(crate) fn released_python(release: &Release) -> Command {
 
 /// The packages' own tests read these from the checkout around them.
 fn link_vectors_and_contract(release: &Release) {
-    for folder in ["docs", "proto", "verifier"] {
+    for folder in [".ci", "docs", "proto", "verifier"] {
         symlink(in_checkout(folder), release.path(folder)).unwrap();
     }
 }
