@@ -65,10 +65,12 @@ fn new_features_are_refused_until_the_upgrade() {
         world.command(&[ALICE], raise(2)),
         Err(Refusal::SecondOperatorNeeded)
     );
-    assert!(matches!(
-        world.command(&[ALICE, BOB], raise(6)),
-        Err(Refusal::UnknownVersion { asked: 6, known: 5 })
-    ));
+    let known = proofline_ledger::limits::APPLY_VERSION;
+    let asked = known + 1;
+    assert_eq!(
+        world.command(&[ALICE, BOB], raise(asked)),
+        Err(Refusal::UnknownVersion { asked, known })
+    );
     let raised = world.command(&[ALICE, BOB], raise(2)).unwrap();
     assert_eq!(world.ledger.apply_version(), 2);
     assert!(matches!(

@@ -10,6 +10,9 @@ use proofline_node::{
 
 use crate::world::{World, append, indexes, log_id};
 
+/// The write-ahead log of a new database.
+const FIRST_WAL: &str = "000004.log";
+
 /// A stopped node whose mark covers the entries 0 and 1.
 struct Crash {
     world: World,
@@ -22,13 +25,15 @@ impl Crash {
     /// Appends an entry of each size, and puts the earlier mark back.
     async fn after_writes(sizes: &[usize]) -> Self {
         let world = World::new();
-        let length = || fs::metadata(world.wal()).unwrap().len() as usize;
+        let high_water = world.dir().high_water();
+        let wal = world.dir().raft_log().join(FIRST_WAL);
+        let length = || fs::metadata(&wal).unwrap().len() as usize;
 
         let mut writes = Vec::new();
         let mark = world
             .run(async |journal| {
                 append(journal, 1, 0..2).await;
-                let mark = fs::read(world.dir().high_water()).unwrap();
+                let mark = fs::read(&high_water).unwrap();
 
                 for (index, size) in (2..).zip(sizes) {
                     let start = length();
@@ -42,9 +47,8 @@ impl Crash {
                 mark
             })
             .await;
-        fs::write(world.dir().high_water(), mark).unwrap();
+        fs::write(high_water, mark).unwrap();
 
-        let wal = world.wal();
         Self { world, wal, writes }
     }
 

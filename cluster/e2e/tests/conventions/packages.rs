@@ -475,7 +475,9 @@ fn no_unit_test_is_left_out_of_an_untested_library() {
     for package in packages().into_iter().filter(|it| it.has_untested_library) {
         let units =
             fs::read_to_string(package.directory.join("tests/units.rs")).unwrap_or_default();
-        let is_own = |path: &&PathBuf| path.starts_with(package.directory.join("src"));
+        let is_own = |path: &&PathBuf| {
+            path.starts_with(package.directory.join("src")) && !path.ends_with("main.rs")
+        };
 
         for path in sources.iter().filter(is_own) {
             let has_tests = fs::read_to_string(path).unwrap().contains("#[cfg(test)]");

@@ -6,10 +6,7 @@ use serde_json::Value;
 
 /// Returns the warning of `contain` about a target, which `contain effect` must repeat.
 fn warning(kit: &Kit, kind: &str, id: &str) -> Value {
-    let began = kit.sign(
-        "rita",
-        &["contain", kind, id, "--tenant", "acme", "--reason", "test"],
-    );
+    let began = kit.sign("rita", &["contain", kind, id, "--reason", "test"]);
     let number = began["containment"]["containment_id"].as_str().unwrap();
 
     let effect = kit.of_tenant(&["contain", "effect", number]);

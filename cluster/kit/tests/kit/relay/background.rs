@@ -104,10 +104,8 @@ async fn call_is_open_until_its_end_is_reported() {
     relayed.hook(&with(stop, &stopped)).await;
     relayed.until_outcomes(4).await;
 
-    let contain = [
-        "contain", "suspend", "s", "--tenant", "acme", "--reason", "test",
-    ];
-    let open = relayed.kit.json(&contain)["open_calls"]["calls"].clone();
+    let contain = ["contain", "suspend", "s", "--reason", "test"];
+    let open = relayed.kit.sign("rita", &contain)["open_calls"]["calls"].clone();
     assert_eq!(open.as_array().unwrap().len(), 1, "{open}");
 
     relayed.kit.advance(Duration::from_mins(16));
