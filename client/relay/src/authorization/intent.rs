@@ -142,6 +142,8 @@ impl IntentBuilder {
         request: &mut ValidRequest<'_>,
         credential: Option<v1::Credential>,
     ) -> Result<ClassifiedCall, ApiError> {
+        self.policy.maps.known_by(request.deadline).await?;
+
         let caller = request.caller;
         let body = &mut request.body;
         let maps = self.policy.maps.for_caller(caller)?;

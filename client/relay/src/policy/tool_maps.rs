@@ -22,7 +22,10 @@ use proofline_ledger::tool_maps_digest;
 use proofline_proto::{feature::Feature, v1};
 use proofline_tools::{MapChoice, MapSelection};
 use prost::Message;
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 use self::selection::{MapScope, Selection};
 use crate::{
@@ -76,6 +79,8 @@ pub(crate) struct ToolMaps {
     store: Arc<RelayStore>,
     /// Whether a node has answered since the start.
     is_refreshed: watch::Sender<bool>,
+    /// False while all activated maps apply, and neither the cache nor a node has said which they are.
+    is_known: watch::Sender<bool>,
 }
 
 impl ToolMaps {
@@ -88,6 +93,8 @@ impl ToolMaps {
         )?;
         let active = selection.select(&LoggedMaps::cached(store)?)?;
         let activated = MapChoice::unchosen(&[], LoggedMaps::cached(store)?.bundle.as_ref());
+        let is_known = selection.scope == MapScope::Configured || active.activated_index > 0;
+
         Ok(Arc::new(Self {
             selection: Mutex::new(selection),
             activated: Mutex::new(activated),
@@ -95,6 +102,7 @@ impl ToolMaps {
             active: RwLock::new(Arc::new(active)),
             store: Arc::clone(store),
             is_refreshed: watch::Sender::new(false),
+            is_known: watch::Sender::new(is_known),
         }))
     }
 
@@ -110,6 +118,21 @@ impl ToolMaps {
                 .wait_for(|is_refreshed| *is_refreshed)
                 .await,
         );
+    }
+
+    pub(crate) fn is_known(&self) -> bool {
+        *self.is_known.borrow()
+    }
+
+    /// Waits until it is known which maps apply. Without them, calls would look harmless.
+    pub(crate) async fn known_by(&self, deadline: Instant) -> Result<(), ApiError> {
+        let mut changes = self.is_known.subscribe();
+        match timeout_at(deadline, changes.wait_for(|is_known| *is_known)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(ApiError::unreachable(
+                "the relay has not yet read the activated tool maps from the log: do not run the call",
+            )),
+        }
     }
 
     /// Returns whether the log is known to be below apply version 3.
@@ -148,16 +171,32 @@ impl ToolMaps {
         client: &Client,
         collector_id: &str,
     ) -> Result<()> {
-        let active = self.active();
         let has_maps = !self.selection().is_empty();
         let known_index = if has_maps {
-            active.activated_index
+            self.active().activated_index
         } else {
             self.skipped_index.load(Ordering::Relaxed)
         };
         let Some(response) = client.active_rules(collector_id, known_index).await? else {
             return Ok(());
         };
+
+        self.adopt(config, client, response, (has_maps, known_index))
+            .await?;
+        self.is_known
+            .send_if_modified(|is_known| !std::mem::replace(is_known, true));
+        Ok(())
+    }
+
+    /// Takes over the maps and the apply version of a node's response, where they are newer.
+    async fn adopt(
+        &self,
+        config: &TenantConfig,
+        client: &Client,
+        response: v1::GetRulesResponse,
+        (has_maps, known_index): (bool, u64),
+    ) -> Result<()> {
+        let active = self.active();
 
         // While no map is in use an activation is only noted, and counts as none below.
         let mut index = response

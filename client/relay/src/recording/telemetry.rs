@@ -427,6 +427,7 @@ impl TelemetryRecorder {
 
     /// Queues the events that are due, and returns whether more are due.
     async fn flush(&mut self, progress: &DeliveryProgress, queued: &impl Fn(&[v1::Event])) -> bool {
+        let is_known = self.maps.is_known();
         let active = self.maps.active();
         if !Arc::ptr_eq(&active, &self.active) {
             for telemetry in self.callers.values_mut() {
@@ -451,7 +452,7 @@ impl TelemetryRecorder {
             let mut taken = FlushOutput::default();
             if let Some(telemetry) = self.callers.get_mut(caller) {
                 // Without a configured map calls would look harmless, so spans wait for it.
-                if self.active.missing.is_none() {
+                if is_known && self.active.missing.is_none() {
                     taken = tokio::task::block_in_place(|| telemetry.take(now, timeouts, is_tight));
                 }
                 unnamed += telemetry.live.waiting();

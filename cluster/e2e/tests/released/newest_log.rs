@@ -130,7 +130,7 @@ async fn start_relay(mixed: &Mixed, planned: PlannedRelay, binaries: &Binaries) 
     .unwrap();
     let relay = Relay::of(planned, binaries).await;
 
-    // On a busy machine, it listens before it has read them.
+    // On a busy machine, the relay of 0.5.0 decides before it has read them.
     eventually("the relay uses the maps in the log", async || {
         let index = run_shell(&relay, "probes", "true", "allow").await;
         let entry = mixed.done(&today("proofline"), &format!("log show {index}"));

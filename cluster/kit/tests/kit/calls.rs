@@ -1,7 +1,7 @@
 //! The table of calls, the names in it, and rules about people.
 
 use proofline_cluster::{RelaySettings, TENANT};
-use proofline_kit::{Console, Kit, Relay, eventually, inputs::RULES, prelude::*, told};
+use proofline_kit::{Console, Kit, Relay, inputs::RULES, prelude::*, told};
 use proofline_testing::quick_or_full;
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
@@ -316,11 +316,7 @@ async fn activated_map_applies_with_the_setting_and_is_named_without_it() {
     .unwrap();
     let _publishing = kit.keep_publishing();
     relay.restart();
-    let mut ids = 0..;
-    eventually("the map applies", async || {
-        relay.ask(&ids.next().unwrap().to_string(), "pay").await.1["verdict"] == "deny"
-    })
-    .await;
+    assert_eq!(relay.ask("applied", "pay").await.1["verdict"], "deny");
 }
 
 #[tokio::test(flavor = "multi_thread")]

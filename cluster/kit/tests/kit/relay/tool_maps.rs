@@ -174,3 +174,27 @@ async fn large_rule_set_and_maps_activate_and_cache() {
             .any(names_it)
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_call_is_decided_before_the_activated_maps_are_read() {
+    let mut relayed = RelayFixture::with_rules(
+        &["coding-agents", "--tools", "claude-code"],
+        "when_away = [\"lookup\"]",
+    );
+    let config = std::fs::read_to_string(&relayed.relay.config).unwrap();
+    let config = format!("activated_tool_maps = true\n{config}");
+    std::fs::write(&relayed.relay.config, config).unwrap();
+    relayed.kit.stop_node();
+    relayed.relay.restart();
+
+    let (status, refused) = relayed.ask_within("early", "lookup", 300).await;
+    let message = refused["message"].as_str().unwrap_or_default();
+    assert!(
+        status == 503 && message.contains("not yet read the activated tool maps"),
+        "{refused}"
+    );
+
+    relayed.kit.start_node();
+    let answer = relayed.ask_shell("s", "git push --force origin main").await;
+    assert_eq!(answer["go"], false, "{answer}");
+}
