@@ -60,7 +60,7 @@ struct LanePool {
     has_content_queue: bool,
     lanes: Lanes,
     backlogs: Vec<ReportedOutcome>,
-    /// The journals in the directory that the pool does not need.
+    /// The journals in the directory that the pool does not need, or leaves to another process.
     unused: Vec<(LaneSigner, PathBuf)>,
 }
 
@@ -173,6 +173,7 @@ impl Proposer {
                 Err(error) => return Err(AppendError::from(error).into()),
             };
             let Some((collector, intents)) = adopt(collector) else {
+                unused.push((signer.on_lane(number), path));
                 continue;
             };
             privacy = collector.privacy().cloned();
@@ -301,7 +302,7 @@ impl Proposer {
         }
         for (signer, path) in &self.0.unused {
             match Collector::open(self.0.client.clone(), signer.clone(), path) {
-                Ok(mut collector) => collector.report_losses().await?,
+                Ok(collector) => collector.report_losses_and_close().await?,
                 Err(JournalError::InUse { .. }) => (),
                 Err(error) => return Err(error.into()),
             }

@@ -6,7 +6,7 @@
 
 use proofline_proto::{clock, feature::Feature, v1};
 
-use super::{Collector, DraftBatch};
+use super::{ChainState, Collector, DraftBatch};
 use crate::{
     connection::client::Link,
     ingest::{append_error::AppendError, journal::Purpose, lane::Epoch},
@@ -31,6 +31,15 @@ impl Collector {
         if self.is_outdated() || self.next_loss_report().await?.is_some() {
             self.ready().await?;
             self.catch_up().await?;
+        }
+        Ok(())
+    }
+
+    /// Reports the losses of a lane that this process does not use, and leaves no epoch open.
+    pub(crate) async fn report_losses_and_close(mut self) -> Result<(), AppendError> {
+        self.report_losses().await?;
+        if matches!(self.chain, ChainState::Open(_)) {
+            self.close().await?;
         }
         Ok(())
     }

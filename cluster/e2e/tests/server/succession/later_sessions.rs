@@ -2,10 +2,10 @@
 
 use std::{fs, process::Command};
 
-use proofline_client::SourceEvent;
+use proofline_client::{SourceEvent, write_key};
 use proofline_cluster::{TENANT, Tls};
 use proofline_kit::{
-    REGISTRARS, World, eventually, expect, in_checkout,
+    REGISTRARS, World, expect, in_checkout,
     inputs::intent,
     prelude::*,
     succession::{collector, events, signer},
@@ -19,6 +19,15 @@ fn call(session: &str) -> Vec<SourceEvent> {
         event: event.into(),
         source: None,
     }]
+}
+
+/// Proposes a call from a script, which leaves its lane waiting for the outcome.
+fn propose(world: &World, session: &str) {
+    let line = format!(
+        "event propose --collector gateway --key gateway.pem --session {session} --agent billing \
+         --subject 00u1 --tool search"
+    );
+    expect(&world.typed("gateway", &line), 0, "ALLOW");
 }
 
 /// Replaces the only node with one that is restored from `backup`.
@@ -84,16 +93,12 @@ fn assert_completeness(world: &World, session: &str, completeness: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn session_that_began_after_a_restore_is_complete() {
     let mut world = World::start(1, Tls::Mutual).await;
-    let gateway_key = signer(&world, "gateway").await;
+    let gateway_key = world.collector("gateway").await.key;
+    write_key(world.path("gateway.pem").as_ref(), &gateway_key).unwrap();
     let spare_key = signer(&world, "spare").await;
-    let mut gateway = collector(&world, &gateway_key);
-    gateway.append(call("before")).await.unwrap();
+    propose(&world, "before");
     expect(&world.typed("auditor", "backup backup"), 0, "verified");
-    gateway
-        .append(call("began-in-the-lost-part"))
-        .await
-        .unwrap();
-    drop(gateway);
+    propose(&world, "began-in-the-lost-part");
 
     restore(&mut world).await;
     let mut spare = collector(&world, &spare_key);
@@ -104,17 +109,8 @@ async fn session_that_began_after_a_restore_is_complete() {
     assert_completeness(&world, "after", "complete");
 
     // Once a collector reports lost events, only the start of a run shows that a session is new.
-    let mut gateway = collector(&world, &gateway_key);
-    gateway
-        .append(call("began-in-the-lost-part"))
-        .await
-        .unwrap();
-    gateway.append(events("announced", 1)).await.unwrap();
-    let auditor = world.client("auditor");
-    eventually("the loss is reported", async || {
-        !auditor.loss_reports(TENANT).await.unwrap().is_empty()
-    })
-    .await;
+    propose(&world, "began-in-the-lost-part");
+    spare.append(events("announced", 1)).await.unwrap();
     assert_completeness(&world, "began-in-the-lost-part", "incomplete");
     assert_completeness(&world, "announced", "complete");
 }
