@@ -6,7 +6,7 @@ use std::path::{self, Path, PathBuf};
 use super::Config;
 
 /// Absolute paths.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RelayPaths {
     pub(crate) files: Vec<String>,
     pub(crate) directories: Vec<String>,
@@ -33,6 +33,19 @@ impl RelayPaths {
         Self {
             files: files.flat_map(spellings).collect(),
             directories: directories.flat_map(|it| spellings(&it)).collect(),
+        }
+    }
+
+    /// Adds the paths of a changed configuration. The earlier ones may be in use until a restart.
+    pub(crate) fn union(&self, other: &Self) -> Self {
+        let union = |own: &[String], other: &[String]| {
+            let new = other.iter().filter(|path| !own.contains(path));
+            own.iter().chain(new).cloned().collect()
+        };
+
+        Self {
+            files: union(&self.files, &other.files),
+            directories: union(&self.directories, &other.directories),
         }
     }
 }

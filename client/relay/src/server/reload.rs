@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Context as _, Result};
 
 use crate::{
-    config::{self, CallerTables, Config},
+    config::{self, CallerTables, Config, RelayPaths},
     identity::registry::USERS_FILE,
     ingress::Relay,
 };
@@ -140,7 +140,7 @@ impl Reloader {
                 tenant
                     .policy
                     .maps
-                    .reconfigure(&config.tools)
+                    .reconfigure(config)
                     .with_context(|| format!("tenant {:?}", config.id))?;
             }
         }
@@ -170,9 +170,9 @@ fn fixed_part(config: &Config) -> String {
         unreadable_callers: Vec::new(),
         ..config.clone()
     };
-    config
-        .tenants
-        .iter_mut()
-        .for_each(|tenant| tenant.tools.clear());
+    for tenant in &mut config.tenants {
+        tenant.tools.clear();
+        tenant.relay_paths = RelayPaths::default();
+    }
     format!("{config:?}")
 }

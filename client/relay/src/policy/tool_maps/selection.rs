@@ -34,7 +34,7 @@ impl MapScope {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Selection {
     pub(super) scope: MapScope,
     pub(super) relay_paths: RelayPaths,
@@ -139,16 +139,23 @@ impl ToolMaps {
         ))
     }
 
-    /// Takes over a changed list of maps. After an error the earlier list stays.
-    pub(crate) fn reconfigure(&self, names: &[String]) -> Result<()> {
-        if self.selection().names == names {
-            return Ok(());
-        }
-
-        let scope = self.selection().scope;
-        let relay_paths = self.selection().relay_paths.clone();
-        let new = Selection::read(names, scope, relay_paths)?;
+    /// Takes over a changed list of maps, and the token files of new callers. After an error the
+    /// earlier list stays.
+    pub(crate) fn reconfigure(&self, config: &TenantConfig) -> Result<()> {
         let mut selection = self.selection();
+        let relay_paths = selection.relay_paths.union(&config.relay_paths);
+        let new = if selection.names != config.tools {
+            Selection::read(&config.tools, selection.scope, relay_paths)?
+        } else if selection.relay_paths != relay_paths {
+            Selection {
+                relay_paths,
+                of_agents: HashMap::new(),
+                ..selection.clone()
+            }
+        } else {
+            return Ok(());
+        };
+
         self.activate(&new)?;
         *selection = new;
         Ok(())

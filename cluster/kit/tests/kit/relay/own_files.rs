@@ -1,8 +1,11 @@
 //! A relay denies agents its own files, and no folder that only has a similar name.
 
+use std::fs;
+
+use proofline_kit::eventually;
 use serde_json::json;
 
-use super::{PROJECT, RelayFixture, shell_hook, with};
+use super::{PROJECT, RelayFixture, shell_hook, token_file, with};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_real_directory_is_denied() {
@@ -35,4 +38,25 @@ async fn only_the_real_directory_is_denied() {
             );
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_of_a_new_caller_is_denied_without_a_restart() {
+    let relayed = RelayFixture::for_coding();
+    let token = token_file(&relayed.kit, "newcomer-0123456789abcdef");
+    let mut sessions = 0..;
+    let mut read_token = async || {
+        let session = json!({ "session_id": format!("s-{}", sessions.next().unwrap()) });
+        let hook = with(shell_hook("read", &format!("cat {token}")), &session);
+        relayed.hook(&hook).await.0
+    };
+    assert_eq!(read_token().await, "allow");
+
+    let config = fs::read_to_string(&relayed.relay.config).unwrap();
+    let caller = format!(
+        "\n[[caller]]\nname = 'newcomer'\ntenant = 'acme'\ntoken_file = '{token}'\n\
+         agents = ['a']\nsubjects = ['s']\n"
+    );
+    fs::write(&relayed.relay.config, config + &caller).unwrap();
+    eventually("the token is denied", async || read_token().await == "deny").await;
 }
