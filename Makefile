@@ -145,6 +145,9 @@ fresh-seeds: #+ run every property with its full number of cases, and a new seed
 	seed="$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '))" && echo "fresh-seeds: SEED=$$seed" && \
 		PROOFLINE_FULL_TESTS=1 PROPTEST_RNG_SEED="$$seed" $(MAKE) --no-print-directory test
 
+repeats: build-e2e #+ run the tests with processes that only widen another one
+	PROOFLINE_FULL_TESTS=1 .ci/test.sh $(E2E) -- --test-threads 3 exhaustive_
+
 simulation: setup #+ simulate the replicated core with 100 seeds
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen simulate --twice 5

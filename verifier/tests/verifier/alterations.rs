@@ -48,17 +48,17 @@ static FILES: LazyLock<BTreeMap<String, Vec<u8>>> = LazyLock::new(|| {
 
 #[test]
 fn tlog_proof_resists_bit_flips() {
-    flip_each("event.tlog-proof", 1);
+    flip_each("event.tlog-proof", quick_or_full(3, 1));
 }
 
 #[test]
 fn session_proof_resists_bit_flips() {
-    flip_each("event.session-proof", 1);
+    flip_each("event.session-proof", quick_or_full(5, 1));
 }
 
 #[test]
 fn session_evidence_resists_byte_changes() {
-    flip_each("sealed.session-evidence", 7);
+    flip_each("sealed.session-evidence", quick_or_full(29, 7));
 }
 
 #[test]

@@ -32,11 +32,11 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
     let unknown = world
-        .command(&["alice", "bob"], raise(6))
+        .command(&["alice", "bob"], raise(7))
         .await
         .unwrap_err();
     assert!(
-        unknown.message().contains("which knows apply version 5"),
+        unknown.message().contains("which knows apply version 6"),
         "{unknown:?}"
     );
 
@@ -57,11 +57,10 @@ async fn upgrade_needs_two_registrars_and_all_members() {
 
     let signers = ["alice", "bob"].map(|name| world.signer(name));
     let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
-    expect(
-        &world.run("admin", &[&upgrade[..], &["--to", "6"]].concat()),
-        2,
-        "upgrade `proofline`",
-    );
+    for (to, advice) in [("6", "give --draft"), ("7", "upgrade `proofline`")] {
+        let arguments = [&upgrade[..], &["--to", to]].concat();
+        expect(&world.run("admin", &arguments), 2, advice);
+    }
     expect(&world.run("admin", &upgrade), 0, "proven in the tree");
     expect(&world.run("admin", &["status"]), 0, "apply version   5\n");
     let again = world

@@ -103,7 +103,7 @@ fn attributes(traces: &str) -> BTreeMap<String, BTreeMap<String, String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_recordings_live_findings_match_import() {
+async fn exhaustive_with_recordings_live_findings_match_import() {
     let root = in_checkout("");
     let (data, mut traces) = (
         proofline_cluster::recordings::airline_runs().unwrap(),

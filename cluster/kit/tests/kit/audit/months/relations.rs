@@ -101,7 +101,7 @@ fn options(query: &Query) -> String {
 }
 
 fn compare_queries(story: &mut Story) {
-    for round in 0..quick_or_full(24, 200) {
+    for round in 0..quick_or_full(12, 200) {
         let query = story.query();
         let expected = story.oracle.answer(&query);
 
