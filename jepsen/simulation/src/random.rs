@@ -29,7 +29,7 @@ impl Random {
     }
 
     /// Returns the next number.
-    #[expect(
+    #[allow(
         clippy::should_implement_trait,
         reason = "a stream without an end is no iterator to be collected"
     )]

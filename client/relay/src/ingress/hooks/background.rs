@@ -27,18 +27,19 @@ pub(super) fn is_start(agent: CodingAgent, input: &HookInput) -> bool {
     match agent {
         // The editors use this dialect, and say it only in the call's arguments.
         CodingAgent::ClaudeCode => {
+            let argument = |name: &str| input.tool_input.get(name).unwrap_or(&Value::Null);
             let is_requested = input.tool_input.get("command").is_some()
                 && input.server().is_empty()
-                && (input.tool_input["isBackground"] == true
-                    || input.tool_input["is_background"] == true
-                    || input.tool_input["mode"] == "async");
+                && (argument("isBackground") == true
+                    || argument("is_background") == true
+                    || argument("mode") == "async");
 
             input.hook_event_name == "PostToolUse" && (is_requested || task_id(input).is_some())
         }
 
         // A command's own output comes after "Output:", so it cannot begin like this.
         CodingAgent::GeminiCli => {
-            let text = input.tool_response["llmContent"].as_str().unwrap_or("");
+            let text = response_text(input, "llmContent").unwrap_or("");
             let text = text.trim_start_matches("<untrusted_context>\n");
 
             input.tool_name.as_deref() == Some("run_shell_command")
@@ -58,7 +59,11 @@ fn task_id(input: &HookInput) -> Option<&str> {
         "Monitor" => "taskId",
         _ => return None,
     };
-    input.tool_response[member].as_str()
+    response_text(input, member)
+}
+
+fn response_text<'a>(input: &'a HookInput, member: &str) -> Option<&'a str> {
+    input.tool_response.get(member)?.as_str()
 }
 
 /// Follows the hook after a call: remembers the task that it started, or ends the one it stopped.
@@ -78,7 +83,7 @@ pub(super) async fn follow_task(
     }
 
     let is_stop = input.tool_name.as_deref() == Some("TaskStop");
-    let Some(task) = input.tool_response["task_id"].as_str().filter(|_| is_stop) else {
+    let Some(task) = response_text(input, "task_id").filter(|_| is_stop) else {
         return Ok(());
     };
     let Some(call_id) = records.call_of_task(&input.session_id, task)? else {

@@ -164,7 +164,7 @@ async fn confirmed_start_shows_a_run_and_no_success() {
     );
 
     let started = (0, OutcomeStatus::Unknown, "exit_code_unknown".to_owned());
-    assert_eq!(relayed.ends().await, [started.clone()]);
+    assert_eq!(relayed.ends().await, std::slice::from_ref(&started));
     let findings = relayed.findings(&[CONFIRMED_IN_AGENT, "built-in/ran-despite-block"]);
     assert_eq!(findings.last().unwrap(), CONFIRMED_IN_AGENT);
 
