@@ -25,7 +25,7 @@ fn call(session: &str) -> Vec<SourceEvent> {
 fn propose(world: &World, session: &str) {
     let line = format!(
         "event propose --collector gateway --key gateway.pem --session {session} --agent billing \
-         --subject 00u1 --tool search"
+         --tenant {TENANT} --subject 00u1 --tool search"
     );
     expect(&world.typed("gateway", &line), 0, "ALLOW");
 }
