@@ -25,7 +25,7 @@ fn call(session: &str) -> Vec<SourceEvent> {
 fn propose(world: &World, session: &str) {
     let line = format!(
         "event propose --collector gateway --key gateway.pem --session {session} --agent billing \
-         --tenant {TENANT} --subject 00u1 --tool search"
+         --tenant {TENANT} --vantage gateway-observed --person 00u1 --tool search"
     );
     expect(&world.typed("gateway", &line), 0, "ALLOW");
 }
@@ -47,7 +47,7 @@ async fn restore(world: &mut World) {
     );
     world.cluster.start_all().await.unwrap();
 
-    for client in ["auditor", "gateway", "spare"] {
+    for client in ["admin", "auditor", "gateway", "spare"] {
         world.plan().add_client(client).unwrap();
     }
     expect(
@@ -56,6 +56,10 @@ async fn restore(world: &mut World) {
         "",
     );
     fs::copy(world.plan().root.join("all.policy"), world.plan().policy()).unwrap();
+
+    let responders = "--signer rita=keys/rita.key.pem --signer sam=keys/sam.key.pem";
+    let confirm = format!("log confirm --yes --reason checked {responders}");
+    expect(&world.typed("admin", &confirm), 0, "");
 }
 
 /// Asserts that the table of calls, the export and both verifiers agree.
