@@ -98,7 +98,7 @@ if [ ! -f "$rocksdb/lib/librocksdb.a" ]; then
   # Measured on two cores.
   took=$((SECONDS - began))
   estimate=""
-  [ "$kind" = optimised ] || estimate="; a first build of the programs takes about $(((took * 7 / 2 + 30) / 60)) min"
+  [ "$kind" = optimised ] || estimate="; a first build of the programs takes about $(((took * 6 + 30) / 60)) min"
   echo "setup: RocksDB took $(((took + 30) / 60)) min$estimate"
 fi
 

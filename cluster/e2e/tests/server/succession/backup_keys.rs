@@ -36,7 +36,8 @@ fn assert_restorable(world: &World, payloads: u64) {
     expect(&rehearsal, 0, &format!("{payloads} payloads are restored"));
 }
 
-async fn restore(world: &mut World, source: &str) {
+/// Replaces the only node with one that is restored from a backup.
+pub(super) async fn restore(world: &mut World, source: &str) {
     world.cluster.kill(0).unwrap();
     let (node, _) = world.cluster.add_node().unwrap();
     let plan = format!("plan --config node-2.toml --backup {source} --reason flood --out plan");

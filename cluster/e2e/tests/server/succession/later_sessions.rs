@@ -1,17 +1,19 @@
 //! A restore makes a session incomplete only if the session may have had entries before it.
 
-use std::{fs, process::Command};
+use std::process::Command;
 
 use proofline_client::{SourceEvent, write_key};
 use proofline_cluster::{TENANT, Tls};
 use proofline_kit::{
-    REGISTRARS, World, expect, in_checkout,
+    World, expect, in_checkout,
     inputs::intent,
     prelude::*,
     succession::{collector, events, signer},
 };
 use proofline_proto::v1::ActionVerb;
 use prost::Message as _;
+
+use super::backup_keys::restore;
 
 fn call(session: &str) -> Vec<SourceEvent> {
     let event = intent(session, ActionVerb::ToolCall, 0).encode_to_vec();
@@ -28,38 +30,6 @@ fn propose(world: &World, session: &str) {
          --tenant {TENANT} --vantage gateway-observed --person 00u1 --tool search"
     );
     expect(&world.typed("gateway", &line), 0, "ALLOW");
-}
-
-/// Replaces the only node with one that is restored from `backup`.
-async fn restore(world: &mut World) {
-    let (node, _) = world.cluster.add_node().unwrap();
-    world.cluster.kill(0).unwrap();
-
-    let plan = "plan --config node-2.toml --backup backup --reason flood --out plan";
-    expect(&world.recover(plan), 0, "");
-    let sign = format!("log sign plan/order --yes {REGISTRARS}");
-    expect(&world.typed("admin", &sign), 0, "");
-    world.cluster.plan.new_peer_root(&node).unwrap();
-    expect(
-        &world.recover("begin --config node-2.toml --plan plan"),
-        0,
-        "",
-    );
-    world.cluster.start_all().await.unwrap();
-
-    for client in ["admin", "auditor", "gateway", "spare"] {
-        world.plan().add_client(client).unwrap();
-    }
-    expect(
-        &world.typed("auditor", "node policy --out all.policy"),
-        0,
-        "",
-    );
-    fs::copy(world.plan().root.join("all.policy"), world.plan().policy()).unwrap();
-
-    let responders = "--signer rita=keys/rita.key.pem --signer sam=keys/sam.key.pem";
-    let confirm = format!("log confirm --yes --reason checked {responders}");
-    expect(&world.typed("admin", &confirm), 0, "");
 }
 
 /// Asserts that the table of calls, the export and both verifiers agree.
@@ -104,7 +74,10 @@ async fn session_that_began_after_a_restore_is_complete() {
     expect(&world.typed("auditor", "backup backup"), 0, "verified");
     propose(&world, "began-in-the-lost-part");
 
-    restore(&mut world).await;
+    restore(&mut world, "backup").await;
+    for client in ["gateway", "spare"] {
+        world.plan().add_client(client).unwrap();
+    }
     let mut spare = collector(&world, &spare_key);
     for session in ["before", "after"] {
         spare.append(call(session)).await.unwrap();
