@@ -32,6 +32,12 @@ def note(value):
     return SESSION.event(pb.Annotation(key="note", value=value))
 
 
+def end_fault(ledger, collector):
+    """Only a call that is meant to time out may have a short deadline."""
+    ledger.hooks.clear()
+    collector._timeout_s = 30
+
+
 def recorded(ledger):
     """Names each event: its note, `intent`, or the status of an outcome."""
     names = {
@@ -49,7 +55,7 @@ def leave_pending(ledger, collector, event, content=None):
     ledger.drop_requests("Append")
     with pytest.raises(Pending):
         collector.append(event, content)
-    ledger.hooks.clear()
+    end_fault(ledger, collector)
 
 
 def crash(collector):
@@ -82,7 +88,7 @@ def test_unanswered_batch_is_recorded_once_by_the_next_call(ledger, collector, f
     getattr(ledger, fault)("Append")
     with pytest.raises(Pending):
         collector.append(note("a"))
-    ledger.hooks.clear()
+    end_fault(ledger, collector)
 
     collector.append(note("b"))
     assert (recorded(ledger), ledger.epoch) == (["a", "b"], 1)
@@ -189,7 +195,7 @@ def test_abandoned_proposal_is_never_appended_late(ledger, collector, fault, exp
     getattr(ledger, fault)("Append")
     with pytest.raises(Unavailable):
         collector.propose(INTENT)
-    ledger.hooks.clear()
+    end_fault(ledger, collector)
 
     collector.close()
     assert recorded(ledger) == expected
@@ -228,7 +234,7 @@ def test_content_stays_on_disk_until_it_is_uploaded(ledger, collector):
         collector.append(note("a"), {PROMPT: SECRET})
     assert is_on_disk(ledger, SECRET)
 
-    ledger.hooks.clear()
+    end_fault(ledger, collector)
     collector.flush()
     assert ledger.content == {raised.value.receipts[0].index: SECRET.encode()}
     assert not is_on_disk(ledger, SECRET)
