@@ -13,6 +13,8 @@ use crate::{
 
 /// The error type of a command that was still running when its call returned.
 pub(crate) const STILL_RUNNING: &str = "exit_code_unknown";
+/// After this time Claude Code moves a command to the background, unless its call names another.
+const DEFAULT_TIMEOUT_MS: u64 = 120_000;
 
 impl Span {
     /// Gemini CLI logs each model call under its own names, and twice more under those of the
@@ -58,7 +60,8 @@ impl Span {
         }
     }
 
-    /// Returns whether a call that did not fail asked for its command to run in the background.
+    /// Returns whether a call that did not fail left its command running in the background: it asked
+    /// for that, or it outlasted its timeout.
     fn is_background_start(&self) -> bool {
         let has_failed = self.get(Field::ErrorType).is_some()
             || self.text(Field::Success).as_deref() == Some("false");
@@ -73,7 +76,14 @@ impl Span {
             _ => return false,
         };
         let arguments = self.get(Field::Arguments).cloned().map(value::arguments);
-        arguments.is_some_and(|it| it.get(flag) == Some(&Value::Bool(true)))
+        let argument = |name| arguments.as_ref()?.get(name);
+
+        let timeout_ms = argument("timeout").and_then(Value::as_u64);
+        let end_ns = self.end_unix_ns.unwrap_or(self.start_unix_ns);
+        let lasted_ms = end_ns.saturating_sub(self.start_unix_ns) / 1_000_000;
+        let was_moved = self.dialect == Some(Dialect::ClaudeCode)
+            && lasted_ms >= timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
+        was_moved || argument(flag) == Some(&Value::Bool(true))
     }
 
     fn read_codex_output(&mut self) {

@@ -203,3 +203,38 @@ async fn equal_call_without_an_id_does_not_end_it() {
         [(1, OutcomeStatus::Succeeded, String::new())]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn telemetry_alone_shows_no_success_of_a_command_that_outlasts_its_timeout() {
+    let relayed = RelayFixture::for_coding();
+
+    for (number, (arguments, seconds)) in (2..).zip([
+        (r#"{"timeout":5000}"#, 4),
+        (r#"{"timeout":5000}"#, 5),
+        (r#"{"run_in_background":true}"#, 1),
+        ("{}", 120),
+    ]) {
+        let id = format!("call-{number}");
+        relayed.hook(&shell_hook(&id, "sh migrate.sh")).await;
+
+        let attributes = [
+            ("session.id", "s"),
+            ("tool_name", "Bash"),
+            ("tool_use_id", &id),
+            ("tool_input", arguments),
+            ("success", "true"),
+        ];
+        let mut telemetry = span(number, 1, &attributes);
+        let end_ns = proofline_proto::clock::now_unix_ns();
+        telemetry["name"] = "claude_code.tool".into();
+        telemetry["startTimeUnixNano"] = (end_ns - seconds * 1_000_000_000).to_string().into();
+        telemetry["endTimeUnixNano"] = end_ns.to_string().into();
+        assert_eq!(relayed.export(&[telemetry]).await.0, 200);
+    }
+    relayed.skip_telemetry_wait();
+    relayed.until_outcomes(1).await;
+
+    let ends = relayed.ends().await;
+    let successes = ends.iter().filter(|it| it.1 == OutcomeStatus::Succeeded);
+    assert_eq!(successes.count(), 1, "{ends:?}");
+}
