@@ -9,7 +9,7 @@ use proofline_proto::{
     v1::{self, Dimension, event::Body},
 };
 use proofline_verifier::{
-    AnswerError, AnswerSummary, LogEntry, LogSegment, Policy, VerifiedPage,
+    AnswerError, AnswerSummary, EntryIndex, LogEntry, LogSegment, Policy, VerifiedPage,
     internal::{ProvenLists, WalkResult},
 };
 use prost::bytes::Bytes;
@@ -23,8 +23,8 @@ use crate::connection::{client::Client, retry::CallError};
 /// The entries and lists that a walk reads after its first query. They stay in memory.
 const WALK_ENTRIES_MAX: u64 = 2_000_000;
 const RESULT_PAGE_ENTRIES: usize = 500;
-/// A session whose first surviving entry follows a loss this closely may have begun among the lost
-/// entries.
+/// A session may have begun among lost entries unless its first surviving entry follows the report of
+/// their loss by this much. A collector reports when it returns, which may be long after the restore.
 const SESSION_CONTINUATION_NS: u64 = DAY_NS;
 
 /// What a walk has received or found. All of it is verified.
@@ -140,31 +140,35 @@ impl Client {
         &self,
         walk: &WalkSummary,
     ) -> Result<Vec<v1::RecordedLossReport>, CallError> {
-        let known = self.known_logs();
-        let may_hold_a_start = |log: &u32| {
-            let loss = known.end(*log).and_then(|end| end.loss());
-            walk.unannounced_start_ns.is_some_and(|start_ns| {
-                loss.is_none_or(|it| {
-                    start_ns.saturating_sub(it.at_unix_ns) < SESSION_CONTINUATION_NS
-                })
-            })
-        };
-        let mut loss_logs = walk.loss_logs.clone();
-        loss_logs.extend(
-            walk.earlier_loss_logs
-                .iter()
-                .copied()
-                .filter(may_hold_a_start),
-        );
-        if loss_logs.is_empty() {
+        let start_ns = walk
+            .unannounced_start_ns
+            .filter(|_| !walk.earlier_loss_logs.is_empty());
+        if walk.loss_logs.is_empty() && start_ns.is_none() {
             return Ok(Vec::new());
         }
 
-        let mut reports = self
-            .loss_reports_for(&walk.summary.question.to_message())
-            .await?;
-        reports.retain(|report| loss_logs.contains(&report.log));
-        Ok(reports)
+        let query = walk.summary.question.to_message();
+        let mut relevant = Vec::new();
+        for report in self.loss_reports_for(&query).await? {
+            let is_relevant = match start_ns {
+                _ if walk.loss_logs.contains(&report.log) => true,
+                Some(start_ns) if walk.earlier_loss_logs.contains(&report.log) => {
+                    self.may_be_continued_at(start_ns, &report).await
+                }
+                _ => false,
+            };
+            relevant.extend(is_relevant.then_some(report));
+        }
+        Ok(relevant)
+    }
+
+    /// Returns whether a session that a loss cut may continue at a time. It may, if the report cannot be
+    /// read.
+    async fn may_be_continued_at(&self, unix_ns: u64, report: &v1::RecordedLossReport) -> bool {
+        let exact = self.entry(EntryIndex(report.index)).await;
+        let entry = exact.ok().and_then(|it| LogEntry::parse(&it).ok());
+        entry
+            .is_none_or(|it| unix_ns.saturating_sub(it.committed_unix_ns) < SESSION_CONTINUATION_NS)
     }
 
     /// Returns the newest log of a window that nobody serves, apart from the window's last.

@@ -76,7 +76,10 @@ impl fmt::Display for LogSegment {
             self.to
         )?;
         if self.precedes_sessions {
-            out.write_str("; it ended in a loss before the session's first entry")?;
+            out.write_str(
+                "; it ended in a loss before the session's first entry, and whether the lost entries \
+                 used the same session id is unknown",
+            )?;
         }
         if self.is_unsigned {
             out.write_str("; signatures are missing")?;

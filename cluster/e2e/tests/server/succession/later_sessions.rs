@@ -53,6 +53,9 @@ fn assert_completeness(world: &World, session: &str, completeness: &str) {
     let verify = |option: &str| world.typed("auditor", &format!("verify {file}{option}"));
     expect(&verify(""), 0, &format!("completeness: {completeness}"));
     expect(&verify(" --require-complete"), exit_code, "");
+    if exit_code == 0 {
+        expect(&verify(""), 0, "used the same session id is unknown");
+    }
 
     let mut python = Command::new(in_checkout("verifier/interop/run.sh"));
     python.args([
