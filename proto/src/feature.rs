@@ -174,6 +174,11 @@ features! {
         /// A person's prompt ends a turn, and a session counts its repeated calls.
         VolumeFacts,
     }
+    6 => {
+        /// A session's counters follow each call as a whole, whoever reports first. An outcome with
+        /// greater quantities is recorded, and a later report's block counts for the whole call.
+        WholeCallCounters,
+    }
 }
 
 impl Feature {

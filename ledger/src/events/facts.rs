@@ -7,7 +7,7 @@
 //! [`observe`] computes them in these steps:
 //!
 //! 1. Relate the event to earlier ones: an outcome to its intent ([`intents`]), and a repeated
-//!    report of a call to the first ([`calls`]).
+//!    report of a call to the first ([`calls`]). Find what it adds to its call ([`call_totals`]).
 //! 2. Take what the event itself says ([`event_fields`]).
 //! 3. Load its session with the ancestors ([`session`]), the purpose and credential that it
 //!    inherits from them ([`context`]), and its agent's rows.
@@ -35,6 +35,7 @@ mod accesses;
 mod agent_counts;
 mod ancestors;
 mod authority;
+mod call_totals;
 pub(crate) mod calls;
 mod context;
 mod event_fields;
@@ -49,6 +50,7 @@ use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 
 use accesses::AccessTracker;
+use call_totals::{CallTotalsRow, Increase};
 use calls::FirstReport;
 use context::{InheritedContext, SessionContext};
 use intents::IntentRecord;
@@ -144,9 +146,23 @@ pub(crate) fn observe<'a>(
         None => session_key,
     };
     let own = (&*tenant, &session_scope[..]);
-    let intent = intents::of_outcome(ledger, writes, event, own)?;
+    let mut intent = intents::of_outcome(ledger, writes, event, own)?;
     let first = calls::first_report(ledger, writes, event, own, intent.as_ref())?;
+    let mut totals = None;
+    if let Some(intent) = &mut intent
+        && slot.is_some()
+        && Feature::WholeCallCounters.is_in(version)
+    {
+        let row = CallTotalsRow::open(ledger, writes, own, intent.resolves())?;
+        intent.was_blocked |= row.is_blocked();
+        totals = Some((row, intent.index));
+    }
+
     let act = summarize(event, intent.as_ref(), first.as_ref(), version);
+    let increase = match totals.filter(|_| !is_self_test(event)) {
+        Some((row, named)) => row.add_outcome(writes, named, event, &act),
+        None => Increase::of_event(&act),
+    };
     let has_relations = Feature::Relations.is_in(version);
     let has_run = match &event.body {
         Some(v1::event::Body::ActionOutcome(outcome)) if has_relations => {
@@ -211,7 +227,13 @@ pub(crate) fn observe<'a>(
 
     // 6. The counters, and the facts that earlier apply versions leave unset.
     match &mut session {
-        Some(session) => session.count(writes, event, &act, context.named_purpose, &mut facts)?,
+        Some(session) => session.count(
+            writes,
+            event,
+            (&act, &increase),
+            context.named_purpose,
+            &mut facts,
+        )?,
         None => session::clear_lists(&mut facts),
     }
     let mut covering_approval = None;
@@ -253,7 +275,7 @@ pub(crate) fn observe<'a>(
         may_teach: intent.as_ref().is_none_or(|intent| intent.teaches_baseline),
         scope,
         session_scope,
-        has_failed: act.has_failed() && !act.is_duplicate,
+        has_failed: increase.has_failed(),
         ends_turn,
         new_call: None,
         ran_despite_block: has_run && intent.as_ref().is_some_and(|intent| intent.was_blocked),

@@ -6,6 +6,7 @@
 //!   acknowledged it without knowing those.
 
 use proofline_proto::{
+    feature::Feature,
     relayed::state_after,
     units::SECOND_NS,
     v1::{self, CallState, RequestKind, Verdict, event::Body},
@@ -57,7 +58,9 @@ pub(super) fn find(
             row.event_ids.contains(&outcome.intent_event_id)
                 || row.adopts(outcome, event.observed_unix_ns)
         });
-        return Ok(row.map_or(RequestMatch::Unrelated, |row| match_outcome(row, outcome)));
+        return Ok(row.map_or(RequestMatch::Unrelated, |row| {
+            match_outcome(log, row, outcome)
+        }));
     }
 
     // A queue may deliver an old event after a newer one. A held call keeps its first time.
@@ -113,15 +116,18 @@ fn next_attempt(row: RequestRow) -> RequestMatch {
     RequestMatch::AfterHold(held)
 }
 
-fn match_outcome(row: RequestRow, outcome: &v1::ActionOutcome) -> RequestMatch {
+fn match_outcome(log: &Log, row: RequestRow, outcome: &v1::ActionOutcome) -> RequestMatch {
     let state = state_after(outcome);
     let is_reported = !outcome.report_digest.is_empty();
     let is_higher = (state, is_reported) > (row.state(), !row.report_digest.is_empty());
     let is_first_run = is_reported && shows_run(outcome) && !row.has_run;
+    let is_greater = Feature::WholeCallCounters.is_in(log.version)
+        && shows_run(outcome)
+        && (outcome.records > row.records || outcome.amount_minor > row.amount_minor);
 
     // Another report's verdict may have reached the caller.
     let may_be_delivered = state == CallState::Undelivered && row.event_ids.len() > 1;
-    if (is_higher || is_first_run) && !may_be_delivered {
+    if (is_higher || is_first_run || is_greater) && !may_be_delivered {
         return RequestMatch::Outcome(row);
     }
 
@@ -168,6 +174,10 @@ impl RequestMatch {
                 note_end(log, writes, &event.tenant_id, &row, state)?;
                 row.set_state(state);
                 row.has_run |= shows_run(outcome);
+                if Feature::WholeCallCounters.is_in(log.version) {
+                    row.records = row.records.max(outcome.records);
+                    row.amount_minor = row.amount_minor.max(outcome.amount_minor);
+                }
                 row.outcome_index = log.next().0;
                 row.report_digest.clone_from(&outcome.report_digest);
                 row.received_unix_ns = row.received_unix_ns.max(event.observed_unix_ns);

@@ -53,6 +53,12 @@ pub(crate) struct RequestRow {
     /// Whether an outcome has shown that the call ran.
     #[prost(bool, tag = "14")]
     pub(crate) has_run: bool,
+    /// The most records that an outcome has reported. From apply version 6.
+    #[prost(uint64, tag = "15")]
+    pub(crate) records: u64,
+    /// The same for minor units.
+    #[prost(uint64, tag = "16")]
+    pub(crate) amount_minor: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

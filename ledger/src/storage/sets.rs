@@ -205,6 +205,11 @@ pub(crate) fn calls(writes: &WriteSet<'_>, scope: &[u8], name: &str) -> RowKey {
     row_key(Set::SessionCalls, scope, writes.member(name))
 }
 
+/// The key of the totals of a session's call. It is shorter than any key that [`calls`] makes.
+pub(crate) fn call_totals(scope: &[u8], first_report: EntryIndex) -> RowKey {
+    key::join(&[&[Set::SessionCalls as u8], scope, &key::entry(first_report)])
+}
+
 /// The key of the credential that a session is bound to.
 pub(crate) fn bound_credential(session: &[u8]) -> RowKey {
     prefix(Set::SessionCredential, session)

@@ -12,6 +12,7 @@ use prost::Message;
 use v1::event::Body;
 
 use super::SECOND_NS;
+use super::call_totals::CallTotals;
 use super::intents::{self, IntentRecord};
 use crate::events::requests::{self, RequestMatch};
 use crate::ids::EntryIndex;
@@ -39,11 +40,14 @@ const DEDUP_WINDOW_NS: u64 = 60 * SECOND_NS;
 /// As long as a relay keeps its answers by default.
 const RETRY_WINDOW_NS: u64 = 3_600 * SECOND_NS;
 
-/// A row of [`sets::Set::SessionCalls`]: the calls of one id, or of one content.
+/// A row of [`sets::Set::SessionCalls`]: the calls of one id or of one content, or the totals of one call.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CallsRow {
     #[prost(message, repeated, tag = "1")]
     calls: Vec<CallRecord>,
+    /// With these, `calls` only lists the reports that keep the row from being swept.
+    #[prost(message, optional, tag = "2")]
+    pub(super) totals: Option<CallTotals>,
 }
 
 /// A call and its reporters.
@@ -220,7 +224,13 @@ fn first_of_intent(
                 calls.push(call);
             }
         }
-        Ok((key, CallsRow { calls }))
+        Ok((
+            key,
+            CallsRow {
+                calls,
+                totals: None,
+            },
+        ))
     };
     let keys = keys(writes, scope, event, intent);
     let [id_row, content_row] = keys.map(|key| key.map(open).transpose());
@@ -386,6 +396,15 @@ impl CallsRow {
     /// Returns the entries of the first reports.
     pub(crate) fn firsts(&self) -> impl Iterator<Item = u64> {
         self.calls.iter().map(|call| call.first)
+    }
+
+    /// Lists a report, in place of the oldest.
+    pub(super) fn list(&mut self, report: EntryIndex) {
+        let record = CallRecord {
+            first: report.0,
+            ..CallRecord::default()
+        };
+        self.note(&record, false);
     }
 
     /// Adds a report to its call, or adds a new call in place of the oldest.

@@ -16,7 +16,7 @@ use crate::storage::writes::WriteSet;
 /// The intent of an outcome, read from its entry.
 #[derive(Clone, Debug)]
 pub(super) struct IntentRecord {
-    index: EntryIndex,
+    pub(super) index: EntryIndex,
     pub(super) verdict: v1::Verdict,
     /// The entry of the call's first report; 0 if this was the first.
     pub(super) same_call_as: u64,

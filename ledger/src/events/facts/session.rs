@@ -4,6 +4,7 @@ use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
 use super::ancestors::{Ancestor, reach_from_below};
+use super::call_totals::{Increase, Quantities};
 use super::{SECOND_NS, add};
 use crate::ids::UnixNanos;
 use crate::limits::{RECENT_NS, SESSION_DEPTH_MAX, session_list_max};
@@ -124,7 +125,7 @@ impl SessionState {
         &mut self,
         writes: &mut WriteSet<'_>,
         event: &v1::Event,
-        act: &EventSummary<'_>,
+        (act, increase): (&EventSummary<'_>, &Increase),
         named_purpose: &str,
         facts: &mut v1::Facts,
     ) -> Result<(), StoreFault> {
@@ -140,11 +141,12 @@ impl SessionState {
 
         // A call counts once, however many reporters it has.
         self.update_traits(writes, event, act, facts)?;
+        self.add_increase(act, increase);
         if !act.is_duplicate {
             self.update_counts(event, act);
-            if act.has_read() {
-                self.raise_classification(writes, facts.classification)?;
-            }
+        }
+        if act.has_read() && (!act.is_duplicate || increase.after != Quantities::default()) {
+            self.raise_classification(writes, facts.classification)?;
         }
 
         self.fill_totals(facts);
@@ -173,27 +175,29 @@ impl SessionState {
         let counts = &mut self.counts.now;
         counts.calls = add(counts.calls, u64::from(act.is_intent));
         counts.turn_calls = add(counts.turn_calls, u64::from(act.is_intent));
-
-        // An intent only requests these quantities. They count when they are reported as done.
-        if !act.is_intent {
-            counts.records = add(counts.records, act.records);
-            counts.bytes_read = add(counts.bytes_read, act.bytes_read);
-            counts.bytes_out = add(counts.bytes_out, act.bytes_out);
-            counts.amount = add(counts.amount, act.amount);
-        }
         counts.tokens = add(counts.tokens, act.tokens);
-
-        let has_failed_to_write = act.has_failed() && act.writes();
-        let has_deleted = act.has_written() && act.verb == v1::ActionVerb::ResourceDelete;
-        counts.failed = add(counts.failed, u64::from(act.has_failed()));
-        counts.writes = add(counts.writes, u64::from(act.has_written()));
-        counts.writes_failed = add(counts.writes_failed, u64::from(has_failed_to_write));
-        counts.turn_writes = add(counts.turn_writes, u64::from(act.has_written()));
-        counts.deletes = add(counts.deletes, u64::from(has_deleted));
 
         let is_spawn = matches!(event.body, Some(Body::SubAgentSpawned(_)));
         counts.egress = add(counts.egress, u64::from(act.egress && act.is_intent));
         counts.spawned = add(counts.spawned, u64::from(is_spawn));
+    }
+
+    fn add_increase(&mut self, act: &EventSummary<'_>, increase: &Increase) {
+        let counts = &mut self.counts.now;
+        increase.apply(&mut counts.records, |it| it.records);
+        increase.apply(&mut counts.bytes_read, |it| it.bytes_read);
+        increase.apply(&mut counts.bytes_out, |it| it.bytes_out);
+        increase.apply(&mut counts.amount, |it| it.amount);
+        increase.apply(&mut counts.failed, |it| it.failures);
+
+        if act.writes() {
+            increase.apply(&mut counts.writes, |it| it.successes);
+            increase.apply(&mut counts.turn_writes, |it| it.successes);
+            increase.apply(&mut counts.writes_failed, |it| it.failures);
+        }
+        if act.verb == v1::ActionVerb::ResourceDelete {
+            increase.apply(&mut counts.deletes, |it| it.successes);
+        }
     }
 
     /// Raises the highest classification read, in the session and its confirmed ancestors.

@@ -2,10 +2,11 @@
 
 use proofline_proto::{feature::Feature, v1};
 
+use super::call_totals::CallTotalsRow;
 use super::intents::teaches_baseline;
 use super::{Observation, add};
 use crate::ids::EntryIndex;
-use crate::model::event::{is_self_test, is_vouched_for};
+use crate::model::event::{facts_tenant, is_self_test, is_unasked, is_vouched_for};
 use crate::state::Ledger;
 use crate::storage::agent_sets;
 use crate::storage::fact_rows::RefusedTool;
@@ -42,11 +43,12 @@ impl Observation<'_> {
         contained: DeniedByContainment,
     ) -> Result<Box<v1::Facts>, StoreFault> {
         let index = ledger.log.next();
+        let is_first_denial = self.add_to_call(ledger, writes, decision)?;
         let counted = CounterUpdate {
             // History has happened, whatever the rules say of it.
             is_allowed: decision.verdict() == v1::Verdict::Allow || self.event.history,
             is_denied: self.is_intent
-                && self.first.is_none()
+                && (self.first.is_none() || is_first_denial)
                 && !is_self_test(self.event)
                 && decision.verdict() == v1::Verdict::Deny
                 && contained == DeniedByContainment::No,
@@ -92,6 +94,31 @@ impl Observation<'_> {
         }
 
         Ok(self.facts)
+    }
+
+    /// Notes the verdict on a later report with its call. Returns whether it denies a call that no
+    /// earlier report was denied.
+    fn add_to_call(
+        &self,
+        ledger: &Ledger,
+        writes: &mut WriteSet<'_>,
+        decision: &v1::Decision,
+    ) -> Result<bool, StoreFault> {
+        let is_asked = self.is_intent && !is_unasked(self.event) && self.session.is_some();
+        let Some(first) = self.first.as_ref().filter(|_| is_asked) else {
+            return Ok(false);
+        };
+        if !Feature::WholeCallCounters.is_in(ledger.log.version) {
+            return Ok(false);
+        }
+
+        let own = (&*facts_tenant(self.event), &self.session_scope[..]);
+        let row = CallTotalsRow::open(ledger, writes, own, first.index)?;
+        let was_denied = first
+            .decision
+            .as_ref()
+            .is_some_and(|it| it.verdict() == v1::Verdict::Deny);
+        Ok(row.add_report(writes, ledger.log.next(), decision) && !was_denied)
     }
 
     /// Updates the session's denials, requested amount, refused tools and turn.

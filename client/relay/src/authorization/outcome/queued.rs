@@ -1,13 +1,14 @@
 //! Records the outcome of a call that is not running on this relay: it was stopped, its time is over,
 //! or another relay allowed it. A verdict says what should happen, and only a report says what did.
 //!
-//! Invariants: a held call can still be approved afterwards. An outcome that is unknown, or that shows
-//! no run of a stopped call, cannot keep out one that says more.
+//! Invariants: a held call can still be approved afterwards. No outcome keeps out one that says more: a
+//! known end after an unknown one, a success after any other end, or greater quantities.
 
 use proofline_client::outcome_event;
 use proofline_ledger::EXIT_CODE;
 use proofline_proto::{
     clock,
+    feature::Feature,
     v1::{self, CallState, OutcomeStatus},
 };
 use prost::Message as _;
@@ -165,6 +166,7 @@ impl OutcomeRecorder {
     ) -> Result<bool, ApiError> {
         let digest = report.digest();
         let mut earlier = Vec::new();
+        let mut quantities = (0, 0);
         if let Some(record) = record {
             if let Some(known) = self
                 .storage
@@ -177,6 +179,7 @@ impl OutcomeRecorder {
                 record.reported_outcome()?.zip(record.outcome.as_ref())
             {
                 earlier.push((state_of(outcome.status()), *known == digest));
+                quantities = (outcome.records, outcome.amount_minor);
             }
         }
         let is_placeholder = |it: &&v1::LoggedCall| {
@@ -194,18 +197,23 @@ impl OutcomeRecorder {
             return Ok(false);
         }
 
-        let (state, was_allowed) = (
-            state_of(report.status.into()),
-            record.is_none_or(|it| it.answer.go),
-        );
+        // The ledger compares them with those that another relay has reported.
+        let is_greater = Feature::WholeCallCounters.is_in(self.policy.maps.active().apply_version)
+            && !matches!(
+                report.status.into(),
+                OutcomeStatus::Denied | OutcomeStatus::Cancelled
+            )
+            && (report.records > quantities.0 || report.amount_minor > quantities.1);
+
+        let state = state_of(report.status.into());
         match earlier
             .into_iter()
             .map(|(known, _)| known)
             .max()
             .unwrap_or(CallState::Open)
         {
+            known if known < state || is_greater => Ok(true),
             CallState::Unknown if state == CallState::Unknown => Ok(false),
-            known if known < state && !(was_allowed && known == CallState::Ended) => Ok(true),
             _ => Err(ApiError::new(
                 ErrorCode::AlreadyReported,
                 "another outcome was reported",
@@ -259,10 +267,14 @@ fn outcome_key(record: &CallRecord, report: &OutcomeReport) -> String {
         ReportedStatus::Unknown => "unknown",
         _ => "false",
     };
-    format!(
+    let key = format!(
         "stopped-outcome:{}:{has_run}",
         hex::encode(&record.intent.event_id)
-    )
+    );
+    match (report.records, report.amount_minor) {
+        (0, 0) => key,
+        (records, amount_minor) => format!("{key}:{records}:{amount_minor}"),
+    }
 }
 
 /// A retry may overtake its first attempt, so the writer looks at the key again.
