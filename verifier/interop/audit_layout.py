@@ -8,7 +8,8 @@ from verify_tlog_proof import Undecided, Wrong
 
 CHECKOUT = pathlib.Path(__file__).resolve().parents[2]
 RELEASED_LAYOUT, TABLES_LAYOUT, RELATIONS_LAYOUT = 1, 2, 3
-NEWEST_LAYOUT = 4
+NEWEST_LAYOUT = FOLD_LAYOUT = 5
+EVENT_KIND = 1
 
 
 def check_layout(scope: Message, derived: set[str]) -> None:
@@ -34,6 +35,9 @@ def table_members(scope: Message) -> set[str]:
         tables["pack"] = ["target-sources", "target-accesses"]
     topics = tables if scope["pack"] else topics_of(scope["controls"])
     names = {name for topic in topics for name in tables[topic]} | ({"sample"} if scope["sample"] else set())
+    if scope["layout"] >= FOLD_LAYOUT:
+        names |= {"settings", "erasure-requests"} if scope["pack"] else set()
+        names |= {"calls"} if EVENT_KIND in scope["query"]["kinds"] else set()
     return {f"tables/{name}.csv" for name in names}
 
 

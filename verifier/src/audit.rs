@@ -2,18 +2,24 @@
 //! tables, figures and a report.
 //!
 //! Invariant: the tables depend on the file alone, and not on the policy or the clock. They are
-//! layouts 2 to 4 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
+//! layouts 2 to 5 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
 //! Figures and the report are in no file, and may change freely.
 
 mod builder;
 mod concerns;
 mod extent;
 mod figures;
+mod folded;
+mod layout;
+mod layout2;
 mod layout3;
 mod layout4;
+mod layout5;
+mod reach;
 mod relations;
 mod report;
 mod sample;
+mod settings;
 mod tables;
 mod targets;
 
@@ -22,18 +28,17 @@ use proofline_proto::v1;
 
 pub(crate) use self::builder::AuditBuilder;
 pub use self::figures::Figure;
+pub use self::layout::AUDIT_LAYOUT;
+pub(crate) use self::layout::Difference;
 pub(crate) use self::report::STYLE;
 use self::sample::SampledAction;
 use self::tables::{CallRows, ChangeRows, time};
 use crate::control::{Control, Topic};
 use crate::layout1::period;
 use crate::model::{
-    Agents, Approvals, Containments, Gap, Grants, Incident, Incidents, Quantities, Reach,
-    ReachTally, RuleHistory,
+    Agents, Approvals, Containments, ErasureRequests, Gap, Grants, Incident, Incidents, Quantities,
+    ReachTally, RuleHistory, released,
 };
-
-/// The version of the tables that an export writes.
-pub const AUDIT_LAYOUT: u32 = 4;
 
 /// The tables and figures of an audit pack, or of the evidence for one control, rebuilt from the
 /// verified entries of its file.
@@ -57,6 +62,11 @@ pub struct Audit {
     reach: ReachTally,
     /// From layout 3 on.
     relations: relations::Relations,
+    reaches: reach::WalkedReaches,
+    /// From layout 5 on.
+    folded: folded::FoldedCalls,
+    settings: settings::Settings,
+    erasures: ErasureRequests,
     /// Only in a pack, from layout 3 on.
     targets: targets::TargetLogs,
     gaps: Vec<Gap>,
@@ -175,6 +185,7 @@ impl Audit {
             .map(|_| self.amended(sample::table(&self.sample)));
         of_topics
             .chain(sample)
+            .chain(self.further_tables())
             .map(|table| (table.path(), table.csv()))
     }
 
@@ -212,48 +223,12 @@ impl Audit {
         self.incidents.since(self.proof.context.start.index)
     }
 
-    fn subjects_of<'a>(&'a self, incident: &'a Incident) -> impl Iterator<Item = &'a v1::Target> {
-        let ids = incident.summary.containments.iter();
-        ids.filter_map(|id| self.containments.get(*id)?.subject())
-    }
-
-    fn reach_of(&self, incident: &Incident) -> Option<Reach> {
-        self.reach_of_subjects(self.subjects_of(incident))
-    }
-
-    fn reach_of_subjects<'a>(
-        &self,
-        subjects: impl IntoIterator<Item = &'a v1::Target>,
-    ) -> Option<Reach> {
-        if self.is_before_layout_3() {
-            self.reach.of(subjects)
-        } else {
-            self.relations
-                .reach_of(subjects)
-                .map(|walked| walked.reach.clone())
-        }
-    }
-
-    /// Returns whether the file is one of release 0.4.0 or earlier.
-    pub(crate) fn is_before_layout_3(&self) -> bool {
-        matches!(self.scope.layout, 1 | 2)
-    }
-
-    /// Returns how the layout chooses among the outcomes of a call.
-    fn outcome_rank(&self) -> crate::explanation::OutcomeRank {
-        if self.is_before_layout_3() {
-            |outcome| u8::from(outcome.status() != v1::OutcomeStatus::Unknown)
-        } else {
-            crate::model::call::outcome_rank
-        }
-    }
-
     /// Returns how the layout counts what an event reports.
     fn quantities(&self) -> fn(&v1::event::Body) -> Quantities {
-        if self.is_before_layout_3() {
-            Quantities::in_layout_2
-        } else {
+        if self.has(Difference::OnlyPaymentsCount) {
             Quantities::of
+        } else {
+            released::stated_quantities
         }
     }
 }

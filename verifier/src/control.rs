@@ -188,8 +188,12 @@ pub fn pack_scope(
 /// Returns the scope of the evidence for one control. `period` gives the tenant and the bounds.
 #[must_use]
 pub fn control_scope(period: v1::TenantQuery, control: &Control) -> v1::AuditScope {
+    // A later report's denial changes what a call counts as.
+    let mut topics = control.topics();
+    topics.extend(topics.contains(&Topic::Access).then_some(Topic::Refusals));
+
     v1::AuditScope {
-        query: Some(query_for(period, &control.topics())),
+        query: Some(query_for(period, &topics)),
         controls: vec![control.id.to_owned()],
         ..Default::default()
     }

@@ -1,14 +1,13 @@
 //! One action, from the prompt to its outcome: which links of the chain are on record, and which
 //! are absent.
 
-use std::cmp::Reverse;
-
 use proofline_proofs::{EntryIndex, LogEntry};
 use proofline_proto::v1;
 use thiserror::Error;
 use v1::event::Body;
 
-use crate::{describe, markup, model::call};
+use crate::model::{call, fold::Calls};
+use crate::{describe, markup};
 
 /// A link of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,17 +95,6 @@ pub struct NotAnAction(pub EntryIndex);
 /// # Errors
 /// [`NotAnAction`].
 pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotAnAction> {
-    explain_ranked(entries, at, call::outcome_rank)
-}
-
-/// Ranks the outcomes of a call.
-pub(crate) type OutcomeRank = fn(&v1::ActionOutcome) -> u8;
-
-pub(crate) fn explain_ranked(
-    entries: &[LogEntry],
-    at: EntryIndex,
-    rank: OutcomeRank,
-) -> Result<Explanation, NotAnAction> {
     let events: Vec<EventEntry<'_>> = entries.iter().filter_map(EventEntry::of).collect();
     let selected = events
         .iter()
@@ -114,12 +102,25 @@ pub(crate) fn explain_ranked(
         .find(|event| event.entry.index == at)
         .ok_or(NotAnAction(at))?;
 
+    let calls = Calls::from_iter(entries);
+    let attempt = calls.attempt_of(at.0);
+    let event_at = |index| events.iter().copied().find(|it| it.entry.index.0 == index);
+
     let (action, outcome) = match selected.body {
-        Body::ActionIntent(_) => (Some(selected), outcome_of(&events, selected, rank)),
-        Body::ActionOutcome(outcome) => (
-            intent_ended(&events, selected, &outcome.intent_event_id),
-            Some(selected),
-        ),
+        Body::ActionIntent(_) => {
+            // A held call ends with its retry, unless it has an outcome of its own.
+            let own = attempt.and_then(|it| Some(it.outcome()?.index));
+            let outcome = own.or_else(|| {
+                let mut whole = calls.whole().into_iter();
+                let call = whole.find(|it| it.reports.iter().any(|it| it.index == at.0))?;
+                Some(call.outcome()?.index)
+            });
+            (Some(selected), outcome.and_then(event_at))
+        }
+        Body::ActionOutcome(_) => {
+            let report = attempt.and_then(|it| it.report_of(at.0));
+            (report.and_then(|it| event_at(it.index)), Some(selected))
+        }
         // An event that only a target or a provider reports is both action and outcome.
         Body::DataAccess(_) | Body::ModelCall(_) | Body::MemoryAccess(_) => {
             (Some(selected), Some(selected))
@@ -128,9 +129,15 @@ pub(crate) fn explain_ranked(
     };
 
     let decided = action.unwrap_or(selected);
+    let stricter = attempt
+        .and_then(|it| it.strictest())
+        .filter(|it| it.is_blocked() && call::verdict(decided.entry) != it.verdict());
+    let judged = stricter
+        .and_then(|it| event_at(it.index))
+        .unwrap_or(decided);
     let links = vec![
         (LinkName::Intent, prompt(&events, decided)),
-        (LinkName::PolicyDecision, policy_decision(&events, decided)),
+        (LinkName::PolicyDecision, policy_decision(&events, judged)),
         (LinkName::Credential, token_or_credential(&events, decided)),
         (
             LinkName::Session,
@@ -177,48 +184,6 @@ impl<'a> EventEntry<'a> {
             detail,
         }
     }
-}
-
-/// Returns the report that an outcome names, unless the ledger found that it ends another call.
-fn intent_ended<'a>(
-    events: &[EventEntry<'a>],
-    outcome: EventEntry<'_>,
-    id: &[u8],
-) -> Option<EventEntry<'a>> {
-    let ended = call::ended_call(outcome.entry);
-    let mut reports = events.iter().copied().filter(|report| {
-        matches!(report.body, Body::ActionIntent(_))
-            && ended.is_none_or(|first| call::first_report(report.entry) == first)
-    });
-
-    let named = reports.clone().find(|report| report.event.event_id == id);
-    named.or_else(|| ended.and(reports.next()))
-}
-
-/// Returns the outcome that says most, among those of all reports of the call.
-fn outcome_of<'a>(
-    events: &[EventEntry<'a>],
-    intent: EventEntry<'_>,
-    rank: OutcomeRank,
-) -> Option<EventEntry<'a>> {
-    let first = call::first_report(intent.entry);
-    let reports = events.iter().filter(|candidate| {
-        matches!(candidate.body, Body::ActionIntent(_))
-            && call::first_report(candidate.entry) == first
-    });
-    let ids: Vec<_> = reports.map(|candidate| &candidate.event.event_id).collect();
-
-    let outcomes = events.iter().filter_map(|candidate| {
-        let outcome = call::outcome(candidate.entry)?;
-        let is_own = match call::ended_call(candidate.entry) {
-            Some(ended) => ended == first,
-            None => ids.contains(&&outcome.intent_event_id),
-        };
-        is_own.then(|| (rank(outcome), *candidate))
-    });
-    outcomes
-        .min_by_key(|(rank, _)| Reverse(*rank))
-        .map(|(_, outcome)| outcome)
 }
 
 /// Returns the intent that the action names as its cause, or else the last that was declared before

@@ -4,6 +4,7 @@
 //! here. Nothing here does I/O, reads a clock or checks a proof. Entries are added in log order.
 //!
 //! Invariants:
+//! - Only [`fold`] says which entries belong to a call, and what they mean together.
 //! - A call is judged by the grant of its time.
 //! - A verdict is not an outcome: a blocked call may have run.
 //! - What a collector claims about an approval is never counted as an approval.
@@ -19,37 +20,43 @@ pub mod call;
 mod changes;
 mod containments;
 mod dating;
+mod erasures;
+#[doc(hidden)]
+pub mod fold;
 mod gaps;
 mod grants;
 mod incidents;
-mod judgements;
 mod money;
 mod quantity;
-mod reach;
+pub(crate) mod released;
 mod rules;
 mod tally;
 #[doc(hidden)]
 pub mod targets;
 mod watch;
 
+pub(crate) use self::access::Recount;
 pub use self::access::{AccessFinding, AgentAccess, Uses};
 pub use self::agents::{Agent, Agents, SignOff};
+pub(crate) use self::approvals::record_answer;
 pub use self::approvals::{
     APPROVAL_WAIT_NS, AgentConfirmation, ApprovalAnswer, ApprovalClaim, ApprovalFate,
     ApprovalState, Approvals, StaleReason,
 };
 pub use self::changes::{ChangeHistory, FieldChange};
+#[doc(hidden)]
+pub use self::containments::last_release;
 pub use self::containments::{Containment, Containments, fold_containment};
 pub use self::dating::{Dating, DatingFault, LATE_NS, SuspectStretch};
+#[doc(hidden)]
+pub use self::erasures::{ErasureRequest, ErasureRequests, ErasureTarget};
 pub use self::gaps::{Gap, GapKind, Gaps, SILENCE_NS};
 pub use self::grants::{Granted, Grants};
 pub use self::incidents::{Incident, Incidents, STAGES, StageStatus, stages, uncontained_ns};
-pub(crate) use self::judgements::{CallJudgement, CallJudgements};
 pub use self::money::{Currency, grouped};
 pub use self::quantity::{Quantities, Totals};
-pub use self::reach::{Reach, ReachTally};
+pub use self::released::{Reach, ReachTally};
 pub use self::rules::{Rule, RuleChange, RuleHistory};
-pub(crate) use self::tally::CallTally;
 pub use self::tally::QuantityTally;
 pub use self::watch::{
     CoverageGap, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession,

@@ -221,6 +221,15 @@ pub(crate) fn facts<'a>(facts: impl AsRef<[(&'a str, String)]>) -> String {
         .collect()
 }
 
+/// Names the erasures that wait, each with its next step.
+pub(crate) fn waiting_lines(waiting: &proofline_views::retention::WaitingErasures) -> String {
+    waiting
+        .lines()
+        .iter()
+        .map(|line| format!("{}\n", proofline_verifier::escape(line)))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -33,6 +33,9 @@ pub(crate) fn table(
     html! {
         @if let Some(notice) = calls::late_notice(rows) { p.muted { (html::sentence(&notice)) } }
         div.calls { (html::table(&HEADINGS, "", body)) }
+        @if rows.iter().any(|call| call.target == Some(calls::NOT_SEEN)) {
+            p.muted { "A call without a target's record was not seen in the logs of any target." }
+        }
     }
 }
 
@@ -87,7 +90,7 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
     let newest = call.outcome_index.unwrap_or(call.index);
 
     html! {
-        tr.refused[call.verdict == CallVerdict::Deny] data-key=(call.index) {
+        tr.refused[call.strictest_verdict == CallVerdict::Deny] data-key=(call.index) {
             td {
                 (html::time(call.happened_unix_ns.0))
                 @if call.is_late() {
@@ -111,17 +114,11 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
                 }
                 @if more > 0 { div.muted { "and " (html::number(more)) " more" } }
             }
-            td data-label="Verdict" {
-                @match call.verdict {
-                    CallVerdict::Allow => span.muted { "allowed" },
-                    CallVerdict::Unasked => span.muted { "not asked" },
-                    CallVerdict::Deny => (badge(Tone::Bad, "denied")),
-                    CallVerdict::RequireApproval => (badge(Tone::Open, "needs approval")),
-                    CallVerdict::StepUp => (badge(Tone::Open, "needs sign-in")),
-                }
-            }
+            td data-label="Verdict" { (verdict(at, call)) }
             td data-label="Rule" {
-                @for rule in &call.deciding_rules { div { (filtered("rule", rule)) } }
+                @for rule in call.strictest().iter().flat_map(|it| &it.deciding_rules) {
+                    div { (filtered("rule", rule)) }
+                }
             }
             td data-label="Outcome" {
                 @match call.outcome {
@@ -129,7 +126,7 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
                     CallOutcome::RanDespiteBlock => (badge(Tone::Bad, "ran despite the block")),
                     other => (html::words(other)),
                 }
-                @if let Some(class) = call.target {
+                @if let Some(class) = call.target.filter(|class| *class != calls::NOT_SEEN) {
                     div {
                         span.muted { "target: " }
                         (targets::class(class))
@@ -137,6 +134,29 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
                     }
                 }
             }
+        }
+    }
+}
+
+/// Renders the strictest verdict, or what became of the approval that it asked for.
+fn verdict(at: &RequestContext, call: &CallRow) -> Markup {
+    let tone = |state| match state {
+        "waiting" => Tone::Open,
+        "refused" => Tone::Bad,
+        _ => Tone::Plain,
+    };
+
+    html! {
+        @match (call.strictest_verdict, &call.approval) {
+            (CallVerdict::Deny, _) => (badge(Tone::Bad, "denied")),
+            (_, Some(approval)) => (badge(tone(approval.state), text(&approval.summary))),
+            (CallVerdict::Allow, None) => span.muted { "allowed" },
+            (CallVerdict::Unasked, None) => span.muted { "not asked" },
+            (CallVerdict::RequireApproval, None) => (badge(Tone::Open, "needs approval")),
+            (CallVerdict::StepUp, None) => (badge(Tone::Open, "needs sign-in")),
+        }
+        @if call.strictest_index != call.index && call.strictest_verdict.stops() {
+            div.muted { "at a later report, " (at.entry(call.strictest_index.0)) }
         }
     }
 }

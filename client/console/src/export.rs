@@ -34,14 +34,14 @@ pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
 }
 
 /// Says how somebody else checks a download.
-pub(crate) fn how_to_verify(file: &str) -> Markup {
+pub(crate) fn how_to_verify(at: &RequestContext, file: &str) -> Markup {
     html! {
         p.muted {
             "To verify the export offline, run "
             code { "proofline-verify " (file) " --policy ledger.policy" }
-            ", or open both files in proofline-verify.html. "
-            code { "proofline cluster trust-policy --out ledger.policy" } " writes the policy."
+            ", or open both files in proofline-verify.html. Hand the trust policy over separately."
         }
+        div.actions { (button(at, &QueryParams::of("format", "policy"), "Download trust policy")) }
     }
 }
 
@@ -50,6 +50,11 @@ pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
     let params = QueryParams::parse(at.query.text("query").as_bytes());
     if params.get("format") == Some("csv") {
         return Box::pin(call_table::csv(at, &params)).await;
+    }
+
+    if params.get("format") == Some("policy") {
+        let policy = at.connection().policy()?;
+        return Ok(("ledger.policy".to_owned(), policy.encode().into_bytes()));
     }
 
     let directory = private_directory()?;
@@ -126,6 +131,7 @@ fn audit_choices(at: &RequestContext) -> Result<AuditChoices> {
         frameworks: at.query.all("framework"),
         sample: size.map(|size| (size, at.query.text("seed").to_owned())),
         purpose: at.query.text("purpose").to_owned(),
+        has_calls: at.query.get("calls").is_some(),
         is_report: at.query.get("report").is_some(),
     })
 }

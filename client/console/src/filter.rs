@@ -185,6 +185,7 @@ impl RequestContext {
             outcome: params.choice("outcome", &CallOutcome::ALL.map(|it| (it.name(), it)))?,
             from_unix_ns: params.time("from")?,
             to_unix_ns: params.end_time()?,
+            without_sub_agents: params.get("without-sub-agents").is_some(),
             ..CallFilter::default()
         };
 
@@ -217,6 +218,25 @@ impl RequestContext {
                 (self.time_field("From (UTC)", "from"))
                 (self.time_field("To (UTC)", "to"))
                 (self.filter_buttons(&QueryParams::default()))
+                (self.recent_periods())
+            }
+        }
+    }
+
+    /// Links to the same filter over the periods that people ask for most.
+    fn recent_periods(&self) -> Markup {
+        let filter = self
+            .query
+            .without(&["from", "to", "before", "page", "view", "flash"]);
+        let periods = [
+            ("Last 24 hours", "24h", ""),
+            ("Today", "today", ""),
+            ("Yesterday", "yesterday", "today"),
+        ];
+        html! {
+            @for (label, from, to) in periods {
+                @let query = filter.clone().and("from", from).and("to", to);
+                a.button href=(self.address(&self.path, &query)) { (label) }
             }
         }
     }

@@ -98,6 +98,8 @@ pub struct AuditChoices {
     /// Its size and its seed.
     pub sample: Option<(u32, String)>,
     pub purpose: String,
+    /// Whether to add the table of all calls.
+    pub has_calls: bool,
     /// Whether to write the report of the pack, and not the pack.
     pub is_report: bool,
 }

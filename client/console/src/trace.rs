@@ -7,7 +7,7 @@ use proofline_proto::v1::{self, Dimension, LineageDirection};
 use proofline_verifier::{DEPTH_MAX, LogEntry, describe::Quantities, rfc3339_of_nanoseconds};
 use proofline_views::{
     self as views, Basis, WithBasis,
-    action::{Action, is_blocked},
+    action::Action,
     entry::{happened, session_of},
     lineage::{LiveLineage, ProofStatus, Window, WindowBound},
 };
@@ -220,6 +220,14 @@ impl LineageTrace {
         self.0.add_streamed(at.connection().node(), entries);
     }
 
+    /// Takes no streamed entry that happens at this time or later, apart from those of its calls.
+    pub(crate) fn end_at(&mut self, unix_ns: u64) {
+        self.0
+            .period
+            .iter_mut()
+            .for_each(|period| period.end = unix_ns);
+    }
+
     /// Formats a total, marked as partial unless the result is verified complete.
     pub(crate) fn total(&self, count: usize, thing: &str) -> String {
         let suffix = if self.is_complete() { "" } else { " so far" };
@@ -295,7 +303,7 @@ impl LineageTrace {
         };
 
         html! {
-            tr.refused[is_blocked(entry)] data-key=(entry.index) {
+            tr.refused[action.is_blocked()] data-key=(entry.index) {
                 td.tight {
                     (at.entry(entry.index.0))
                     (unverified(&action.basis))
@@ -309,7 +317,7 @@ impl LineageTrace {
                     }
                 }
                 td { (html::what(entry)) }
-                td { (at.verdict(entry)) }
+                td { (at.verdict(self.strictest(action))) }
                 td { (self.outcome(at, action, missing)) }
             }
         }

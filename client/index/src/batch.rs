@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use proofline_proto::v1::{self, Dimension, Verdict, command::Action, event::Body};
 use proofline_verifier::{
     EntryKeys, LogEntry,
-    model::{ActivityClass, ApprovalAnswer, call},
+    model::{ActivityClass, ApprovalAnswer, call, fold::Part},
 };
 use proofline_views::{
-    calls::CallEvent,
+    calls::{CallRow, sub_agent_links},
     clock::HOUR_NS,
     entry::{command_of, happened, operator_decision},
 };
@@ -39,7 +39,12 @@ pub(crate) struct TenantBatch {
     pub(crate) sessions: BTreeMap<NameSlot, SessionChange>,
     /// By hour since the Unix epoch.
     pub(crate) totals: HashMap<(u64, NameSlot), Counts>,
-    pub(crate) calls: Vec<CallEvent>,
+    /// Each with its session.
+    pub(crate) call_parts: Vec<(String, Part)>,
+    /// By entry.
+    pub(crate) call_heads: HashMap<u64, CallRow>,
+    /// Each is a parent and a child.
+    pub(crate) sub_agents: BTreeSet<(NameSlot, NameSlot)>,
     pub(crate) requests: Vec<Request>,
     pub(crate) answers: Vec<RequestAnswer>,
 }
@@ -67,9 +72,6 @@ pub(crate) struct SessionChange {
     pub(crate) verdicts: u32,
     pub(crate) vantages: u32,
     pub(crate) keys: BTreeSet<NameSlot>,
-    pub(crate) opened: BTreeSet<Vec<u8>>,
-    /// The intents of earlier batches that got an outcome.
-    pub(crate) closed: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -187,12 +189,7 @@ impl TenantBatch {
                 .map(|(_, slot)| *slot)
         };
 
-        let call = CallEvent::of(entry);
-        if let Some(CallEvent::Report(_, Some(row))) = &call {
-            self.named(NameKind::Outline, &row.outline);
-            self.named(NameKind::RuleSet, &row.rule_set);
-        }
-        self.calls.extend(call);
+        self.add_to_calls(entry);
 
         let actor = self.actor(entry);
         let zero = Counts {
@@ -266,6 +263,27 @@ impl TenantBatch {
         }
     }
 
+    fn add_to_calls(&mut self, entry: &LogEntry) {
+        if let Some(head) = CallRow::head(entry) {
+            self.named(NameKind::Outline, &head.outline);
+            self.named(NameKind::RuleSet, &head.rule_set);
+            self.call_heads.insert(entry.index.0, head);
+        }
+
+        let session = NameKind::Key(Dimension::Session);
+        if let Some((id, part)) = Part::of(entry) {
+            self.named(session, &id);
+            self.call_parts.push((id, part));
+        }
+        for (parent, child) in sub_agent_links(entry) {
+            let link = (
+                self.slot(session, parent.to_owned()),
+                self.slot(session, child.to_owned()),
+            );
+            self.sub_agents.insert(link);
+        }
+    }
+
     fn actor(&mut self, entry: &LogEntry) -> Actor {
         let Some(attribution) = entry
             .event
@@ -304,7 +322,10 @@ impl TenantBatch {
         actor: Actor,
         zero: Counts,
     ) -> Counts {
-        let class = call::class(entry);
+        // The retry after an approval is part of the call that was held.
+        let is_retry =
+            call::relations(entry).is_some_and(|it| it.approval_index != 0 && !it.by_scope);
+        let class = call::class(entry).filter(|_| !is_retry);
         let mut counts = Counts {
             actions: class.is_some().into(),
             denied: (class == Some(ActivityClass::Denied)).into(),
@@ -370,14 +391,6 @@ impl SessionChange {
         self.vantages |= 1 << i32::from(event.vantage());
 
         match &event.body {
-            Some(Body::ActionIntent(_))
-                if decision.verdict() == Verdict::Allow && decision.same_call_as == 0 =>
-            {
-                self.opened.insert(event.event_id.clone());
-            }
-            Some(Body::ActionOutcome(outcome)) if !self.opened.remove(&outcome.intent_event_id) => {
-                self.closed.push(outcome.intent_event_id.clone())
-            }
             Some(Body::RunStarted(_)) => self.outcome = Some(v1::OutcomeStatus::Unspecified.into()),
             Some(Body::RunEnded(ended)) => self.outcome = Some(ended.status),
             _ => {}

@@ -122,9 +122,12 @@ pub enum Answer {
     Confirmed = 4,
 }
 
-/// Returns the value of an enum that a column has by its number.
-pub(crate) fn numbered<T: Copy>(all: &[T], number: u8) -> rusqlite::Result<T> {
-    all.get(usize::from(number))
-        .copied()
-        .ok_or(rusqlite::Error::IntegralValueOutOfRange(0, number.into()))
+/// Reads a column that holds a protobuf message.
+pub(crate) fn decoded<M: prost::Message + Default>(
+    row: &rusqlite::Row<'_>,
+    column: usize,
+) -> rusqlite::Result<M> {
+    M::decode(row.get_ref(column)?.as_blob()?).map_err(|error| {
+        rusqlite::Error::FromSqlConversionFailure(column, rusqlite::types::Type::Blob, error.into())
+    })
 }

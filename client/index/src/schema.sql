@@ -22,24 +22,28 @@ CREATE TABLE sessions (
 ) WITHOUT ROWID;
 -- The sessions, by their first index, that have an entry with a tool, a resource or a rule.
 CREATE TABLE session_keys (name INTEGER, session INTEGER, PRIMARY KEY (name, session)) WITHOUT ROWID;
--- Allowed intents that have no outcome yet.
-CREATE TABLE open_intents (session INTEGER, event_id BLOB, PRIMARY KEY (session, event_id)) WITHOUT ROWID;
+CREATE TABLE sub_agents (parent INTEGER, child INTEGER, PRIMARY KEY (parent, child)) WITHOUT ROWID;
+-- Allowed calls that have no outcome yet, by the name of their session.
+CREATE TABLE open_calls (session INTEGER, call INTEGER, PRIMARY KEY (session, call)) WITHOUT ROWID;
 
--- `resources`, `deciding` and `findings` list names, each after a space. The outcome of the highest `rank` counts.
+-- `resources` lists the names of the first report, each after a space. `parts` is the call as the fold has it, without its
+-- session. `verdicts` has a bit for that of each report.
 CREATE TABLE calls (
   entry_index INTEGER PRIMARY KEY, tenant INTEGER NOT NULL, ns INTEGER NOT NULL, committed_ns INTEGER NOT NULL, session INTEGER,
   person INTEGER, issuer INTEGER, agent INTEGER, tool INTEGER, outline INTEGER, rule_set INTEGER, resources TEXT NOT NULL,
-  deciding TEXT NOT NULL, findings TEXT NOT NULL, amount TEXT NOT NULL, verdict INTEGER NOT NULL, outcome INTEGER NOT NULL DEFAULT 0,
-  rank INTEGER NOT NULL DEFAULT 0, outcome_index INTEGER
+  amount TEXT NOT NULL, verdicts INTEGER NOT NULL, outcome INTEGER NOT NULL, parts BLOB NOT NULL
 );
 CREATE INDEX calls_by_time ON calls (tenant, ns);
-CREATE INDEX stopped_calls ON calls (tenant, ns) WHERE verdict IN (1, 2, 3);
+CREATE INDEX stopped_calls ON calls (tenant, ns) WHERE verdicts & 14 != 0;
 CREATE INDEX unsuccessful_calls ON calls (tenant, ns) WHERE outcome != 1;
 -- The calls that have a name.
 CREATE TABLE call_keys (name INTEGER, ns INTEGER, entry_index INTEGER, PRIMARY KEY (name, ns, entry_index)) WITHOUT ROWID;
--- The call of each intent, for outcomes whose entry does not state it. `session` is the tenant if there is none.
-CREATE TABLE call_reports (
-  session INTEGER, event_id BLOB, call INTEGER NOT NULL, is_blocked INTEGER NOT NULL, PRIMARY KEY (session, event_id)
+-- What leads a later entry to a call: the id of each report, the action of each request, and the entry of each later report.
+-- `session` is the tenant if there is none.
+CREATE TABLE call_links (session INTEGER, link BLOB, call INTEGER, PRIMARY KEY (session, link, call)) WITHOUT ROWID;
+-- The outcomes whose reports have not come yet.
+CREATE TABLE early_outcomes (
+  session INTEGER, event_id BLOB, entry_index INTEGER, part BLOB NOT NULL, PRIMARY KEY (session, event_id, entry_index)
 ) WITHOUT ROWID;
 
 -- For the tenant, each agent and each rule. `start` is in hours since the Unix epoch.

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A file of another version is rebuilt.
-const SCHEMA_VERSION: u32 = 3;
+const SCHEMA_VERSION: u32 = 4;
 const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA cache_size = -98304;
     PRAGMA wal_autocheckpoint = 16384; PRAGMA journal_size_limit = 134217728; PRAGMA temp_store = MEMORY;";
 
@@ -161,8 +161,8 @@ impl Store {
         for (tenant, changes) in &batch.tenants {
             let writer = TenantWriter::new(&transaction, tenant, changes, &mut searchable)?;
             writer.sessions()?;
-            writer.calls()?;
             writer.totals()?;
+            writer.calls()?;
             writer.approvals()?;
         }
 
@@ -187,7 +187,7 @@ fn unusable(directory: &Path) -> impl Fn(io::Error) -> IndexError {
 
 fn connect(path: &Path) -> Result<Connection, IndexError> {
     let database = Connection::open(path)?;
-    database.set_prepared_statement_cache_capacity(32);
+    database.set_prepared_statement_cache_capacity(48);
     database.execute_batch(SETTINGS)?;
 
     match database.pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))? {
@@ -318,12 +318,6 @@ impl<'a> TenantWriter<'a> {
                entries = entries + excluded.entries, actions = actions + excluded.actions, denied = denied + excluded.denied,
                held = held + excluded.held, outcome = coalesce(excluded.outcome, outcome), is_sealed = is_sealed | excluded.is_sealed,
                verdicts = verdicts | excluded.verdicts, vantages = vantages | excluded.vantages")?;
-        let mut open = self
-            .database
-            .prepare_cached("INSERT OR IGNORE INTO open_intents VALUES (?, ?)")?;
-        let mut close = self
-            .database
-            .prepare_cached("DELETE FROM open_intents WHERE session = ? AND event_id = ?")?;
 
         let mut keys = Vec::new();
         for (slot, change) in &self.changes.sessions {
@@ -366,13 +360,14 @@ impl<'a> TenantWriter<'a> {
                 change.vantages
             ])?;
 
-            for event_id in &change.closed {
-                close.execute(params![session, event_id])?;
-            }
-            for event_id in &change.opened {
-                open.execute(params![session, event_id])?;
-            }
             keys.extend(change.keys.iter().map(|key| (self.id(*key), session)));
+        }
+
+        let mut link = self
+            .database
+            .prepare_cached("INSERT OR IGNORE INTO sub_agents VALUES (?, ?)")?;
+        for (parent, child) in &self.changes.sub_agents {
+            link.execute([self.id(*parent), self.id(*child)])?;
         }
 
         keys.sort_unstable();

@@ -3,9 +3,14 @@
 use anyhow::Result;
 use proofline_client::Link;
 use proofline_proto::v1::{self, event::Body};
-pub(crate) use proofline_verifier::model::call::has_run;
 pub use proofline_verifier::model::call::{event_body, is_blocked};
-use proofline_verifier::{LogEntry, model::call::was_blocked};
+use proofline_verifier::{
+    LogEntry,
+    model::{
+        call::was_blocked,
+        fold::{Call, Fate},
+    },
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -19,6 +24,8 @@ pub struct Action<'a> {
     pub entry: &'a LogEntry,
     /// It has its own basis: a verified intent may get its outcome from the stream.
     pub outcome: Option<WithBasis<ActionOutcome<'a>>>,
+    /// The attempt that an intent belongs to.
+    pub attempt: Option<&'a Call>,
 }
 
 /// The entry that reports how an action ended.
@@ -37,33 +44,46 @@ pub enum Reach {
     RanDespiteBlock,
 }
 
+impl Reach {
+    pub(crate) fn of(attempt: &Call) -> Self {
+        let is_refused = attempt
+            .ends
+            .iter()
+            .any(|it| it.status() == v1::OutcomeStatus::Denied);
+        match attempt.run_despite_block() {
+            Some(_) => Self::RanDespiteBlock,
+            None if attempt.shows_run() => Self::Reached,
+            None if is_refused || attempt.fate() == Fate::Blocked => Self::Blocked,
+            None => Self::Reached,
+        }
+    }
+}
+
 impl Action<'_> {
     pub fn reach(&self) -> Reach {
-        let report = self.outcome.as_ref().map(|outcome| outcome.report);
-        let is_stopped = was_blocked(self.entry)
-            || report.is_some_and(|report| report.status() == v1::OutcomeStatus::Denied);
-
-        match (is_stopped, report.is_some_and(has_run)) {
-            (false, _) => Reach::Reached,
-            (true, false) => Reach::Blocked,
-            (true, true) => Reach::RanDespiteBlock,
+        match self.attempt {
+            Some(attempt) => Reach::of(attempt),
+            None if was_blocked(self.entry) => Reach::Blocked,
+            None => Reach::Reached,
         }
     }
 
-    /// Returns whether the agent reported that the action ran although the ledger did not allow it.
+    /// Returns whether the action ran although the ledger did not allow it.
     pub fn ran_despite_block(&self) -> bool {
-        was_blocked(self.entry)
-            && self
-                .outcome
-                .as_ref()
-                .is_some_and(|outcome| has_run(outcome.report))
+        self.reach() == Reach::RanDespiteBlock
+    }
+
+    /// Returns whether the ledger denied or held it, at any of its reporters.
+    pub fn is_blocked(&self) -> bool {
+        let mut reports = self.attempt.iter().flat_map(|it| &it.reports);
+        is_blocked(self.entry) || reports.any(|it| it.is_blocked())
     }
 
     /// Returns whether it is an allowed intent without an outcome.
     pub fn lacks_outcome(&self) -> bool {
         self.outcome.is_none()
             && matches!(event_body(self.entry), Some(Body::ActionIntent(_)))
-            && !is_blocked(self.entry)
+            && !self.is_blocked()
             && !is_history(self.entry)
     }
 }

@@ -7,26 +7,36 @@ mod targets;
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
 };
 
 use anyhow::{Context as _, Result};
 use proofline_client::ErrorKind;
-use proofline_proto::{cut, v1::Dimension};
-use proofline_verifier::{LogEntry, csv_record, model::call};
+use proofline_proto::{
+    cut,
+    v1::{self, Dimension, event::Body},
+};
+use proofline_verifier::{
+    DEPTH_MAX, LogEntry, csv_record,
+    model::{
+        call,
+        fold::{Call, Calls},
+    },
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use self::{
     deciding::RuleCatalog,
     filter::CallFilter,
-    row::{CallEnd, CallEvent, CallOutcome, CallReport, CallRow, CallVerdict},
+    row::{CallApproval, CallOutcome, CallReport, CallRow, CallVerdict, money},
     targets::{NOT_SEEN, check_targets},
 };
 use crate::{
     connection::Connection,
     describe,
-    entry::TenantStream,
+    entry::{TenantStream, command_of},
     error,
     json::Decimal,
     lineage::{self, QueryResult, Window, WindowBound},
@@ -43,7 +53,7 @@ const START_ORDER: [Dimension; 6] = [
     Dimension::Agent,
 ];
 
-const CSV_COLUMNS: [&str; 16] = [
+const CSV_COLUMNS: [&str; 22] = [
     "time",
     "person",
     "issuer",
@@ -60,6 +70,12 @@ const CSV_COLUMNS: [&str; 16] = [
     "outcome_index",
     "committed",
     "target",
+    "strictest_verdict",
+    "strictest_rules",
+    "approval",
+    "reports",
+    "records",
+    "paid",
 ];
 
 /// What a table without a proof must say.
@@ -96,77 +112,64 @@ pub async fn query(
         keys.extend(values.iter().map(|it| lineage::key(tenant, *kind, it)));
     }
 
-    // Nothing is committed before it happens, but it may be at any later time.
+    // An event can be committed long after it happened, so the window has no end.
     let window = Window {
         from: filter.from_unix_ns.map(WindowBound::UnixNs),
         to: None,
         purpose: purpose.to_owned(),
     };
-    let mut events = BTreeMap::new();
-    let mut has_cut = false;
-    let mut add = |entry: &LogEntry| {
-        progress();
-        if entry
-            .event
-            .as_ref()
-            .is_some_and(|it| it.tenant_id == tenant)
-        {
-            match CallEvent::of(entry) {
-                Some(CallEvent::Report(report, row)) => {
-                    let row = row.filter(|row| filter.may_match(row));
-                    events.insert(entry.index, CallEvent::Report(report, row));
-                }
-                end => events.extend(end.map(|end| (entry.index, end))),
-            }
-            has_cut |= has_cut_resources(entry);
+    let start = start.map(|(kind, _)| *kind);
+    let mut question = window.entries_of(keys);
+    if start == Some(Dimension::Session) && !filter.without_sub_agents {
+        question.set_direction(v1::LineageDirection::Down);
+        (question.depth, question.kinds) = (DEPTH_MAX, vec![Dimension::Session.into()]);
+    }
+
+    let mut found = FoundCalls::new(tenant, filter);
+    let mut children = BTreeMap::<_, Vec<_>>::new();
+    let add_links = |entry: &LogEntry| {
+        for (parent, child) in sub_agent_links(entry) {
+            children
+                .entry(parent.to_owned())
+                .or_default()
+                .push(child.to_owned());
         }
     };
-
-    let mut lone_outcomes = LoneOutcomes::default();
-    let walk = lineage::walk_of(window.entries_of(keys));
-    let traced = lineage::trace(walk, purpose.to_owned(), connection, |page| {
-        for found in &page.verified.found {
-            lone_outcomes.add(&found.entry);
-            add(&found.entry);
+    let walk = lineage::walk_of(question);
+    let traced = lineage::trace_reading(walk, purpose.to_owned(), connection, add_links, |page| {
+        for it in &page.verified.found {
+            progress();
+            found.add(&it.entry);
         }
         Ok(())
     });
     let mut summary = match traced.await {
         Err(refusal) if start.is_none() && error::kind(&refusal) == ErrorKind::Denied => {
-            read_unproven(tenant, connection, &mut add).await?;
+            let add = |entry: &LogEntry| {
+                progress();
+                found.add(entry);
+            };
+            read_unproven(tenant, connection, add).await?;
             None
         }
         traced => Some(traced?),
     };
 
-    // A resource that only an outcome names does not lead to the call.
-    if let Some((summary, (Dimension::Resource, _))) = summary.as_mut().zip(start) {
-        let mut sessions = lone_outcomes.sessions();
-        if sessions.remove("") {
-            summary.gap = Some("an outcome has no session, so its call cannot be found".to_owned());
-        }
-
-        let keys: Vec<_> = sessions
-            .iter()
-            .map(|id| lineage::key(tenant, Dimension::Session, id))
-            .collect();
-        for result in lineage::each_entry(&keys, &window, connection, &mut add).await? {
-            if result.completeness() != lineage::Completeness::Complete {
-                summary.gap = Some(result.detail());
-            }
+    if let Some(summary) = &mut summary {
+        let gap = found
+            .read_sessions(start, purpose, connection, &progress)
+            .await?;
+        summary.gap = summary.gap.take().or(gap);
+        if found.has_cut && !filter.prefixes.is_empty() {
+            let gap = "some calls list only a part of their resources";
+            summary.gap.get_or_insert_with(|| gap.to_owned());
         }
     }
 
-    if let Some(summary) = summary
-        .as_mut()
-        .filter(|_| has_cut && !filter.prefixes.is_empty())
-    {
-        summary
-            .gap
-            .get_or_insert_with(|| "some calls list only a part of their resources".to_owned());
-    }
-
-    let mut calls = rows_of(events.into_values());
+    let mut filter = filter.clone();
+    let Ok(()) = filter
+        .add_sub_agents(|parent| Ok::<_, Infallible>(children.remove(parent).unwrap_or_default()));
+    let mut calls = rows(&found.calls, |index| found.heads.remove(&index));
     calls.retain(|row| filter.matches(row));
     RuleCatalog::load(&calls, connection)
         .await
@@ -180,44 +183,31 @@ pub async fn query(
     })
 }
 
-/// Joins calls with their outcomes. Takes the events in log order, and returns the newest call first.
-pub fn rows_of(events: impl IntoIterator<Item = CallEvent>) -> Vec<CallRow> {
-    let mut calls = BTreeMap::new();
-    let mut reports = HashMap::<_, CallReport>::new();
-    for event in events {
-        match event {
-            CallEvent::Report(report, row) => {
-                calls.extend(row.map(|row| (report.call, (0, *row))));
-                let id = (report.session.clone(), report.event_id.clone());
-                if reports
-                    .get(&id)
-                    .is_none_or(|known| report.is_blocked >= known.is_blocked)
-                {
-                    reports.insert(id, report);
-                }
-            }
-            CallEvent::End(end) => {
-                let id = (end.session.clone(), end.intent_event_id.clone());
-                let named = reports.get(&id).filter(|_| end.call.is_none());
-                let index = end.call.or(named.map(|report| report.call));
-                let Some((known, row)) = index.and_then(|index| calls.get_mut(&index)) else {
-                    continue;
-                };
-
-                row.add_resources(&end.resources);
-                let (rank, outcome) = end.judged(row.verdict, named);
-                if rank > *known {
-                    *known = rank;
-                    row.outcome = outcome;
-                    row.outcome_index = Some(end.index.into());
-                }
-            }
-        }
-    }
-
-    let mut rows: Vec<_> = calls.into_values().map(|(_, row)| row).collect();
+/// Returns the newest call first. `head` gives the [`CallRow::head`] of an entry.
+pub fn rows(calls: &Calls, mut head: impl FnMut(u64) -> Option<CallRow>) -> Vec<CallRow> {
+    let row = |call: Call| Some(head(call.first_reports().next()?.index)?.with(&call));
+    let mut rows: Vec<_> = calls.whole().into_iter().filter_map(row).collect();
     rows.sort_by_key(|row| Reverse((row.happened_unix_ns.0, row.index.0)));
     rows
+}
+
+/// Returns each session that an event puts directly below another, as the parent and the child.
+pub fn sub_agent_links(entry: &LogEntry) -> impl Iterator<Item = (&str, &str)> {
+    let own = call::session_id(entry);
+    let session = entry.event.as_ref().and_then(|it| it.session.as_ref());
+    let parents = session
+        .map(|it| &it.parent_session_id)
+        .into_iter()
+        .chain(call::relations(entry).map(|it| &it.spawned_by));
+    let spawned = match call::event_body(entry) {
+        Some(Body::SubAgentSpawned(spawn)) => Some((own, spawn.child_session_id.as_str())),
+        _ => None,
+    };
+
+    let links = parents
+        .map(move |parent| (parent.as_str(), own))
+        .chain(spawned);
+    links.filter(|(parent, child)| !parent.is_empty() && !child.is_empty())
 }
 
 /// Says how many of the calls were reported long after they happened.
@@ -253,6 +243,15 @@ pub fn csv(rows: &[CallRow]) -> String {
                 .map_or_else(String::new, |it| it.to_string()),
             describe::time(row.committed_unix_ns.0),
             row.target.unwrap_or("").to_owned(),
+            row.strictest_verdict.name().to_owned(),
+            row.strictest()
+                .map_or_else(String::new, |it| it.deciding_rules.join("; ")),
+            row.approval
+                .as_ref()
+                .map_or_else(String::new, |it| it.summary.clone()),
+            row.reports.len().to_string(),
+            row.records.to_string(),
+            row.paid.clone(),
         ])
     };
     std::iter::once(csv_record(CSV_COLUMNS))
@@ -260,31 +259,99 @@ pub fn csv(rows: &[CallRow]) -> String {
         .collect()
 }
 
-/// Finds the outcomes that came without the first report of their call.
-#[derive(Default)]
-struct LoneOutcomes {
-    /// By session and event id.
-    first_reports: BTreeSet<(String, Vec<u8>)>,
-    named: BTreeSet<(String, Vec<u8>)>,
+/// The calls among the entries of a query.
+struct FoundCalls<'a> {
+    tenant: &'a str,
+    filter: &'a CallFilter,
+    calls: Calls,
+    /// Only those that may match.
+    heads: BTreeMap<u64, CallRow>,
+    has_cut: bool,
 }
 
-impl LoneOutcomes {
-    fn add(&mut self, entry: &LogEntry) {
-        let id = |event_id: &Vec<u8>| (call::session_id(entry).to_owned(), event_id.clone());
-        let first = entry
-            .event
-            .as_ref()
-            .filter(|_| call::class(entry).is_some());
-        self.first_reports.extend(first.map(|it| id(&it.event_id)));
-        self.named
-            .extend(call::outcome(entry).map(|it| id(&it.intent_event_id)));
+impl<'a> FoundCalls<'a> {
+    fn new(tenant: &'a str, filter: &'a CallFilter) -> Self {
+        Self {
+            tenant,
+            filter,
+            calls: Calls::default(),
+            heads: BTreeMap::new(),
+            has_cut: false,
+        }
     }
 
-    fn sessions(&self) -> BTreeSet<&str> {
-        self.named
-            .difference(&self.first_reports)
-            .map(|(session, _)| session.as_str())
-            .collect()
+    fn add(&mut self, entry: &LogEntry) {
+        let of_event = entry.event.as_ref().map(|it| &it.tenant_id);
+        let tenant = of_event.or(entry.session.as_ref().map(|it| &it.tenant_id));
+        let command = command_of(entry);
+        let tenant = tenant
+            .map(String::as_str)
+            .or(command.as_ref().and_then(|it| it.tenant_id()));
+        if tenant != Some(self.tenant) {
+            return;
+        }
+
+        self.calls.add(entry);
+        let head = CallRow::head(entry).filter(|it| self.filter.may_match(it));
+        self.heads.extend(head.map(|it| (entry.index.0, it)));
+        self.has_cut |= has_cut_resources(entry);
+    }
+
+    /// Reads the rest of each call from its session. Another reporter may name another tool, rule or
+    /// person, an answer names none of them, and a request may precede the window.
+    ///
+    /// Returns why a call may still lack an entry.
+    async fn read_sessions(
+        &mut self,
+        start: Option<Dimension>,
+        purpose: &str,
+        connection: &Connection,
+        progress: &impl Fn(),
+    ) -> Result<Option<String>> {
+        let has_whole_sessions = matches!(start, None | Some(Dimension::Session));
+        let may_lack_entries = |attempt: &&Call| match attempt.first_report() {
+            Some(first) if !self.heads.contains_key(&first.index) => false,
+            _ if !has_whole_sessions => true,
+            _ => attempt
+                .retried_request()
+                .is_some_and(|it| self.calls.attempt_of(it).is_none()),
+        };
+        let attempts = self.calls.attempts().filter(may_lack_entries);
+
+        // A resource that only an outcome names leads to its call only through the session.
+        let is_lost = |it: &Call| it.session.is_empty() && it.reports.is_empty();
+        let mut gap = (start == Some(Dimension::Resource) && attempts.clone().any(is_lost))
+            .then(|| "an outcome has no session, so its call cannot be found".to_owned());
+
+        let sessions: BTreeSet<_> = attempts
+            .map(|it| &it.session)
+            .filter(|it| !it.is_empty())
+            .collect();
+        let keys: Vec<_> = sessions
+            .into_iter()
+            .map(|id| lineage::key(self.tenant, Dimension::Session, id))
+            .collect();
+        let earliest = |from: u64| from.saturating_sub(CallFilter::RETRY_DELAY_MAX_NS);
+        let window = Window {
+            from: self
+                .filter
+                .from_unix_ns
+                .map(earliest)
+                .map(WindowBound::UnixNs),
+            to: None,
+            purpose: purpose.to_owned(),
+        };
+
+        let add = |entry: &LogEntry| {
+            progress();
+            self.add(entry);
+        };
+        for result in lineage::each_entry(&keys, &window, connection, add).await? {
+            if result.completeness() != lineage::Completeness::Complete {
+                gap = Some(result.detail());
+            }
+        }
+        Ok(gap)
     }
 }
 

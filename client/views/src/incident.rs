@@ -14,9 +14,10 @@ use crate::{
     clock::now_ns,
     connection::{Connection, Listing},
     containment::{self, Containment},
+    describe,
     entry::{command_of, happened},
-    json::{Proto, deref_to_message, nonzero},
-    lineage::{self, BlastRadius, Window},
+    json::{Decimal, Proto, deref_to_message, nonzero},
+    lineage::{self, BlastRadius, Window, WindowBound},
     targets::{TargetQuery, TargetReport},
 };
 
@@ -57,6 +58,10 @@ pub struct IncidentList {
 pub struct IncidentScope {
     #[serde(flatten)]
     pub radius: BlastRadius,
+    /// The period of these figures, in words. `summary` has its entries.
+    pub period: String,
+    /// The containment whose release ends the period. Null while one is in force, or if an end was given.
+    pub ends_with_release_of: Option<Decimal>,
     /// What targets recorded of it. Absent if no collector reports for a target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub targets: Option<TargetReport>,
@@ -96,8 +101,8 @@ pub async fn list(
     }))
 }
 
-/// Computes the blast radius of an incident's containments. The lineage is verified, but one node
-/// says where it starts.
+/// Computes the blast radius of an incident's containments. Unless the window has an end, it ends with
+/// the last of their releases. The lineage is verified, but one node says where it starts.
 pub async fn scope(
     id: &str,
     tenant: &str,
@@ -116,9 +121,35 @@ pub async fn scope(
         );
     };
 
+    let summaries = incidents
+        .containments_of(id, &all.containments)
+        .map(|it| &**it);
+    let released = model::last_release(summaries).filter(|_| window.to.is_none());
+    let period = Window {
+        to: window
+            .to
+            .or(released.map(|it| WindowBound::Index(it.released_by_index))),
+        ..window.clone()
+    };
+    if let Some(release) = released {
+        let begins_in_time = match window.from {
+            None => true,
+            Some(WindowBound::Index(index)) => index < release.released_by_index,
+            Some(WindowBound::UnixNs(unix_ns)) => release
+                .release
+                .as_ref()
+                .is_none_or(|it| unix_ns < it.committed_unix_ns),
+        };
+        anyhow::ensure!(
+            begins_in_time,
+            "the period would begin after {}: give --to too",
+            release_in_words(release)
+        );
+    }
+
     query.question = query
         .question
-        .map(|it| window.query(it.starts.clone(), it.direction(), it.depth));
+        .map(|it| period.query(it.starts.clone(), it.direction(), it.depth));
     let mut reach = IncidentReach::of(incidents.containments_of(id, &all.containments));
     let radius = lineage::blast_radius_of(query.clone(), &window.purpose, connection, |entry| {
         reach.add(entry)
@@ -133,11 +164,39 @@ pub async fn scope(
         "the incident's list of containments, which the node reported. The lineage below them is \
          verified as far as the summary says",
     ];
+    let period = period_in_words(window, released);
+    let ends_with_release_of = released.map(|it| it.containment_id.into());
     Ok(all.map(|_| IncidentScope {
         radius,
+        period,
+        ends_with_release_of,
         targets,
         not_proven,
     }))
+}
+
+/// Names the period of a reach, which a release ends unless the window does.
+pub fn period_in_words(window: &Window, released: Option<&v1::ContainmentSummary>) -> String {
+    let bound = |bound| match bound {
+        WindowBound::Index(index) => format!("entry {index}"),
+        WindowBound::UnixNs(unix_ns) => describe::time(unix_ns),
+    };
+    let from = window
+        .from
+        .map_or_else(|| "the first entry of its subjects".to_owned(), bound);
+    let to = window.to.map(bound).or(released.map(release_in_words));
+    format!("from {from} until {}", to.as_deref().unwrap_or("now"))
+}
+
+fn release_in_words(containment: &v1::ContainmentSummary) -> String {
+    let when = match &containment.release {
+        Some(release) => format!("at {}", describe::time(release.committed_unix_ns)),
+        None => format!("in entry {}", containment.released_by_index),
+    };
+    format!(
+        "the release of containment {} {when}",
+        containment.containment_id
+    )
 }
 
 /// Returns whether an entry requires the incident list to be refetched: only the node computes
@@ -186,7 +245,7 @@ impl IncidentReach {
             return Ok(None);
         };
 
-        let is_reached = |index: crate::json::Decimal| self.entries.contains(&index.0);
+        let is_reached = |index: Decimal| self.entries.contains(&index.0);
         report
             .created_credentials
             .retain(|it| is_reached(it.index) || it.call_index.is_some_and(is_reached));

@@ -18,13 +18,14 @@ use proofline_verifier::{
     Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEntry, LogSegment, VerifiedPage,
     describe::{QuantityTally, reported_loss},
     dimension_name,
+    model::{Currency, Totals},
 };
 use prost::bytes::Bytes;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
+use self::blocked::Attempts;
 pub use self::{
-    blocked::Attempts,
     live::{KeyUsage, LiveLineage, ProofStatus, SessionNode},
     query::{Window, WindowBound, default_export_scope, key, principal_key, target_key},
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
@@ -92,9 +93,20 @@ pub fn walk_of(question: v1::LineageQuestion) -> v1::WalkQuery {
 /// Runs a walk. Each page goes to `each` once it is verified and its checkpoint is consistent with
 /// the stored one. The log records its queries and their purpose.
 pub async fn trace(
+    walk: v1::WalkQuery,
+    purpose: String,
+    connection: &Connection,
+    each: impl FnMut(&ResultPage<'_>) -> Result<()>,
+) -> Result<QueryResult> {
+    trace_reading(walk, purpose, connection, |_| (), each).await
+}
+
+/// Like [`trace`]. `read` gets the entries that [`each_read`] would.
+pub(crate) async fn trace_reading(
     mut walk: v1::WalkQuery,
     purpose: String,
     connection: &Connection,
+    read: impl FnMut(&LogEntry),
     mut each: impl FnMut(&ResultPage<'_>) -> Result<()>,
 ) -> Result<QueryResult> {
     let query = walk.question.take().context("the walk has no query")?;
@@ -129,16 +141,10 @@ pub async fn trace(
     };
 
     walk.question = Some(query);
-    let result = read_pages(
-        walk,
-        purpose.clone(),
-        connection,
-        |_| (),
-        |traced| {
-            count(traced);
-            each(traced)
-        },
-    )
+    let result = read_pages(walk, purpose.clone(), connection, read, |traced| {
+        count(traced);
+        each(traced)
+    })
     .await?;
     if !cut_query.starts.is_empty() {
         read_pages(
@@ -362,8 +368,7 @@ pub struct BlastRadius {
     #[serde(serialize_with = "by_dimension_name")]
     #[schemars(with = "BTreeMap<String, BTreeSet<String>>")]
     pub blocked: BTreeMap<Dimension, BTreeSet<String>>,
-    /// The records that outcomes and data accesses report. Where several reporters saw a session,
-    /// the one that saw most counts.
+    /// The records that outcomes and data accesses report, also despite a block. Each call counts once.
     pub records: Decimal,
     /// The money that outcomes report as paid, in minor units. It adds up different currencies,
     /// which `paid` keeps apart.
@@ -372,6 +377,13 @@ pub struct BlastRadius {
     pub currency: Option<String>,
     /// The minor units that were paid in each currency. The key is empty for amounts without one.
     pub paid: BTreeMap<String, Decimal>,
+    /// Whether these totals are lower bounds, because reports that the ledger did not link may be one
+    /// call or two. Each session then counts by the reporter that saw most.
+    pub at_least: bool,
+    /// Those of the records that denied or held calls reached.
+    pub records_despite_block: Decimal,
+    /// The same for `paid`.
+    pub paid_despite_block: BTreeMap<String, Decimal>,
     pub summary: QueryResult,
 }
 
@@ -472,7 +484,7 @@ impl BlastRadiusBuilder {
 
     fn finish(self, summary: QueryResult) -> BlastRadius {
         let mut reached = self.reached;
-        let blocked = self.attempts.blocked();
+        let blocked = self.attempts.blocked(self.tally.calls());
         for (dimension, values) in &blocked {
             for value in values {
                 reached.entry(*dimension).or_default().remove(value);
@@ -482,17 +494,26 @@ impl BlastRadiusBuilder {
 
         let totals = self.tally.totals();
         let total = totals.in_minor_units();
-        let paid = totals.paid.into_iter().map(|(currency, minor)| {
-            let code = currency.map_or_else(String::new, |currency| currency.to_string());
-            (code, minor.into())
-        });
+        let despite_block = self.tally.despite_block();
+        let by_currency = |totals: Totals| {
+            let code =
+                |currency: Option<Currency>| currency.map_or_else(String::new, |it| it.to_string());
+            totals
+                .paid
+                .into_iter()
+                .map(|(currency, minor)| (code(currency), minor.into()))
+                .collect()
+        };
         BlastRadius {
             reached,
             blocked,
             records: total.records.into(),
             amount_minor: total.amount_minor.into(),
             currency: total.currency.map(|currency| currency.to_string()),
-            paid: paid.collect(),
+            paid: by_currency(totals),
+            at_least: self.tally.is_lower_bound(),
+            records_despite_block: despite_block.records.into(),
+            paid_despite_block: by_currency(despite_block),
             summary,
         }
     }

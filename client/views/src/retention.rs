@@ -1,5 +1,8 @@
 //! What keeps or destroys payloads: holds, retention and erasures.
 
+mod quotes;
+mod waiting;
+
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{CallError, Link, Reason};
 use proofline_proto::{
@@ -9,6 +12,10 @@ use proofline_proto::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub use self::{
+    quotes::quoting,
+    waiting::{WaitingErasure, WaitingErasures},
+};
 use crate::{
     basis::WithBasis,
     clock::{SECOND_NS, now_ns},
@@ -23,6 +30,8 @@ const PAGE_SIZE: u32 = 500;
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct HoldList {
     pub holds: Vec<Proto<v1::HoldSummary>>,
+    #[serde(flatten)]
+    pub waiting: WaitingErasures,
 }
 
 /// Lists a tenant's holds. The active ones are those in force.
@@ -45,7 +54,10 @@ pub async fn holds(
             .all_pages(call, |page| (page.holds, page.next_after))
             .await?,
     );
-    Ok(connection.reported(HoldList { holds }))
+    Ok(connection.reported(HoldList {
+        holds,
+        waiting: WaitingErasures::default(),
+    }))
 }
 
 /// How long a tenant's payloads are kept, and which holds keep some longer.
@@ -73,6 +85,8 @@ pub struct Erasure {
     /// The same for content that arrived as telemetry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay_telemetry_copies: Option<RelayDeadline>,
+    #[serde(flatten)]
+    pub waiting: WaitingErasures,
 }
 
 /// The time by which a running relay has destroyed what it delivered before an erasure. Relays are
@@ -118,6 +132,7 @@ pub async fn erasure(
         response,
         relay_copies,
         relay_telemetry_copies,
+        waiting: WaitingErasures::default(),
     }))
 }
 

@@ -5,15 +5,15 @@ use proofline_proofs::{
     Activity, EntryKinds, EventRun, LogEntry, Moment, Placement, RecordProof, Unproven, action_of,
 };
 use proofline_proto::built_in::PAID_ABOVE_AUTHORIZATION;
-use proofline_proto::logs;
 use proofline_proto::v1::{self, EntryKind, command::Action, entry_core::Body};
+use proofline_proto::{logs, relayed::is_lost_directory};
 use prost::bytes::Bytes;
 
-use super::Audit;
 use super::sample::{PayloadReader, Sessions};
+use super::{Audit, Difference, layout2};
 use crate::control::{Control, Topic};
 use crate::model::call::{self, BlockedCalls, RanDespiteBlock};
-use crate::model::{Approvals, Gaps, Grants, RuleHistory};
+use crate::model::{Gaps, Grants, RuleHistory};
 
 #[derive(Debug)]
 pub(crate) struct AuditBuilder<'a> {
@@ -63,8 +63,7 @@ impl<'a> AuditBuilder<'a> {
             ..Audit::default()
         };
 
-        if audit.is_before_layout_3() {
-            audit.approvals = Approvals::of_layout_2();
+        if !audit.has(Difference::MilderRulesInControls) {
             for control in &mut audit.controls {
                 control.restrict_to_layout_2();
             }
@@ -77,17 +76,13 @@ impl<'a> AuditBuilder<'a> {
         }
         Self {
             without_rules_since: audit.rules.has_no_rules().then_some(0),
-            blocked: if audit.is_before_layout_3() {
-                BlockedCalls::of_layout_2()
-            } else {
+            blocked: if audit.has(Difference::SelfTestsAreNotCalls) {
                 BlockedCalls::default()
-            },
-            gaps: if audit.is_before_layout_3() {
-                Gaps::of_layout_2()
             } else {
-                Gaps::default()
+                BlockedCalls::of_layout_2()
             },
-            sessions: Sessions::new(audit.quantities(), audit.outcome_rank()),
+            gaps: Gaps::default(),
+            sessions: Sessions::new(&audit),
             lists,
             next_index: 0,
             audit,
@@ -126,13 +121,16 @@ impl<'a> AuditBuilder<'a> {
 
         let is_within = placement == Placement::Within;
         audit.has_collector |= entry.event.is_some();
+        if entry.event.is_none() {
+            audit.settings.add(entry);
+            audit.erasures.add(entry);
+            audit.folded.calls.add(entry);
+        }
         for kind in &kinds {
             match kind {
                 EntryKind::Change => self.add_change(entry, tenant.as_deref(), is_within),
                 EntryKind::Event => self.add_event(entry, &kinds, is_within),
-                EntryKind::Approval if self.audit.counts_approval(entry) => {
-                    self.audit.approvals.add(entry)
-                }
+                EntryKind::Approval => self.audit.add_approval(entry),
                 EntryKind::Containment | EntryKind::Incident => {
                     self.audit.containments.add(entry);
                     self.audit.incidents.add(entry);
@@ -179,7 +177,7 @@ impl<'a> AuditBuilder<'a> {
             let before = |end| audit.evidence.partition_point(|index| *index < end);
             segment.entries = before(segment.to).saturating_sub(before(segment.from)) as u64;
         }
-        if audit.is_before_layout_3() {
+        if !audit.has(Difference::StatedRelations) {
             audit.count_runs_despite_block();
         } else {
             audit.resolve_relations(self.lists.clone(), &self.blocked);
@@ -265,6 +263,13 @@ impl<'a> AuditBuilder<'a> {
             audit.calls.add_refusal(entry, is_within);
         }
 
+        if audit.has(Difference::StatedRelations) {
+            audit.add_statements(entry, is_within);
+        }
+        if audit.has(Difference::CallFold) {
+            return audit.add_to_fold(entry, is_within);
+        }
+
         let quantities = call::event_body(entry)
             .map(audit.quantities())
             .unwrap_or_default();
@@ -275,7 +280,7 @@ impl<'a> AuditBuilder<'a> {
             None => (),
         }
 
-        if !audit.is_before_layout_3() {
+        if audit.has(Difference::StatedRelations) {
             audit.add_relations(entry, &self.blocked, is_within);
         } else if audit.topics.contains(&Topic::Incidents)
             || audit.topics.contains(&Topic::Containments)
@@ -287,7 +292,13 @@ impl<'a> AuditBuilder<'a> {
     /// Adds an entry of the period, and returns whether it is evidence.
     fn add_within(&mut self, entry: &LogEntry, kinds: &[EntryKind]) -> bool {
         let audit = &mut self.audit;
-        self.gaps.add(entry);
+        if entry.event.as_ref().is_some_and(is_lost_directory)
+            && !audit.has(Difference::LostDirectories)
+        {
+            self.gaps.add(&layout2::without_lost_directory(entry));
+        } else {
+            self.gaps.add(entry);
+        }
 
         let is_counted =
             audit.query.activity && entry.event.is_some() && audit.proof.unproven.is_empty();
@@ -331,8 +342,19 @@ impl<'a> AuditBuilder<'a> {
 }
 
 impl Audit {
+    fn add_approval(&mut self, entry: &LogEntry) {
+        if !self.counts_approval(entry) {
+            return;
+        }
+        if self.has(Difference::AnswersByRequest) {
+            self.approvals.add(entry);
+        } else {
+            layout2::add_approval(&mut self.approvals, entry);
+        }
+    }
+
     fn counts_approval(&self, entry: &LogEntry) -> bool {
-        if self.is_before_layout_3() {
+        if !self.has(Difference::ApprovalsOfLaterReports) {
             return call::intent(entry).is_none() || entry.same_call_as().is_none();
         }
 

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use proofline_proto::built_in::PAID_ABOVE_AUTHORIZATION;
 use proofline_proto::v1::{AgentState, FindingKind, IncidentStage, Verdict};
 
-use super::Audit;
+use super::reach::ReachQuery;
 use super::tables::{gap_label, target, words};
+use super::{Audit, Difference};
 use crate::control::Topic;
 use crate::describe::{duration, grouped};
 use crate::markup::count;
 use crate::model::targets::AccessClass;
-use crate::model::{Agent, GapKind, Incident, Reach, stages, uncontained_ns};
+use crate::model::{Agent, GapKind, Incident, Totals, stages, uncontained_ns};
 use crate::rfc3339::day_in_words;
 
 /// The most names in one line, and the most incidents with a line of their own.
@@ -36,6 +37,7 @@ impl Audit {
             .chain(self.unenforced_rules())
             .chain(of(Topic::Incidents, self.incident_concerns()))
             .chain(of(Topic::Containments, self.containment_concerns()))
+            .chain(of(Topic::Changes, self.waiting_erasures()))
             .chain(of(Topic::Access, self.access_concerns()))
             .chain(of(Topic::Gaps, self.gap_concerns()))
             .chain(of(Topic::Approvals, self.claim_concerns()))
@@ -204,7 +206,7 @@ impl Audit {
 
     fn describe_incident(&self, incident: &Incident) -> String {
         let summary = &incident.summary;
-        let mut facts = reached(self.reach_of(incident));
+        let mut facts = self.reached(&self.incident_reach(incident));
 
         let uncontained = uncontained_ns(summary, self.end_ns()).map(duration);
         facts.extend(
@@ -243,9 +245,9 @@ impl Audit {
             .containments
             .since(self.proof.context.start.index)
             .filter(|known| !has_incident(known.summary.containment_id))
-            .filter_map(|known| known.subject())
-            .map(|subject| {
-                with_details(target(subject), &reached(self.reach_of_subjects([subject])))
+            .filter_map(|known| {
+                let reached = self.reached(&self.containment_reach([known]));
+                Some(with_details(target(known.subject()?), &reached))
             });
 
         let label = if self.topics.contains(&Topic::Incidents) {
@@ -254,6 +256,48 @@ impl Audit {
             "Contained"
         };
         Vec::from_iter(listed(label, subjects))
+    }
+
+    /// Says what some subjects reached, and in which period.
+    fn reached(&self, query: &ReachQuery<'_>) -> Vec<String> {
+        let Some(reach) = self.reach_of(query) else {
+            return vec!["has an unknown reach".to_owned()];
+        };
+        let phrase = |intro: &str, totals: &Totals, rest: &str| {
+            let phrases = totals.phrases();
+            (!phrases.is_empty()).then(|| format!("{intro} {}{rest}", phrases.join(" and ")))
+        };
+
+        let phrases = if self.has(Difference::ReachPeriods) {
+            let period = match query.released.and_then(|it| it.released) {
+                Some(at) => format!(
+                    " from its first entry until the release on {}",
+                    day_in_words(at.unix_ns)
+                ),
+                None => " from its first entry until the end of the period".to_owned(),
+            };
+            [
+                phrase("reached at least", &reach.allowed, &period),
+                phrase("of that,", &reach.despite_block, " despite a block"),
+            ]
+        } else {
+            [
+                phrase("reached at least", &reach.allowed, ""),
+                phrase("despite a block reached", &reach.despite_block, ""),
+            ]
+        };
+        phrases.into_iter().flatten().collect()
+    }
+
+    fn waiting_erasures(&self) -> Vec<String> {
+        let requests = self.erasures.waiting().map(|request| {
+            let day = day_in_words(request.at.unix_ns);
+            format!("{} since {day} ({})", request.target, request.next_step())
+        });
+        Vec::from_iter(listed(
+            "Erasures that were requested and not done",
+            requests,
+        ))
     }
 
     fn access_concerns(&self) -> Vec<String> {
@@ -386,19 +430,6 @@ impl Audit {
             .filter(|(id, agent)| !id.is_empty() && applies(agent));
         listed(label, agents.map(|(id, _)| id.to_owned()))
     }
-}
-
-fn reached(reach: Option<Reach>) -> Vec<String> {
-    let Some(reach) = reach else {
-        return vec!["has an unknown reach".to_owned()];
-    };
-
-    let phrase = |intro: &str, phrases: Vec<String>| {
-        (!phrases.is_empty()).then(|| format!("{intro} {}", phrases.join(" and ")))
-    };
-    let allowed = phrase("reached at least", reach.allowed.phrases());
-    let blocked = phrase("despite a block reached", reach.despite_block.phrases());
-    allowed.into_iter().chain(blocked).collect()
 }
 
 fn with_details(text: String, details: &[String]) -> String {

@@ -128,7 +128,7 @@ impl Audit {
                 "Some calls are judged by their tool alone. From apply version 5 on, the ledger records which calls exceeded any limit of a purpose, paid above their authorization or did not run, and which blocked ones a target saw run",
             ),
             (
-                !self.relations.has_whole_reaches(),
+                !self.has_whole_reaches(),
                 "The file lacks entries of what some contained subjects reached. Their rows say \"at least\"; `proofline incident scope` reads further",
             ),
             (

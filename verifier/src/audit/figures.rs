@@ -3,8 +3,8 @@
 use proofline_proofs::{Activity, ActivityClass};
 use proofline_proto::v1::{IncidentStage, Severity, Verdict};
 
-use super::Audit;
 use super::tables::gap_label;
+use super::{Audit, Difference};
 use crate::control::Topic;
 use crate::describe::{duration, grouped};
 use crate::markup;
@@ -125,10 +125,16 @@ impl Audit {
         let counted = calls
             .map(|(_, tally)| tally.events)
             .fold(0, u64::saturating_add);
-        (
-            counted.max(self.proof.actions),
+
+        let start = self.proof.context.start.index;
+        let retries = count(self.folded.calls.attempts(), |it| {
+            it.first >= Some(start) && it.retried_request().is_some()
+        });
+        let details = [
             format!("among {}", markup::count(self.events(), "event", "events")),
-        )
+            parts([(retries, "of them the retry of an approved call")]),
+        ];
+        (counted.max(self.proof.actions), joined(details))
     }
 
     fn count_agents(&self) -> Count {
@@ -160,7 +166,9 @@ impl Audit {
             })
         };
         let used_before = count(requests, |it| {
-            !self.is_before_layout_3() && it.withdrawn_index != 0 && it.used_by_index != 0
+            self.has(Difference::StatedRelations)
+                && it.withdrawn_index != 0
+                && it.used_by_index != 0
         });
         let fates = parts([
             (with(ApprovalFate::Used), "granted and used"),

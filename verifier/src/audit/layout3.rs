@@ -1,24 +1,30 @@
 //! Where the tables of layout 3 differ from those of layout 2: docs/reference/audit-tables.md.
 //! Every byte of them is part of the format.
 
+use std::cmp::Reverse;
+
+use proofline_proofs::LogEntry;
 use proofline_proto::v1;
 
-use super::Audit;
+use super::reach::ReachQuery;
 use super::relations::UnmatchedOutcome;
 use super::tables::{CallCells, Column, Table, amount, optional, time, words};
+use super::{Audit, Difference};
 use crate::control::Topic;
+use crate::model::call;
 
 impl Audit {
     /// Returns the tables of a topic in the file's layout, the main one first.
     pub(super) fn tables_of(&self, topic: Topic) -> Vec<Table> {
         let own = match topic {
-            _ if self.is_before_layout_3() => None,
+            _ if !self.has(Difference::StatedRelations) => None,
             Topic::Refusals => Some(self.unmatched_outcomes()),
             Topic::Access => Some(self.exceeded_purposes()),
             Topic::Approvals => Some(self.scope_uses()),
             _ => None,
         };
-        let has_targets = topic == Topic::Access && self.scope.pack && !self.is_before_layout_3();
+        let has_targets =
+            topic == Topic::Access && self.scope.pack && self.has(Difference::TargetLogs);
         let of_targets = has_targets.then(|| self.targets.tables());
 
         self.shared_tables_of(topic)
@@ -32,7 +38,7 @@ impl Audit {
     /// Turns a table of layout 2 into that of the file's layout.
     pub(super) fn amended(&self, mut table: Table) -> Table {
         match table.name {
-            _ if self.is_before_layout_3() => (),
+            _ if !self.has(Difference::StatedRelations) => (),
             "sample" => table.change_cells("outcome", |cell| {
                 Some(format!("{}, 1 record", cell.strip_suffix(", 1 records")?))
             }),
@@ -45,29 +51,34 @@ impl Audit {
             "approvals" => self.amend_approvals(&mut table),
             "containments" => {
                 let rows = self.containments.since(self.proof.context.start.index);
-                table.add_column("reach", rows.map(|it| self.reach_extent(it.subject())));
+                let queries: Vec<_> = rows.map(|it| self.containment_reach([it])).collect();
+                self.amend_reach(&mut table, &queries);
             }
             "incidents" => {
                 let rows = self.open_incidents().into_iter();
-                table.add_column(
-                    "reach",
-                    rows.map(|it| self.reach_extent(self.subjects_of(it))),
-                );
+                let queries: Vec<_> = rows.map(|it| self.incident_reach(it)).collect();
+                self.amend_reach(&mut table, &queries);
             }
             _ => (),
         }
         table
     }
 
-    fn reach_extent<'a>(&self, subjects: impl IntoIterator<Item = &'a v1::Target>) -> String {
-        let walked = self.relations.reach_of(subjects);
-        optional(walked.map(|it| {
-            if it.is_complete {
-                "complete"
-            } else {
-                "at least"
-            }
-        }))
+    fn amend_reach(&self, table: &mut Table, queries: &[ReachQuery<'_>]) {
+        let extent = |query| {
+            optional(self.walked(query).map(|it| {
+                if it.is_complete && !it.is_lower_bound {
+                    "complete"
+                } else {
+                    "at least"
+                }
+            }))
+        };
+        table.add_column("reach", queries.iter().map(extent));
+
+        if self.has(Difference::ReachPeriods) {
+            self.add_reach_periods(table, queries);
+        }
     }
 
     fn amend_access(&self, table: &mut Table) {
@@ -152,7 +163,11 @@ impl Audit {
 
 impl Table {
     /// Passes the cells of a column to `change` in order, and replaces those that it returns.
-    fn change_cells(&mut self, column: &str, mut change: impl FnMut(&str) -> Option<String>) {
+    pub(super) fn change_cells(
+        &mut self,
+        column: &str,
+        mut change: impl FnMut(&str) -> Option<String>,
+    ) {
         let position = self
             .columns
             .iter()
@@ -188,4 +203,32 @@ fn table_of_events<'a, T>(
         table.add_column(column, rows.iter().map(|row| cell(&row)));
     }
     table
+}
+
+/// Returns the first outcome of the highest rank, among those of all reports of an action's call.
+pub(super) fn outcome_of<'a>(
+    entries: &'a [LogEntry],
+    action: &LogEntry,
+    rank: fn(&v1::ActionOutcome) -> u8,
+) -> Option<&'a LogEntry> {
+    let first = call::first_report(action);
+    let reports = entries
+        .iter()
+        .filter(|it| call::intent(it).is_some() && call::first_report(it) == first);
+    let ids: Vec<_> = reports
+        .flat_map(|it| &it.event)
+        .map(|it| &it.event_id)
+        .collect();
+
+    let outcomes = entries.iter().filter_map(|entry| {
+        let outcome = call::outcome(entry)?;
+        let is_own = match call::ended_call(entry) {
+            Some(ended) => ended == first,
+            None => ids.contains(&&outcome.intent_event_id),
+        };
+        is_own.then(|| (rank(outcome), entry))
+    });
+    outcomes
+        .min_by_key(|(rank, _)| Reverse(*rank))
+        .map(|(_, entry)| entry)
 }

@@ -4,16 +4,12 @@ use std::collections::BTreeSet;
 
 use proofline_proofs::{LogEntry, Moment};
 
-use super::Audit;
+use super::{Audit, Difference};
 use crate::model::call::BlockedCalls;
-use crate::model::{Quantities, QuantityTally, Reach};
+use crate::model::released::OutcomeTally;
+use crate::model::{Quantities, Reach};
 
 impl Audit {
-    /// Returns whether the layout counts each outcome of a call by itself.
-    fn is_before_layout_4(&self) -> bool {
-        matches!(self.scope.layout, 1..=3)
-    }
-
     /// Adds up some entries, with the outcomes of blocked calls apart. A containment may block only
     /// the second report of a call, and layout 4 then counts all of it as blocked.
     pub(super) fn tally_reach(
@@ -21,9 +17,9 @@ impl Audit {
         entries: impl Iterator<Item = LogEntry>,
         blocked_outcomes: &BTreeSet<u64>,
     ) -> Reach {
-        let mut tally = QuantityTally::default();
-        let (despite_block, allowed) = if self.is_before_layout_4() {
-            let mut blocked = QuantityTally::default();
+        let mut tally = OutcomeTally::default();
+        let (despite_block, allowed) = if !self.has(Difference::OutcomesCountOnce) {
+            let mut blocked = OutcomeTally::default();
             for entry in entries {
                 if blocked_outcomes.contains(&Moment::of(&entry).index) {
                     blocked.add_in_layout_3(&entry);
@@ -50,7 +46,7 @@ impl Audit {
         blocked: &BlockedCalls,
         quantities: Quantities,
     ) {
-        if self.is_before_layout_4() {
+        if !self.has(Difference::OutcomesCountOnce) {
             return;
         }
         let Some(call) = blocked.run_of_outcome(entry) else {

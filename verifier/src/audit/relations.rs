@@ -6,24 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use proofline_proofs::internal::{
-    ListReader, MissingList, ProvenLists, WalkResult, walk_of_subjects,
-};
+use proofline_proofs::internal::{ListReader, MissingList, ProvenLists};
 use proofline_proofs::{DEPTH_MAX, EntryKey, LogEntry};
 use proofline_proto::built_in::{CONFIRMED_IN_AGENT, UNMATCHED_OUTCOME};
 use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension, EntryKind};
 
-use super::Audit;
 use super::tables::CallCells;
+use super::{Audit, Difference};
 use crate::control::Topic;
+use crate::model::Quantities;
 use crate::model::call::{self, BlockedCalls};
-use crate::model::{CallJudgements, Quantities, Reach};
+use crate::model::released::CallJudgements;
 
 /// A session, and an event id in it.
 type ReportId = (String, Vec<u8>);
-/// The kind and the id of each subject.
-type SubjectSet = BTreeSet<(i32, String)>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Relations {
@@ -35,8 +32,7 @@ pub(super) struct Relations {
     /// The first refusal of each session from before decisions stated their relations.
     early_refusals: BTreeMap<String, u64>,
     /// The entries that report on a blocked call.
-    despite_block: BTreeSet<u64>,
-    reaches: BTreeMap<SubjectSet, WalkedReach>,
+    pub(super) despite_block: BTreeSet<u64>,
     pub(super) unmatched: Vec<UnmatchedOutcome>,
     /// The events of the period that exceed a purpose.
     pub(super) excesses: Vec<(CallCells, v1::Relations)>,
@@ -53,12 +49,6 @@ struct Report {
     awaits_confirmation: bool,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct WalkedReach {
-    pub(super) reach: Reach,
-    pub(super) is_complete: bool,
-}
-
 /// An outcome of the period that belongs to no call.
 #[derive(Clone, Debug)]
 pub(super) struct UnmatchedOutcome {
@@ -69,22 +59,26 @@ pub(super) struct UnmatchedOutcome {
     named: ReportId,
 }
 
+impl UnmatchedOutcome {
+    pub(super) fn of(entry: &LogEntry, outcome: &v1::ActionOutcome) -> Self {
+        Self {
+            cells: CallCells::of(entry),
+            quantities: Quantities::of_outcome(outcome),
+            is_of_self_test: false,
+            shows_run: call::has_run(outcome),
+            named: (
+                call::session_id(entry).to_owned(),
+                outcome.intent_event_id.clone(),
+            ),
+        }
+    }
+}
+
 impl Relations {
     pub(super) fn note_commitment(&mut self, entry: &LogEntry) {
         if matches!(entry.body, v1::entry_core::Body::StateCommitment(_)) {
             self.commitment = Some(entry.clone());
         }
-    }
-
-    pub(super) fn reach_of<'a>(
-        &self,
-        subjects: impl IntoIterator<Item = &'a v1::Target>,
-    ) -> Option<&WalkedReach> {
-        self.reaches.get(&subject_set(subjects))
-    }
-
-    pub(super) fn has_whole_reaches(&self) -> bool {
-        self.reaches.values().all(|walked| walked.is_complete)
     }
 
     /// Returns the outcomes that may be those of blocked calls.
@@ -110,12 +104,9 @@ impl Audit {
         let mut of_calls = self.missing_for_late_outcomes(lists);
         of_calls.extend(self.missing_for_judgements(lists));
         of_calls.extend(self.missing_for_chains(lists));
+        of_calls.extend(self.missing_for_retries(lists));
 
-        let walks = self
-            .subject_groups()
-            .into_iter()
-            .filter_map(|group| self.walk_from(&group, lists));
-        let mut groups = vec![of_calls, walks.flat_map(|walk| walk.missing).collect()];
+        let mut groups = vec![of_calls, self.missing_for_reaches(lists)];
         groups.extend(self.missing_for_targets(lists));
         groups
     }
@@ -124,7 +115,7 @@ impl Audit {
     pub(super) fn has_blocked_calls_that_ran(&self) -> bool {
         let relations = &self.relations;
         self.proof.context.has_blocked_calls_that_ran
-            && (self.is_before_layout_3()
+            && (!self.has(Difference::StatedRelations)
                 || (relations.has_late_outcomes
                     && relations.unmatched_runs().next().is_none()
                     && self.has_kinds(&[EntryKind::UnmatchedOutcome])))
@@ -133,7 +124,7 @@ impl Audit {
     /// Returns whether the ledger has compared every call of the period with its purposes, and the
     /// file has all that it found.
     pub(super) fn has_judged_calls(&self) -> bool {
-        self.is_before_layout_3() || self.relations.has_judged_calls
+        !self.has(Difference::StatedRelations) || self.relations.has_judged_calls
     }
 
     pub(super) fn has_kinds(&self, kinds: &[EntryKind]) -> bool {
@@ -142,7 +133,37 @@ impl Audit {
             .all(|kind| !self.coverage.lacking_kinds.contains(kind))
     }
 
-    /// Adds the next event from the period, or from before it.
+    /// Notes what the next event's decision states, or that it is too old to state anything.
+    pub(super) fn add_statements(&mut self, entry: &LogEntry, is_within: bool) {
+        let relations = &mut self.relations;
+        if call::is_self_test(entry) {
+            return;
+        }
+
+        let Some(stated) = call::relations(entry) else {
+            let is_refusal = call::is_blocked(entry) || call::awaits_confirmation(entry);
+            if is_refusal && call::intent(entry).is_some() {
+                let session = call::session_id(entry).to_owned();
+                relations
+                    .early_refusals
+                    .entry(session)
+                    .or_insert(entry.index.0);
+            }
+            return;
+        };
+        if is_within && stated.exceeded != 0 {
+            relations
+                .excesses
+                .push((CallCells::of(entry), stated.clone()));
+        }
+        if is_within && stated.by_scope {
+            relations
+                .scope_uses
+                .push((CallCells::of(entry), stated.approval_index));
+        }
+    }
+
+    /// Joins the next event from the period, or from before it, as layouts 3 and 4 do.
     pub(super) fn add_relations(
         &mut self,
         entry: &LogEntry,
@@ -170,29 +191,9 @@ impl Audit {
                 .reports
                 .entry((session.to_owned(), event.event_id.clone()))
                 .or_insert(report);
-
-            let is_refusal =
-                (report.is_blocked || report.awaits_confirmation) && !call::is_self_test(entry);
-            if is_refusal && call::relations(entry).is_none() {
-                relations
-                    .early_refusals
-                    .entry(session.to_owned())
-                    .or_insert(index);
-            }
         }
         if !is_within || call::is_self_test(entry) {
             return;
-        }
-
-        if let Some(stated) = call::relations(entry) {
-            relations
-                .excesses
-                .extend((stated.exceeded != 0).then(|| (CallCells::of(entry), stated.clone())));
-            relations.scope_uses.extend(
-                stated
-                    .by_scope
-                    .then(|| (CallCells::of(entry), stated.approval_index)),
-            );
         }
 
         let Some(outcome) = call::outcome(entry) else {
@@ -217,11 +218,8 @@ impl Audit {
         let is_of_self_test = shows_run && blocked.ends_self_test(entry);
         if is_of_self_test || call::has_built_in(entry, UNMATCHED_OUTCOME) {
             relations.unmatched.push(UnmatchedOutcome {
-                cells: CallCells::of(entry),
-                quantities: Quantities::of_outcome(outcome),
                 is_of_self_test,
-                shows_run,
-                named,
+                ..UnmatchedOutcome::of(entry, outcome)
             });
         }
     }
@@ -247,23 +245,10 @@ impl Audit {
         }
 
         self.reconcile_targets(&lists);
-        self.add_runs_at_targets(blocked, &lists);
-        self.count_runs_despite_block();
-
-        // An outcome that came before its blocked intent is in no row of a call.
-        let relations = &mut self.relations;
-        let reports = std::mem::take(&mut relations.reports);
-        relations.unmatched.retain(|outcome| {
-            outcome.is_of_self_test
-                || reports
-                    .get(&outcome.named)
-                    .is_none_or(|it| it.is_blocked && it.index > outcome.cells.at.index)
-        });
-        for (_, judgement) in relations
-            .judgements
-            .exceptions(self.proof.context.start.index)
-        {
-            self.agents.correct(judgement, &self.grants);
+        if self.has(Difference::CallFold) {
+            self.resolve_folded(&lists);
+        } else {
+            self.resolve_judgements(&lists, blocked);
         }
 
         let has_refusals =
@@ -275,60 +260,34 @@ impl Audit {
         self.relations.has_judged_calls = first_event
             .is_none_or(|index| index >= lists.links_from())
             && self.has_kinds(&[EntryKind::Excess, EntryKind::NotRun, EntryKind::HoldLifted])
-            && self.missing_for_judgements(&lists).is_empty();
+            && self.missing_for_judgements(&lists).is_empty()
+            && (!self.has(Difference::CallFold)
+                || self.query.kinds().any(|it| it == EntryKind::Refusal));
 
-        let walked = self.subject_groups().into_iter().filter_map(|group| {
-            walk_of_subjects(group.iter().copied())?;
-
-            // A walk that failed is incomplete.
-            let walk = self.walk_from(&group, &lists);
-            let reach = walk.map_or(
-                WalkedReach {
-                    reach: Reach::default(),
-                    is_complete: false,
-                },
-                |walk| self.tally(&walk, &lists),
-            );
-            Some((subject_set(group), reach))
-        });
-        self.relations.reaches = walked.collect();
+        self.walk_reaches(&lists);
         self.relations.lists = lists;
     }
 
-    fn tally(&self, walk: &WalkResult, lists: &ProvenLists) -> WalkedReach {
-        let entries = walk
-            .shown
-            .iter()
-            .flat_map(|index| lists.entries(*index..index + 1))
-            .map(|(entry, _)| entry);
+    fn resolve_judgements(&mut self, lists: &ProvenLists, blocked: &BlockedCalls) {
+        self.add_runs_at_targets(&|first| blocked.get(first).cloned(), lists);
+        self.count_runs_despite_block();
 
-        WalkedReach {
-            reach: self.tally_reach(entries, &self.relations.despite_block),
-            is_complete: walk.gap().is_none() && self.proof.commitment.is_some(),
-        }
-    }
+        // An outcome that came before its blocked intent is in no row of a call.
+        let relations = &mut self.relations;
+        let reports = std::mem::take(&mut relations.reports);
+        relations.unmatched.retain(|outcome| {
+            outcome.is_of_self_test
+                || reports
+                    .get(&outcome.named)
+                    .is_none_or(|it| it.is_blocked && it.index > outcome.cells.at.index)
+        });
 
-    /// Returns the subjects of each incident and of each containment that the tables show.
-    fn subject_groups(&self) -> Vec<Vec<&v1::Target>> {
-        let mut groups = Vec::new();
-        if self.topics.contains(&Topic::Incidents) {
-            groups.extend(
-                self.open_incidents()
-                    .into_iter()
-                    .map(|it| self.subjects_of(it).collect()),
-            );
+        let exceptions = relations
+            .judgements
+            .exceptions(self.proof.context.start.index);
+        for call in exceptions.filter_map(|(_, judgement)| judgement.recount()) {
+            self.agents.recount(&call, &self.grants);
         }
-        if self.topics.contains(&Topic::Containments) {
-            let in_force = self.containments.since(self.proof.context.start.index);
-            groups.extend(in_force.map(|it| Vec::from_iter(it.subject())));
-        }
-        groups
-    }
-
-    fn walk_from(&self, subjects: &[&v1::Target], lists: &ProvenLists) -> Option<WalkResult> {
-        let mut query = walk_of_subjects(subjects.iter().copied())?;
-        query.question.as_mut()?.to_index = self.listed_period().end;
-        lists.walk(&query).ok()
     }
 
     /// Returns the part of the period in which the ledger may have forgotten a blocked call without
@@ -354,10 +313,15 @@ impl Audit {
                 unjudged.start.max(next_log(*refusal))..unjudged.end,
             );
         }
+        reader.missing.extend(self.missing_for_later_blocks(lists));
         reader.missing
     }
 
     fn missing_for_judgements(&self, lists: &ProvenLists) -> Vec<MissingList> {
+        if self.has(Difference::CallFold) {
+            return self.missing_for_recounts(lists);
+        }
+
         let mut reader = ListReader::new(lists);
         let period = self.listed_period();
         for (first, call) in self
@@ -427,7 +391,7 @@ impl Audit {
         reader.missing
     }
 
-    fn has_calls(&self) -> bool {
+    pub(super) fn has_calls(&self) -> bool {
         self.query.activity
             || self.topics.contains(&Topic::Refusals)
             || self.topics.contains(&Topic::Approvals)
@@ -443,7 +407,7 @@ impl Audit {
         context.start.index..context.end.index.min(self.listed_size())
     }
 
-    fn session_key(&self, session: &str) -> EntryKey {
+    pub(super) fn session_key(&self, session: &str) -> EntryKey {
         EntryKey {
             dimension: Dimension::Session,
             tenant_id: self.query.tenant_id.clone(),
@@ -454,11 +418,4 @@ impl Audit {
 
 fn next_log(index: u64) -> u64 {
     logs::first(logs::log_of(index) + 1)
-}
-
-fn subject_set<'a>(subjects: impl IntoIterator<Item = &'a v1::Target>) -> SubjectSet {
-    subjects
-        .into_iter()
-        .map(|subject| (subject.kind, subject.id.clone()))
-        .collect()
 }

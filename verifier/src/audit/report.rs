@@ -43,8 +43,9 @@ impl Audit {
             self.status(doubts),
             self.tiles(),
             format!(
-                "<div class=\"page\">{charts}{}</div>",
-                tables::sections(self)
+                "<div class=\"page\">{charts}{}{}</div>",
+                tables::sections(self),
+                tables::further_sections(self)
             ),
             sample::section(self),
             controls::cross_reference(self),

@@ -10,8 +10,9 @@ use proofline_proto::v1::{self, Verdict, event::Body};
 use prost::bytes::Bytes;
 
 use super::tables::{CallCells, Table, amount, optional, time, words};
+use super::{Audit, Difference, layout2, layout3};
 use crate::describe::{self, ContentText};
-use crate::explanation::{LinkName, OutcomeRank, explain_ranked};
+use crate::explanation::{LinkName, explain};
 use crate::model::{Approvals, Quantities, call};
 
 /// Ancestors that are searched for the prompt of a sub-agent.
@@ -59,16 +60,24 @@ pub(super) struct Excerpt {
 #[derive(Debug)]
 pub(super) struct Sessions {
     quantities: fn(&Body) -> Quantities,
-    outcome_rank: OutcomeRank,
+    /// How the layout ranks the outcomes of a call; `None` if it leaves that to the fold.
+    outcome_rank: Option<fn(&v1::ActionOutcome) -> u8>,
     events: BTreeMap<String, Vec<Bytes>>,
     of_action: BTreeMap<EntryIndex, String>,
 }
 
 impl Sessions {
-    pub(super) fn new(quantities: fn(&Body) -> Quantities, outcome_rank: OutcomeRank) -> Self {
+    pub(super) fn new(audit: &Audit) -> Self {
         Self {
-            outcome_rank,
-            quantities,
+            outcome_rank: match (
+                audit.has(Difference::RankedOutcomes),
+                audit.has(Difference::CallFold),
+            ) {
+                (_, true) => None,
+                (true, false) => Some(call::outcome_rank),
+                (false, false) => Some(layout2::outcome_rank),
+            },
+            quantities: audit.quantities(),
             events: BTreeMap::new(),
             of_action: BTreeMap::new(),
         }
@@ -128,12 +137,13 @@ impl Sessions {
         let entry_at = |index| entries.iter().find(|entry| entry.index == index);
         let action = entry_at(index)?;
 
-        let links = explain_ranked(&entries, index, self.outcome_rank)
-            .ok()?
-            .links;
+        let links = explain(&entries, index).ok()?.links;
         let link = |wanted| {
             let (_, found) = links.iter().find(|(name, _)| *name == wanted)?;
-            let entry = entry_at(found.as_ref()?.index)?;
+            let entry = match self.outcome_rank.filter(|_| wanted == LinkName::Outcome) {
+                Some(rank) => layout3::outcome_of(&entries, action, rank)?,
+                None => entry_at(found.as_ref()?.index)?,
+            };
             Some(Link {
                 index: entry.index,
                 detail: detail(entry)?,

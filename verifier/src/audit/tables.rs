@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 use proofline_proto::v1;
 
 pub(super) use self::agents::access_uses;
-pub(super) use self::calls::{CallCells, CallRows, RanRow, amount};
+pub(super) use self::calls::{CallCells, CallRows, RanRow, amount, amounts};
 pub(super) use self::changes::ChangeRows;
 use super::Audit;
 use crate::control::Topic;

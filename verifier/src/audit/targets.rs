@@ -7,13 +7,16 @@ use proofline_proofs::Moment;
 use proofline_proofs::internal::{MissingList, ProvenLists, WalkResult};
 use proofline_proto::v1::{self, Dimension, Vantage, entry_core::Body};
 
-use super::Audit;
 use super::tables::{RanRow, Table, optional, time, words};
-use crate::model::call::{self, BlockedCalls};
+use super::{Audit, Difference};
+use crate::model::call::{self, BlockedCall};
 use crate::model::targets::{
     AccessClass, Lookup, ReconciledAccess, Reconciler, Source, SourceTally,
 };
-use crate::model::{CallTally, Quantities};
+use crate::model::{Quantities, released::CallTally};
+
+/// Finds a blocked call by its first report.
+type BlockedLookup<'a> = &'a dyn Fn(u64) -> Option<BlockedCall>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct TargetLogs {
@@ -170,7 +173,7 @@ impl Audit {
     }
 
     /// Adds the blocked calls that a target served, unless an event of the period showed their run.
-    pub(super) fn add_runs_at_targets(&mut self, blocked: &BlockedCalls, lists: &ProvenLists) {
+    pub(super) fn add_runs_at_targets(&mut self, blocked: BlockedLookup<'_>, lists: &ProvenLists) {
         let reported = self.calls.ran.iter().flat_map(|ran| &ran.call);
         let mut counted: BTreeSet<_> = reported.map(|it| it.first_report).collect();
 
@@ -191,7 +194,7 @@ impl Audit {
     /// Returns whether the file leaves out logs of targets that a pack would reconcile.
     pub(super) fn omits_target_logs(&self) -> bool {
         !self.scope.pack
-            && !self.is_before_layout_3()
+            && self.has(Difference::TargetLogs)
             && self.targets.collectors.values().any(|is_shared| !is_shared)
     }
 
@@ -273,7 +276,7 @@ impl Audit {
 /// Returns the run of the blocked call that asked for an access, if the target served it.
 fn served_call(
     access: &ReconciledAccess,
-    blocked: &BlockedCalls,
+    blocked: BlockedLookup<'_>,
     lists: &ProvenLists,
 ) -> Option<RanRow> {
     let record = &access.record;
@@ -284,15 +287,15 @@ fn served_call(
         return None;
     }
 
-    let asked_by = blocked.get(access.blocked.as_ref()?.0)?;
+    let asked_by = blocked(access.blocked.as_ref()?.0)?;
     let (entry, _) = lists.entries(record.index..record.index + 1).next()?;
 
     // The quantities of an outcome may be those of other accesses.
     let body = call::event_body(&entry).filter(|_| call::outcome(&entry).is_none());
     Some(RanRow {
-        call: Some(asked_by.clone()),
+        call: Some(asked_by),
         outcome: Moment::of(&entry),
         session: access.call_session.clone(),
-        tally: CallTally::of_access(body.map(Quantities::of).unwrap_or_default()),
+        tally: CallTally::of_totals(body.map(Quantities::of).unwrap_or_default().into()),
     })
 }

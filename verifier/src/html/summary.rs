@@ -180,7 +180,7 @@ impl Summary {
         let mut sentences = Vec::new();
         if self.events > 0 {
             sentences.push(format!("{}{}.", self.who(options), self.when()));
-            let quantities = self.quantities.totals().phrases();
+            let quantities = self.quantities.phrases();
             sentences.extend((!quantities.is_empty()).then(|| {
                 format!(
                     "The events report <strong>{}</strong>.",

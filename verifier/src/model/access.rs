@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proofs::{Activity, ActivityClass, EventRun, LogEntry, Moment};
 use proofline_proto::v1;
 
-use super::call::{self, BlockedCall, BlockedCalls, RanDespiteBlock};
+use super::call::{self, BlockedCall};
+use super::fold::{Calls, Fate};
 use super::grants::{Granted, Grants, matches_uri};
-use super::judgements::{CallJudgement, CallJudgements};
 
 /// The uses of one tool or resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,6 +75,20 @@ impl Uses {
     }
 }
 
+/// A call that a pack has counted by its first report alone, and what all of it says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recount<'a> {
+    pub(crate) at: Moment,
+    /// That of its first report.
+    pub(crate) activity: Activity<'a>,
+    /// That of its strictest report.
+    pub(crate) class: ActivityClass,
+    /// It is already counted as run for that reason.
+    pub(crate) ran_despite_block: bool,
+    pub(crate) exceeds_purpose: bool,
+    pub(crate) fate: Fate,
+}
+
 /// The access of one agent in some period.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -94,23 +108,16 @@ impl AgentAccess {
         entries: impl IntoIterator<Item = &'a LogEntry>,
         grants: &Grants,
     ) -> Self {
-        let mut access = Self::default();
-        let mut blocked = BlockedCalls::default();
-        let mut blocked_entries = BTreeMap::<_, &LogEntry>::new();
-
         let entries = Vec::from_iter(entries);
-        let mut judgements = CallJudgements::default();
-        entries.iter().for_each(|entry| judgements.add(entry));
+        let calls = Calls::from_iter(entries.iter().copied());
 
+        let mut access = Self::default();
         for entry in entries {
-            if let Some(RanDespiteBlock::Call(ran)) = blocked.add(entry) {
-                access.add_blocked_call_that_ran(ran, true, grants);
-                if let Some(first_report) = blocked_entries.get(&ran.at.index) {
-                    access.add_details(first_report, grants);
-                }
-            }
-
-            let (Some(class), Some(intent)) = (call::class(entry), call::intent(entry)) else {
+            let (Some(class), Some(intent), Some(attempt)) = (
+                call::class(entry),
+                call::intent(entry),
+                calls.attempt_of(entry.index.0),
+            ) else {
                 continue;
             };
             let activity = Activity {
@@ -119,65 +126,65 @@ impl AgentAccess {
                 purpose: entry.purpose_ids().next().unwrap_or(""),
                 tool: call::tool_name(intent),
             };
-            access.add_calls(activity, &EventRun::single(Moment::of(entry)), grants);
 
-            let judgement = judgements.get(entry.index.0);
-            let is_allowed = has_run(class)
-                || judgement.is_some_and(|it| it.is_allowed_later && !it.ran_despite_block);
-            if is_allowed && judgement.is_none_or(|it| it.result != v1::CallResult::NotRun) {
+            let call = Recount {
+                at: Moment::of(entry),
+                activity,
+                class,
+                ran_despite_block: false,
+                exceeds_purpose: attempt.exceeds_purpose(),
+                fate: attempt.fate(),
+            };
+            access.count(&call, grants);
+            if call.fate == Fate::Ran {
                 access.add_details(entry, grants);
-            } else {
-                blocked_entries.insert(entry.index.0, entry);
             }
-        }
-        for (_, judgement) in judgements.exceptions(0) {
-            access.correct(judgement, grants);
         }
         access
     }
 
-    /// Moves a call from where its activity has counted it to where its judgements put it.
-    pub(super) fn correct(&mut self, call: &CallJudgement, grants: &Grants) {
-        let Some((at, activity)) = &call.report else {
-            return;
-        };
-        let Some(activity) = Activity::parse(activity) else {
-            return;
-        };
-        let one = EventRun::single(*at);
-        let by_tool = grants.judge_tool(activity.purpose, activity.tool, &one);
-        let uses = self.uses_of(activity.tool, activity.purpose);
+    /// Moves a call from where its activity has counted it to where it belongs.
+    pub(super) fn recount(&mut self, call: &Recount<'_>, grants: &Grants) {
+        let Activity {
+            class,
+            purpose,
+            tool,
+            ..
+        } = call.activity;
+        let by_tool = grants.judge_tool(purpose, tool, &EventRun::single(call.at));
+        let uses = self.uses_of(tool, purpose);
 
-        let is_counted_as_run = has_run(activity.class) || call.ran_despite_block;
         let count = match by_tool {
-            _ if !is_counted_as_run => &mut uses.blocked,
+            _ if Fate::of_class(class) != Fate::Ran && !call.ran_despite_block => &mut uses.blocked,
             Granted::Yes if uses.granted > 0 => &mut uses.granted,
             Granted::No if uses.ungranted > 0 => &mut uses.ungranted,
             Granted::Yes | Granted::No | Granted::Unknown => &mut uses.unjudged,
         };
         *count = count.saturating_sub(1);
+        uses.last = uses
+            .last
+            .filter(|_| uses.ran() > 0 || call.fate == Fate::Ran);
 
-        if call.result == v1::CallResult::NotRun {
-            uses.not_run += 1;
-            uses.last = uses.last.filter(|_| uses.ran() > 0);
-        } else if is_counted_as_run || call.is_allowed_later {
-            uses.add(
-                &one,
-                if call.exceeds_purpose {
-                    Granted::No
-                } else {
-                    by_tool
-                },
-            );
-        } else {
-            uses.blocked += 1;
+        self.count(call, grants);
+    }
+
+    fn count(&mut self, call: &Recount<'_>, grants: &Grants) {
+        let Activity { purpose, tool, .. } = call.activity;
+        let one = EventRun::single(call.at);
+        let uses = self.uses_of(tool, purpose);
+
+        match call.fate {
+            Fate::Ran if call.exceeds_purpose => uses.add(&one, Granted::No),
+            Fate::Ran => uses.add(&one, grants.judge_tool(purpose, tool, &one)),
+            Fate::Blocked => uses.blocked += 1,
+            Fate::NotRun => uses.not_run += 1,
         }
     }
 
     /// Adds calls of one activity.
     pub fn add_calls(&mut self, activity: Activity<'_>, calls: &EventRun, grants: &Grants) {
         let uses = self.uses_of(activity.tool, activity.purpose);
-        if has_run(activity.class) {
+        if Fate::of_class(activity.class) == Fate::Ran {
             uses.add(
                 calls,
                 grants.judge_tool(activity.purpose, activity.tool, calls),
@@ -287,13 +294,4 @@ impl AgentAccess {
             uses.tier = uses.tier.max(tier);
         }
     }
-}
-
-/// An allowed call counts as run: an outcome is the collector's claim, and may be missing.
-/// A call that was left to a confirmation counts, although its person may have refused it.
-fn has_run(class: ActivityClass) -> bool {
-    matches!(
-        class,
-        ActivityClass::Allowed | ActivityClass::LeftToConfirm | ActivityClass::Unasked
-    )
 }

@@ -6,7 +6,7 @@ use proofline_proofs::{Activity, ActivityClass, EventRun, LogEntry, Moment, acti
 use proofline_proto::relayed::{product_of, product_prevails};
 use proofline_proto::v1::{self, AgentState, command::Action};
 
-use super::access::AgentAccess;
+use super::access::{AgentAccess, Recount};
 use super::call::BlockedCall;
 use super::grants::Grants;
 
@@ -139,14 +139,18 @@ impl Agents {
             .add_blocked_call_that_ran(call, is_counted, grants);
     }
 
-    /// Counts a call of the period as the ledger judged it.
-    pub(crate) fn correct(&mut self, call: &super::CallJudgement, grants: &Grants) {
-        if let Some(activity) = call
-            .report
-            .as_ref()
-            .and_then(|(_, activity)| Activity::parse(activity))
+    /// Counts a call of the period by all of its entries.
+    pub(crate) fn recount(&mut self, call: &Recount<'_>, grants: &Grants) {
+        let agent = self.agent(call.activity.agent);
+        agent.access.recount(call, grants);
+
+        if let Some(count) = agent
+            .calls
+            .get_mut(&call.activity.class)
+            .filter(|it| **it > 0)
         {
-            self.agent(activity.agent).access.correct(call, grants);
+            *count -= 1;
+            *agent.calls.entry(call.class).or_default() += 1;
         }
     }
 

@@ -214,50 +214,23 @@ pub struct Approvals {
     newest: BTreeMap<RequestKey, usize>,
     /// The calls that repeat a waiting request, by entry, each with the position of that request.
     repeats: BTreeMap<u64, (usize, v1::Approval)>,
-    is_of_layout_2: bool,
 }
 
 impl Approvals {
-    /// Counts as layout 2 does: every answer is to the newest request for its action.
-    pub(crate) fn of_layout_2() -> Self {
-        Self {
-            is_of_layout_2: true,
-            ..Self::default()
-        }
-    }
-
     /// Adds the next entry.
     pub fn add(&mut self, entry: &LogEntry) {
-        let signed =
-            || v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body);
         let uses_approval = call::findings(entry)
             .any(|finding| finding.kind() == FindingKind::Approved)
             || call::has_built_in(entry, CONFIRMED_WITH_PASSKEY);
 
         match (action_of(entry), call::event_body(entry)) {
             (Some(Action::ResolveApproval(answer)), _) => {
-                let request = self.resolved(
-                    (answer.session_id, answer.action_digest),
-                    answer.intent_index,
-                );
-                request.verdict = answer.verdict;
-                request.expires_unix_ns = answer.expires_unix_ns;
-                request.confirmation = answer.confirmation;
-                request.scope_until_unix_ns = answer.scope_until_unix_ns;
-                request.resolved_index = entry.index.0;
-                request.resolution = signed();
+                let key = (answer.session_id, answer.action_digest);
+                record_answer(self.resolved(key, answer.intent_index), entry);
             }
             (Some(Action::WithdrawApproval(answer)), _) => {
-                let request = self.withdrawn(
-                    (answer.session_id, answer.action_digest),
-                    answer.intent_index,
-                );
-                // The answer that it takes back may be in an entry that was not added.
-                if request.verdict() == Verdict::Unspecified {
-                    request.set_verdict(Verdict::Allow);
-                }
-                request.withdrawn_index = entry.index.0;
-                request.withdrawal = signed();
+                let key = (answer.session_id, answer.action_digest);
+                record_answer(self.withdrawn(key, answer.intent_index), entry);
             }
             (_, Some(Body::ApprovalResolved(claim))) => self.claims.push(ApprovalClaim {
                 at: Moment::of(entry),
@@ -376,23 +349,20 @@ impl Approvals {
 
     /// Returns the request that a grant or a refusal is for.
     fn resolved(&mut self, key: RequestKey, intent_index: u64) -> &mut v1::Approval {
-        let mut known = self.newest.get(&key).copied();
-        if !self.is_of_layout_2 {
-            // The ledger moves a waiting request to a repeated call if other rules hold that one.
-            if let Some((at, repeat)) = self.repeats.remove(&intent_index)
-                && let Some(request) = self.requests.get_mut(at)
-            {
-                *request = repeat;
-            }
-
-            // If its own entry was not added, a repeat may have been.
-            let unanswered = known.filter(|at| {
-                self.requests
-                    .get(*at)
-                    .is_some_and(|it| it.verdict() == Verdict::Unspecified)
-            });
-            known = self.position_of(intent_index).or(unanswered);
+        // The ledger moves a waiting request to a repeated call if other rules hold that one.
+        if let Some((at, repeat)) = self.repeats.remove(&intent_index)
+            && let Some(request) = self.requests.get_mut(at)
+        {
+            *request = repeat;
         }
+
+        // If its own entry was not added, a repeat may have been.
+        let unanswered = self.newest.get(&key).copied().filter(|at| {
+            self.requests
+                .get(*at)
+                .is_some_and(|it| it.verdict() == Verdict::Unspecified)
+        });
+        let known = self.position_of(intent_index).or(unanswered);
 
         let at = known.unwrap_or(self.requests.len());
         self.newest.insert(key.clone(), at);
@@ -401,13 +371,18 @@ impl Approvals {
 
     /// Returns the request that a withdrawal is for. Its action may have been requested again.
     fn withdrawn(&mut self, key: RequestKey, intent_index: u64) -> &mut v1::Approval {
-        if self.is_of_layout_2 {
-            return self.resolved(key, intent_index);
-        }
-
         let at = self
             .position_of(intent_index)
             .unwrap_or(self.requests.len());
+        self.get_or_insert(at, key, intent_index)
+    }
+
+    /// Returns the newest request for an action, and takes it as the one in this entry.
+    pub(crate) fn newest_as(&mut self, key: RequestKey, intent_index: u64) -> &mut v1::Approval {
+        let at = *self
+            .newest
+            .entry(key.clone())
+            .or_insert(self.requests.len());
         self.get_or_insert(at, key, intent_index)
     }
 
@@ -477,6 +452,27 @@ impl Approvals {
     }
 }
 
+/// Notes the answer or the withdrawal in an entry.
+pub(crate) fn record_answer(request: &mut v1::Approval, entry: &LogEntry) {
+    let signed = v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body);
+    if let Some(Action::ResolveApproval(answer)) = action_of(entry) {
+        request.verdict = answer.verdict;
+        request.expires_unix_ns = answer.expires_unix_ns;
+        request.confirmation = answer.confirmation;
+        request.scope_until_unix_ns = answer.scope_until_unix_ns;
+        request.resolved_index = entry.index.0;
+        request.resolution = signed;
+        return;
+    }
+
+    // The answer that it takes back may be in an entry that was not added.
+    if request.verdict() == Verdict::Unspecified {
+        request.set_verdict(Verdict::Allow);
+    }
+    request.withdrawn_index = entry.index.0;
+    request.withdrawal = signed;
+}
+
 /// Each retry has a new call id.
 fn is_same_call(one: &v1::ActionIntent, other: &v1::ActionIntent) -> bool {
     let without_id = |intent: &v1::ActionIntent| {
@@ -535,10 +531,13 @@ mod tests {
 
     #[test]
     fn withdrawal_leaves_a_newer_request_alone_after_layout_2() {
-        for (mut approvals, expected) in [
-            (Approvals::default(), [9, 0]),
-            (Approvals::of_layout_2(), [0, 9]),
-        ] {
+        type Lookup = fn(&mut Approvals, RequestKey, u64) -> &mut v1::Approval;
+        let lookups: [(Lookup, _); 2] = [
+            (Approvals::withdrawn, [9, 0]),
+            (Approvals::newest_as, [0, 9]),
+        ];
+        for (find, expected) in lookups {
+            let mut approvals = Approvals::default();
             approvals
                 .requests
                 .extend([3, 7].map(|intent_index| v1::Approval {
@@ -547,9 +546,7 @@ mod tests {
                 }));
             approvals.newest.insert(RequestKey::default(), 1);
 
-            approvals
-                .withdrawn(RequestKey::default(), 3)
-                .withdrawn_index = 9;
+            find(&mut approvals, RequestKey::default(), 3).withdrawn_index = 9;
 
             let found: Vec<_> = approvals
                 .requests

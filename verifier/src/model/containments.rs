@@ -46,6 +46,18 @@ pub fn fold_containment(
     }
 }
 
+/// Returns the containment whose release ended all of them, and with them the period of their reach.
+/// `None` while one is in force.
+#[must_use]
+pub fn last_release<'a>(
+    containments: impl IntoIterator<Item = &'a v1::ContainmentSummary>,
+) -> Option<&'a v1::ContainmentSummary> {
+    let last = containments
+        .into_iter()
+        .max_by_key(|it| (it.released_by_index == 0, it.released_by_index));
+    last.filter(|it| it.released_by_index != 0)
+}
+
 /// One containment.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]

@@ -87,18 +87,9 @@ pub struct Gaps {
     open: BTreeMap<(GapKind, String, String), usize>,
     /// The event id and the tool of the newest call.
     last_call: Option<(Vec<u8>, String)>,
-    /// A lost directory is then one dropped event.
-    is_of_layout_2: bool,
 }
 
 impl Gaps {
-    pub(crate) fn of_layout_2() -> Self {
-        Self {
-            is_of_layout_2: true,
-            ..Self::default()
-        }
-    }
-
     /// Adds the next entry of the period.
     pub fn add(&mut self, entry: &LogEntry) {
         let reported = |kind, subject| Gap {
@@ -134,7 +125,7 @@ impl Gaps {
                 };
 
                 match &event.body {
-                    _ if is_lost_directory(event) && !self.is_of_layout_2 => self.gaps.push(Gap {
+                    _ if is_lost_directory(event) => self.gaps.push(Gap {
                         from_unix_ns: event.observed_unix_ns,
                         to_unix_ns: entry.committed_unix_ns,
                         detail: "its directory was replaced, with any events that waited there"

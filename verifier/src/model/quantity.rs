@@ -36,15 +36,7 @@ impl Quantities {
         }
     }
 
-    /// Like [`Self::of`], but every amount counts as paid, as in layout 2.
-    pub(crate) fn in_layout_2(body: &Body) -> Self {
-        match body {
-            Body::ActionOutcome(outcome) => Self::named_by(outcome),
-            other => Self::of(other),
-        }
-    }
-
-    fn named_by(outcome: &v1::ActionOutcome) -> Self {
+    pub(super) fn named_by(outcome: &v1::ActionOutcome) -> Self {
         let accessed = outcome
             .accesses
             .iter()

@@ -8,7 +8,7 @@ use proofline_proofs::{
 use proofline_proto::{logs, v1};
 
 use super::facts::{self, fact};
-use crate::audit::{AUDIT_LAYOUT, Audit, AuditBuilder};
+use crate::audit::{AUDIT_LAYOUT, Audit, AuditBuilder, Difference};
 use crate::describe::grouped;
 use crate::layout1;
 use crate::model::SECOND_NS;
@@ -23,6 +23,13 @@ const LAYOUT_2: &str = "in a file of release 0.4.0 or earlier, \"proven\" does n
     confirmations that came after a log's end, a target's report that a blocked call ran, any limit \
     of a purpose but its tools, or the reach of sub-agents. Cancelled calls count as run, failed \
     payments as paid, and a call that was approved at its second report as blocked. Export it again";
+
+/// The warning on every file of layout 1 to 4.
+const LAYOUT_4: &str = "in a file of release 0.5.0 or earlier, `records_reached` and `amount_paid` of \
+    an incident or a containment include what its subjects did after the release, and may omit calls \
+    that another reporter saw. `records_reached` omits the records that left despite a block. A call \
+    that only a later reporter was denied counts as run in the access review, and may be missing from \
+    those that ran despite the block. Export it again";
 
 /// An audit file whose proofs and signatures hold.
 pub(super) struct AuditFile<'a> {
@@ -91,9 +98,14 @@ impl AuditFile<'_> {
         if released.is_some() {
             add_corrections(&mut report, &audit, &summary.figures);
         }
-        report
-            .warnings
-            .extend(audit.is_before_layout_3().then(|| LAYOUT_2.to_owned()));
+        for (difference, warning) in [
+            (Difference::StatedRelations, LAYOUT_2),
+            (Difference::CallFold, LAYOUT_4),
+        ] {
+            report
+                .warnings
+                .extend((!audit.has(difference)).then(|| warning.to_owned()));
+        }
         (report, Some(audit))
     }
 

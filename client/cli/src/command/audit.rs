@@ -67,6 +67,9 @@ pub(crate) struct AuditArguments {
     /// Include the prompts, arguments and results of the sample; the log records each read
     #[arg(long, requires = "sample")]
     payloads: bool,
+    /// Add the table of all calls. The pack then holds every event of the period
+    #[arg(long)]
+    calls: bool,
     /// A checkpoint, or an earlier pack, that the auditor holds: the pack proves that the log has
     /// only grown since, and draws the sample from the calls that it covers
     #[arg(long, value_name = "CHECKPOINT")]
@@ -100,6 +103,7 @@ pub(super) async fn run(
         sample,
         seed,
         payloads,
+        calls,
         consistent_with,
         force,
         purpose,
@@ -117,7 +121,10 @@ pub(super) async fn run(
         },
         Window::from,
     );
-    let scope = scope(window.of_tenant(&tenant), &framework, sample.zip(seed))?;
+    let mut scope = scope(window.of_tenant(&tenant), &framework, sample.zip(seed))?;
+    if calls {
+        add_calls(&mut scope);
+    }
 
     let options = ExportOptions {
         purpose,
@@ -173,6 +180,13 @@ pub(super) fn scope(
             before_index: 0,
         }),
     ))
+}
+
+/// Asks for every event, which gives a pack the table of calls.
+pub(super) fn add_calls(scope: &mut v1::AuditScope) {
+    let kinds = &mut scope.query.get_or_insert_default().kinds;
+    kinds.push(v1::EntryKind::Event.into());
+    kinds.sort_unstable();
 }
 
 /// Writes a pack, and verifies it. Also returns its integrity, which a pack that is not proven

@@ -155,6 +155,11 @@ fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<Co
             operator_id: own.id,
             file: own.key,
         });
+    let practice = Some(SignerKey {
+        operator_id: "rita".to_owned(),
+        file: connection.beside_profile("../keys/rita.key.pem"),
+    });
+    let own = own.or(practice.filter(|it| connection.is_development() && it.file.exists()));
 
     for file in &arguments.pseudonym_key {
         ensure!(
@@ -238,6 +243,7 @@ impl Operations for CommandOperations {
             sample,
             purpose,
             is_report,
+            has_calls,
         }: AuditChoices,
         out: PathBuf,
     ) -> BoxFuture<'_, Result<ExportStatus>> {
@@ -254,7 +260,10 @@ impl Operations for CommandOperations {
                 timestamp_roots: self.timestamp_roots.clone(),
                 ..ExportOptions::default()
             };
-            let scope = audit::scope(period, &frameworks, sample)?;
+            let mut scope = audit::scope(period, &frameworks, sample)?;
+            if has_calls {
+                audit::add_calls(&mut scope);
+            }
             let exported = audit::export(scope, &options, &connection).await?;
             Ok(file_status(&exported))
         })

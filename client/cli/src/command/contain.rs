@@ -4,11 +4,12 @@ mod continuing;
 pub(crate) mod effect;
 mod open_calls;
 mod outlets;
+mod release;
 mod warnings;
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use proofline_client::{CommandError, Link, Reason};
 use proofline_proto::v1::{self, command::Action};
@@ -170,6 +171,10 @@ pub(crate) enum ContainCommand {
         /// Incident to link this to
         #[arg(long, value_name = "ID", default_value = "")]
         incident: String,
+        /// Also release the hold that the containment placed, which defers erasures. With --sign-to
+        /// FILE, that command goes to FILE.hold
+        #[arg(long)]
+        with_hold: bool,
         #[command(flatten)]
         signing: SigningArguments,
     },
@@ -318,7 +323,7 @@ async fn stop(mut command: StopCommand, connection: &Connection) -> Result<Comma
         text.push_str(&target_line(target));
     }
 
-    let mut doubt = "";
+    let mut doubt = String::new();
     let mut uncovered_credentials = None;
     if let Some(first) = began.subject() {
         if first.kind() == v1::TargetKind::Session {
@@ -398,6 +403,7 @@ pub(super) async fn run(
             tenant,
             reason,
             incident,
+            with_hold,
             signing,
         } => {
             let release = v1::Release {
@@ -405,39 +411,13 @@ pub(super) async fn run(
                 reason,
                 incident_id: incident,
             };
-            self::release(release, &tenant, &signing, connection).await
+            if with_hold {
+                release::with_hold(release, &tenant, signing, connection).await
+            } else {
+                release::alone(release, &tenant, &signing, connection).await
+            }
         }
     }
-}
-
-/// Releases a containment of the tenant, and prints its targets because numbers are easily
-/// confused. Other containments may cover the same targets.
-async fn release(
-    release: v1::Release,
-    tenant: &str,
-    signing: &SigningArguments,
-    connection: &Connection,
-) -> Result<CommandOutput> {
-    let id = release.containment_id;
-    check_owner(id, tenant, &connection.with_short_timeout()).await?;
-    let mut submission = sign_and_submit(Action::Release(release), signing, connection).await?;
-
-    if submission.exit == Exit::Done
-        && submission.committed().is_some()
-        && let Ok(Some(released)) =
-            views::containment::find(id, tenant, &connection.with_short_timeout().client).await
-    {
-        let action = describe::containment_action(released.action());
-        let reason = escape(&released.reason);
-        submission.text.push_str(&format!(
-            "containment {id} released ({action}, {reason}); it no longer covers\n"
-        ));
-        submission
-            .text
-            .extend(released.targets.iter().map(target_line));
-        submission.details().containment = Some(released.value);
-    }
-    Ok(submission.into())
 }
 
 /// Lists the identities that the session used and that remain usable elsewhere.
@@ -472,40 +452,6 @@ fn refused_as(error: &anyhow::Error) -> Option<Reason> {
 
 fn target_line(target: &v1::Target) -> String {
     format!("  {}\n", escape(&describe::target(target)))
-}
-
-/// Refuses a containment that is not the tenant's. One that stops all tenants is in the list of
-/// each, and belongs to none.
-async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<()> {
-    if tenant == "*" {
-        return Ok(());
-    }
-    match views::containment::find_on_any_node(id, tenant, connection).await {
-        Ok(Some(containment))
-            if containment
-                .targets
-                .iter()
-                .all(|target| target.tenant_id == tenant) =>
-        {
-            Ok(())
-        }
-        Ok(Some(_)) => {
-            bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'")
-        }
-        Ok(None) => bail!(
-            "no answering node knows containment {id} of tenant {tenant}, so nothing was released"
-        ),
-        // The signer may lack the role to read the list, and signing also works offline.
-        Err(error) => {
-            errln!(
-                "{}",
-                escape(&format!(
-                    "could not check whether containment {id} belongs to tenant {tenant}: {error}"
-                ))
-            );
-            Ok(())
-        }
-    }
 }
 
 pub(super) async fn list(

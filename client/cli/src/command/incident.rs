@@ -56,8 +56,11 @@ pub(crate) enum IncidentCommand {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]
         tenant: String,
-        /// Stop before this entry index or time [default: the end of the log now; waits until that
-        /// is provable]
+        /// Start at this entry index or time [default: the first entry of its subjects]
+        #[arg(long, value_name = "INDEX|TIME")]
+        from: Option<WindowBound>,
+        /// Stop before this entry index or time [default: the release of its containments, or else
+        /// now]
         #[arg(long, value_name = "INDEX|TIME")]
         to: Option<WindowBound>,
         /// Reason for the query: recorded in the log with your identity
@@ -197,14 +200,11 @@ pub(super) async fn run(
         IncidentCommand::Scope {
             id,
             tenant,
+            from,
             to,
             purpose,
         } => {
-            let window = Window {
-                from: None,
-                to,
-                purpose,
-            };
+            let window = Window { from, to, purpose };
             scope(&id, &tenant, &window, connection).await
         }
         IncidentCommand::List { tenant, closed } => list(&tenant, closed, connection).await,
@@ -227,8 +227,12 @@ async fn scope(
         .targets
         .as_ref()
         .map_or_else(String::new, targets::report);
-    let text =
-        query_result::blast_radius(&scope.radius) + &at_targets + &not_proven(&scope.not_proven);
+    let text = format!(
+        "period: {}\n{}{at_targets}{}",
+        scope.period,
+        query_result::blast_radius(&scope.radius),
+        not_proven(&scope.not_proven)
+    );
     let exit = query_result::exit_of(scope.radius.summary.completeness());
     Ok(CommandOutput::new(text, scope).with_exit(exit))
 }

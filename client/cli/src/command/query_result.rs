@@ -85,15 +85,30 @@ pub(crate) fn blast_radius(radius: &BlastRadius) -> String {
         );
     }
 
+    let figure = |total: String, despite_block: Option<String>| {
+        let intro = if radius.at_least { "at least " } else { "" };
+        let part =
+            despite_block.map_or_else(String::new, |it| format!(", of which {it} despite a block"));
+        format!("{intro}{total}{part}")
+    };
     let mut quantities = Vec::new();
     if radius.records.0 > 0 {
-        quantities.push(("records", grouped(radius.records.0)));
+        let blocked = Some(radius.records_despite_block.0).filter(|it| *it > 0);
+        quantities.push((
+            "records",
+            figure(grouped(radius.records.0), blocked.map(grouped)),
+        ));
     }
-    for (currency, minor) in &radius.paid {
-        quantities.push(match Currency::parse(currency) {
-            Some(currency) => ("paid", currency.format(minor.0)),
-            None => ("minor units paid", grouped(minor.0)),
-        });
+    for (code, minor) in &radius.paid {
+        let currency = Currency::parse(code);
+        let format = |minor: u64| currency.map_or_else(|| grouped(minor), |it| it.format(minor));
+        let blocked = radius.paid_despite_block.get(code).map(|it| format(it.0));
+        let name = if currency.is_some() {
+            "paid"
+        } else {
+            "minor units paid"
+        };
+        quantities.push((name, figure(format(minor.0), blocked)));
     }
 
     let gap = if quantities.is_empty() { "" } else { "\n" };

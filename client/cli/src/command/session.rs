@@ -238,7 +238,7 @@ async fn show(
     for entry in &detail.log_entries {
         tally.add(entry);
     }
-    let phrases = tally.totals().phrases();
+    let phrases = tally.phrases();
     if !phrases.is_empty() {
         rows.push(("reported", phrases.join(", ")));
     }

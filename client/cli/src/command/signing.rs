@@ -22,6 +22,7 @@ use proofline_views::{
     error::in_one_line,
     names,
     report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
+    retention::WaitingErasures,
     rules::changes::{ChangedNames, RuleChanges},
 };
 use prost::Message as _;
@@ -30,7 +31,7 @@ use crate::{
     arguments::{PublicKeyArguments, SignerFile, SigningArguments},
     exit::{Exit, UsageError},
     identity::ProfileIdentity,
-    output::{CommandOutput, facts},
+    output::{CommandOutput, facts, waiting_lines},
     progress,
     prompt::read_key,
 };
@@ -328,6 +329,23 @@ pub(super) fn signatories_if_any(
 /// Submits a signed command and verifies its inclusion: an acknowledgement alone is unverified. If
 /// the proof fails, retries on every other node, which is safe because commands are idempotent.
 pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<Submission> {
+    let releases_hold = matches!(command.decode_action(), Ok(Action::ReleaseHold(_)));
+    let mut submission = send_and_prove(command, connection).await?;
+
+    // Nothing else would remind anybody of an erasure that the hold has deferred.
+    if let Some(index) = submission
+        .committed()
+        .filter(|_| releases_hold)
+        .map(|it| it.index.0)
+    {
+        let waiting = WaitingErasures::after_release(index, connection).await;
+        submission.text += &waiting_lines(&waiting);
+        submission.details().waiting = waiting;
+    }
+    Ok(submission)
+}
+
+async fn send_and_prove(command: SignedCommand, connection: &Connection) -> Result<Submission> {
     let committed = connection.client.submit(command.clone()).await?;
     let node = connection.client.link().endpoint().to_owned();
     if registers_second_node(&command, connection).await {

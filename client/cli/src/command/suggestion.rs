@@ -122,6 +122,32 @@ async fn suggestion(key: &EntryKey, connection: &Connection) -> Option<String> {
     nearest(&key.value, known).map(|id| format!("did you mean \"{}\"?", escape(&id)))
 }
 
+/// Returns the sessions `THREAD/NAME` that are not below the session `THREAD`. The packages of release
+/// 0.5.0 gave such a session to each named agent of a conversation. A failed lookup finds none.
+pub(super) async fn separate_sessions_of(
+    thread: &SessionName,
+    connection: &Connection,
+) -> Vec<String> {
+    let lookup = connection.client.sessions(&thread.tenant_id, usize::MAX);
+    let Ok(Ok((sessions, _))) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await else {
+        return Vec::new();
+    };
+
+    let roots = sessions
+        .into_iter()
+        .filter(|it| it.parent_session_id.is_empty());
+    roots
+        .map(|it| it.session_id)
+        .filter(|id| is_of_thread(id, &thread.session_id))
+        .collect()
+}
+
+fn is_of_thread(session: &str, thread: &str) -> bool {
+    session
+        .strip_prefix(thread)
+        .is_some_and(|rest| rest.starts_with('/'))
+}
+
 /// Lists the known names of the key's kind. Only sessions and agents can be listed.
 async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>> {
     match key.dimension {
@@ -145,13 +171,16 @@ async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>> 
         .collect())
 }
 
-/// Returns the closest known name; `None` if none is close, or if the name itself is known.
+/// Returns a session of the thread with this name, or else the closest known name; `None` if there is
+/// neither, or if the name itself is known.
 fn nearest(typed: &str, known: Vec<String>) -> Option<String> {
+    let of_thread = known.iter().find(|it| is_of_thread(it, typed)).cloned();
     let (edits, name) = known
         .into_iter()
         .map(|name| (strsim::levenshtein(typed, &name), name))
-        .min()?;
-    (edits > 0 && edits * 3 <= typed.chars().count()).then_some(name)
+        .min()
+        .filter(|(edits, _)| *edits > 0)?;
+    of_thread.or((edits * 3 <= typed.chars().count()).then_some(name))
 }
 
 #[cfg(test)]
@@ -161,12 +190,14 @@ mod tests {
     #[test]
     fn only_similar_other_names_are_suggested() {
         let known = || {
-            ["run-42", "ticket-88", "ticket-99"]
+            ["run-42", "ticket-88", "ticket-99", "ticket-7/billing"]
                 .map(str::to_owned)
                 .to_vec()
         };
         assert_eq!(nearest("tickt-88", known()).as_deref(), Some("ticket-88"));
         assert_eq!(nearest("run42", known()).as_deref(), Some("run-42"));
+        let of_thread = nearest("ticket-7", known());
+        assert_eq!(of_thread.as_deref(), Some("ticket-7/billing"));
         assert_eq!(nearest("ticket-99", known()), None, "it is there");
         assert_eq!(nearest("something-else", known()), None);
         assert_eq!(nearest("run42", Vec::new()), None);

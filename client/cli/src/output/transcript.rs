@@ -5,14 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::event::Body;
-use proofline_verifier::model::call;
+use proofline_verifier::model::{
+    call,
+    fold::{Call, Calls, Report},
+};
 use proofline_verifier::{
     LogEntry,
     describe::{self as words, ContentText},
     escape, escape_json,
 };
 use proofline_views::{
-    action::event_body,
     content::{Content, ContentList},
     entry::DecodedEntry,
 };
@@ -35,38 +37,22 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
     }
 
     // A later report of a call that has no arguments of its own only adds its outcome to the first.
-    let first_report = |entry: &LogEntry| {
-        let first = entry
-            .same_call_as()
-            .filter(|_| content.of(entry.index.0).is_none())?;
-        entries
-            .get(
-                entries
-                    .binary_search_by_key(&first, |candidate| candidate.index)
-                    .ok()?,
-            )?
-            .event
-            .as_ref()
+    let calls = Calls::from_iter(entries);
+    let shown_with = |report: &Report| {
+        let has_first = calls.attempt_of(report.index).and_then(Call::first_report);
+        let first = has_first.filter(|_| content.of(report.index).is_none());
+        first.unwrap_or(report).index
     };
-    let mut outcomes = BTreeMap::<&[u8], Vec<&LogEntry>>::new();
-    let mut first_ids = BTreeMap::<&[u8], &[u8]>::new();
-    for entry in entries {
-        match (
-            event_body(entry),
-            entry.event.as_ref().zip(first_report(entry)),
-        ) {
-            (Some(Body::ActionIntent(_)), Some((own, first))) => {
-                first_ids.insert(&own.event_id, &first.event_id);
-            }
-            (Some(Body::ActionOutcome(outcome)), _) => {
-                let named = intent_of(entry, outcome, entries);
-                outcomes
-                    .entry(first_ids.get(named).copied().unwrap_or(named))
-                    .or_default()
-                    .push(entry);
-            }
-            _ => {}
-        }
+    let report_of = |entry: &LogEntry| {
+        let attempt = calls.attempt_of(entry.index.0)?;
+        let own = attempt.reports.iter().find(|it| it.index == entry.index.0);
+        own.or_else(|| attempt.report_of(entry.index.0))
+            .map(shown_with)
+    };
+
+    let mut outcomes = BTreeMap::<_, Vec<&LogEntry>>::new();
+    for entry in entries.iter().filter(|it| call::outcome(it).is_some()) {
+        outcomes.entry(report_of(entry)).or_default().push(entry);
     }
 
     let block = |index: u64| {
@@ -119,7 +105,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
         }
 
         match &event.body {
-            Some(Body::ActionIntent(_)) if !first_ids.contains_key(event.event_id.as_slice()) => {
+            Some(Body::ActionIntent(_)) if report_of(entry) == Some(index) => {
                 let cause = match prompt {
                     Some(prompt_index) if prompt != last_prompt => {
                         format!(" (for the prompt in entry {prompt_index})")
@@ -135,16 +121,15 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
                 text += &format!("\n{}\n{}", escape(title.trim_end()), block(index));
                 text.extend(
                     outcomes
-                        .remove(event.event_id.as_slice())
+                        .remove(&Some(index))
                         .into_iter()
                         .flatten()
                         .map(outcome),
                 );
             }
             // An outcome whose intent is not in this session.
-            Some(Body::ActionOutcome(reported))
-                if outcomes.contains_key(intent_of(entry, reported, entries))
-                    && content.of(index).is_some() =>
+            Some(Body::ActionOutcome(_))
+                if report_of(entry).is_none() && content.of(index).is_some() =>
             {
                 text += &format!("\n{}", outcome(entry));
             }
@@ -197,31 +182,6 @@ pub(crate) fn text_block(label: &str, content: &ContentText, length: Length) -> 
             .map(|json| format!("  other arguments: {}\n", escape_json(json))),
     );
     block
-}
-
-/// Returns the id of the report that an outcome names, unless the ledger found that it ends another call.
-fn intent_of<'a>(
-    entry: &LogEntry,
-    outcome: &'a proofline_proto::v1::ActionOutcome,
-    entries: &'a [LogEntry],
-) -> &'a [u8] {
-    let named = outcome.intent_event_id.as_slice();
-    let Some(first) = call::ended_call(entry) else {
-        return named;
-    };
-
-    let later = entries
-        .iter()
-        .skip(entries.partition_point(|it| it.index.0 < first));
-    let reports = later
-        .take_while(|it| it.index < entry.index)
-        .filter(|it| call::first_report(it) == first);
-    let ids: Vec<_> = reports
-        .filter_map(|it| Some(it.event.as_ref()?.event_id.as_slice()))
-        .collect();
-    ids.first()
-        .filter(|_| !ids.contains(&named))
-        .unwrap_or(&named)
 }
 
 #[cfg(test)]

@@ -103,6 +103,10 @@ fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
                     a.title href=(at.link("/approvals", "entry", index)) {
                         (text(&title(request.intent.as_ref(), &request.call.tool)))
                     }
+                    @if let Some(intent) = request.intent.as_ref().filter(|it| it.amount_minor > 0) {
+                        @let currency = proofline_verifier::model::Currency::parse(&intent.currency);
+                        " " span.tight { (views::calls::money(intent.amount_minor, currency)) }
+                    }
                     @if let Some(resource) = request
                         .intent
                         .as_ref()

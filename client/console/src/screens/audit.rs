@@ -57,6 +57,7 @@ impl Screen for AuditScreen {
                         input type="number" name="sample" min="1" max="1000" placeholder="25";
                     }
                     (at.field("Seed, chosen by the auditor", "seed", "text", ""))
+                    (at.select("Table of all calls", "calls", &[("", "Left out"), ("1", "Included")]))
                     (at.field("Reason (recorded in the log)", "purpose", "text", ""))
                 }
                 fieldset {

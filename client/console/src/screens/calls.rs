@@ -75,7 +75,10 @@ impl Screen for CallsScreen {
         outcomes.extend(labels.iter().map(|(name, label)| (*name, label.as_str())));
         let own = html! {
             (at.field("Call", "outline", "text", "Any"))
-            @if at.query.get("session").is_some() { (at.field("Session", "session", "text", "")) }
+            @if at.query.get("session").is_some() {
+                (at.field("Session", "session", "text", ""))
+                (at.select("Sub-agents", "without-sub-agents", &[("", "Included"), ("1", "Left out")]))
+            }
             (at.select("Verdict", "verdict", &VERDICTS))
             (at.select("Outcome", "outcome", &outcomes))
         };
@@ -97,10 +100,12 @@ impl Screen for CallsScreen {
         let options = [
             "agent", "session", "tool", "outline", "resource", "rule", "verdict", "outcome",
         ];
-        let command = if at.query.get("exact").is_some() {
-            "log calls --exact"
-        } else {
-            "log calls"
+        let is_alone = self.filter.without_sub_agents && at.query.get("session").is_some();
+        let command = match (at.query.get("exact").is_some(), is_alone) {
+            (false, false) => "log calls",
+            (false, true) => "log calls --without-sub-agents",
+            (true, false) => "log calls --exact",
+            (true, true) => "log calls --exact --without-sub-agents",
         };
         let line = at
             .line(command)

@@ -189,7 +189,7 @@ impl Screen for EntryScreen {
                     }
                 }
             }
-            (export::how_to_verify(&format!("{}.tlog-proof", entry.index)))
+            (export::how_to_verify(at, &format!("{}.tlog-proof", entry.index)))
             @if self.is_action {
                 (panel("From prompt to outcome", self.lineage.basis(), self.links(at)))
             }

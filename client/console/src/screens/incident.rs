@@ -9,7 +9,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use proofline_proto::v1::{self, TargetKind, command::Action};
-use proofline_verifier::{LogEntry, dimension_name};
+use proofline_verifier::{
+    LogEntry, RAN_DESPITE_BLOCK, dimension_name,
+    model::{self, call},
+    rfc3339_of_nanoseconds,
+};
 use proofline_views::{
     self as views, Listing,
     action::is_blocked,
@@ -39,6 +43,10 @@ const EFFECTS_MAX: usize = 3;
 pub(super) struct IncidentScreen {
     /// The subjects of the page: the session of an event, or the targets of containments.
     subjects: Vec<v1::Target>,
+    /// The containments that the link names. Their release ends the period of the page.
+    own_containments: Vec<u64>,
+    /// The beginning of that period, as the link gives it.
+    from_unix_ns: Option<u64>,
     /// The verified entry that the link names, or that caused the containment.
     cause: Option<LogEntry>,
     incidents: Loadable<IncidentList>,
@@ -54,6 +62,9 @@ pub(super) struct IncidentScreen {
 impl Screen for IncidentScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let connection = view.connection();
+        let from_unix_ns = view.query.time("from")?;
+        view.update(|screen| screen.from_unix_ns = from_unix_ns);
+
         tokio::join!(
             view.fill(
                 |screen| &mut screen.incidents,
@@ -108,6 +119,7 @@ impl Screen for IncidentScreen {
             &[],
         )
         .await;
+        later_outcomes(view).await;
         check_targets(view).await
     }
 
@@ -118,6 +130,12 @@ impl Screen for IncidentScreen {
             entries,
         )
         .await;
+
+        view.update(|screen| {
+            if let Some(unix_ns) = screen.released_unix_ns() {
+                screen.lineage.end_at(unix_ns);
+            }
+        });
 
         if entries.iter().any(views::incident::is_changed_by) {
             view.fill(
@@ -136,6 +154,11 @@ impl Screen for IncidentScreen {
             .any(|entry| entry.event.is_none() || is_blocked(entry))
         {
             effects(view).await;
+        }
+        let is_uncovered_run =
+            |entry: &LogEntry| call::has_built_in(entry, RAN_DESPITE_BLOCK) && !is_blocked(entry);
+        if entries.iter().any(is_uncovered_run) {
+            later_outcomes(view).await;
         }
         Ok(())
     }
@@ -206,6 +229,9 @@ async fn subjects(
             .context("this tenant has no such incident")?;
         incidents.containments_of(id, &known.containments).collect()
     };
+
+    let ids = containments.iter().map(|it| it.containment_id).collect();
+    view.update(|screen| screen.own_containments = ids);
 
     let mut subjects = Vec::new();
     for target in containments
@@ -309,7 +335,38 @@ async fn effects(view: &View<IncidentScreen>) {
     }
 }
 
+/// Adds the outcomes that the containments did not cover. The log records each read, so it is not
+/// repeated for every new entry.
+async fn later_outcomes(view: &View<IncidentScreen>) {
+    let known: Vec<_> = view.read(|screen| {
+        let effects = screen.effects.iter();
+        effects
+            .filter_map(|(id, it)| Some((*id, it.get()?.clone())))
+            .collect()
+    });
+
+    for (id, mut effect) in known {
+        effect.read_later_outcomes(view.connection()).await;
+        view.update(|screen| {
+            if let Some(Loadable::Ready(shown)) = screen.effects.get_mut(&id) {
+                shown.value = effect;
+            }
+        });
+    }
+}
+
 impl IncidentScreen {
+    /// Returns the containment whose release ended the period.
+    fn released(&self) -> Option<&v1::ContainmentSummary> {
+        let known = self.containment.get()?;
+        let own = self.own_containments.iter().filter_map(|id| known.get(*id));
+        model::last_release(own.map(|it| &**it))
+    }
+
+    fn released_unix_ns(&self) -> Option<u64> {
+        Some(self.released()?.release.as_ref()?.committed_unix_ns)
+    }
+
     fn lineage_query(&self) -> Option<QueryParams> {
         let walk = proofline_verifier::internal::walk_of_subjects(&self.subjects)?;
         let question = walk.question?;
@@ -322,7 +379,14 @@ impl IncidentScreen {
             params.and(name, &key.value)
         });
 
-        Some(trace::below(params))
+        let period = [("from", self.from_unix_ns), ("to", self.released_unix_ns())];
+        Some(
+            period
+                .into_iter()
+                .fold(trace::below(params), |params, (name, bound)| {
+                    params.and(name, bound.map(rfc3339_of_nanoseconds).unwrap_or_default())
+                }),
+        )
     }
 
     fn containments(&self) -> Vec<&Containment> {

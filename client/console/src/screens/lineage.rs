@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use maud::{Markup, html};
 use proofline_verifier::{EntryKey, LogEntry, dimension_name, model::call};
-use proofline_views::calls::{self, CallEvent, CallRow, RuleCatalog};
+use proofline_views::calls::{self, CallRow, RuleCatalog};
 
 use super::graph;
 use crate::{
@@ -156,7 +156,7 @@ impl Screen for LineageScreen {
                         }
                     },
                 ))
-                (export::how_to_verify("FILE"))
+                (export::how_to_verify(at, "FILE"))
             } @else if lineage_query(at).is_some() {
                 (html::empty("Loading…"))
             } @else {
@@ -215,7 +215,9 @@ impl LineageScreen {
     }
 
     fn calls(&self) -> Vec<CallRow> {
-        let mut rows = calls::rows_of(self.lineage.entries.values().filter_map(CallEvent::of));
+        let mut rows = calls::rows(self.lineage.quantities.calls(), |index| {
+            CallRow::head(self.lineage.entries.get(&index)?)
+        });
         self.rules.narrow_all(&mut rows);
         rows
     }

@@ -191,7 +191,7 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
                 dd { code { (hex::encode(&set.digest)) } }
             }
         }
-        (table(
+        (html::brief_table(
             &[
                 "Rule",
                 "Severity",
@@ -199,6 +199,7 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
                 &since(active),
                 "Newest finding",
             ],
+            &["Severity", &since(active), "Newest finding"],
             "No active rules.",
             rows,
         ))

@@ -7,10 +7,7 @@ use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::{LogEntry, describe::QuantityTally};
 use proofline_views::{
-    Listing,
-    action::{is_action, is_blocked},
-    containment::ContainmentIndex,
-    rules::RuleDescriptions,
+    Listing, action::is_action, containment::ContainmentIndex, rules::RuleDescriptions,
     session::Rejections,
 };
 
@@ -139,7 +136,7 @@ impl Screen for SessionScreen {
             }))
             (panel("Timeline", lineage.basis(), self.timeline(at, &timeline)))
             (graph::panel(at, lineage, &lineage_address))
-            (export::how_to_verify("FILE"))
+            (export::how_to_verify(at, "FILE"))
             @if lineage.sessions.len() > 1 {
                 (panel(
                     "Sub-agent sessions",
@@ -242,7 +239,9 @@ impl SessionScreen {
         let mut tally = QuantityTally::default();
         timeline.entries().for_each(|entry| tally.add(entry));
         let actions = || timeline.entries().filter(|entry| is_action(entry));
-        let blocked = actions().filter(|entry| is_blocked(entry)).count();
+        let blocked = actions()
+            .filter(|entry| self.lineage.action(entry).is_blocked())
+            .count();
 
         html! {
             (self.lineage.problems())
@@ -258,7 +257,7 @@ impl SessionScreen {
                             " · " (html::count(count, thing))
                         }
                     }
-                    @for quantity in tally.totals().phrases() {
+                    @for quantity in tally.phrases() {
                         " · "
                         strong { (quantity) }
                     }

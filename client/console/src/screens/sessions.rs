@@ -243,7 +243,8 @@ impl SessionsScreen {
                     }
                 }
                 td {
-                    a href=(at.link("/calls", "session", &session.id)) { (number(session.actions)) }
+                    @let own = QueryParams::of("session", &session.id).and("without-sub-agents", 1);
+                    a href=(at.address("/calls", &own)) { (number(session.actions)) }
                     @if session.denied > 0 {
                         " " (badge(Tone::Bad, format!("{} denied", number(session.denied))))
                     }

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use proofline_proto::v1::Dimension;
-use proofline_views::calls::{CallFilter, CallOutcome, CallRow, CallVerdict};
+use proofline_views::calls::{CallFilter, CallOutcome, CallRow};
 use rusqlite::{Row, params};
 
 use super::{Page, TenantReader, bound, sql_list};
 use crate::{
     error::IndexError,
-    model::{NameKind, numbered},
+    model::{NameKind, decoded},
 };
 
 /// The lists of several names must be sorted together. From this length on, it is quicker to go
@@ -31,6 +31,10 @@ impl TenantReader {
         before: Option<u64>,
         limit: usize,
     ) -> Result<Page<CallRow>, IndexError> {
+        let mut filter = filter.clone();
+        filter.add_sub_agents(|parent| self.sub_agents(parent))?;
+        let filter = &filter;
+
         let tenant = self.tenant_id()?;
         let mut end = (bound(filter.to_unix_ns), 0);
         if before.is_some() {
@@ -42,7 +46,8 @@ impl TenantReader {
         }
 
         let mut statement = self.database.prepare(&self.candidate_calls(filter)?)?;
-        let from = bound(filter.from_unix_ns.or(Some(0)));
+        let from = filter.from_unix_ns.unwrap_or(0);
+        let from = bound(Some(from.saturating_sub(CallFilter::RETRY_DELAY_MAX_NS)));
         let mut candidates = statement.query(params![tenant, from, end.0, end.1])?;
 
         let mut names = NameCache {
@@ -62,6 +67,12 @@ impl TenantReader {
         Ok(Page::new(rows, limit, |row| row.index.0))
     }
 
+    fn sub_agents(&self, parent: &str) -> Result<Vec<String>, IndexError> {
+        let query = "SELECT child.value FROM names own JOIN sub_agents ON parent = own.id
+            JOIN names child ON child.id = sub_agents.child WHERE own.scope = ? AND own.value = ?";
+        self.rows(query, params![self.tenant_id()?, parent], |row| row.get(0))
+    }
+
     fn candidate_calls(&self, filter: &CallFilter) -> Result<String, IndexError> {
         // A partial index is used only if the query repeats its condition.
         let mut conditions = String::new();
@@ -74,14 +85,20 @@ impl TenantReader {
             }
         }
         if !filter.verdicts.is_empty() {
-            conditions += &format!(
-                " AND verdict IN {}",
-                sql_list(filter.verdicts.iter().map(|it| *it as u64))
-            );
+            let bits = filter
+                .verdicts
+                .iter()
+                .fold(0, |bits, it| bits | 1 << *it as u8);
+            conditions += &format!(" AND verdicts & {bits} != 0");
             if filter.verdicts.iter().all(|it| it.stops()) {
-                conditions += " AND verdict IN (1, 2, 3)";
+                conditions += " AND verdicts & 14 != 0";
                 index = "stopped_calls";
             }
+        }
+
+        // Only a held call can have happened before the period, and been retried in it.
+        if let Some(from) = filter.from_unix_ns {
+            conditions += &format!(" AND (c.ns >= {} OR verdicts & 4 != 0)", bound(Some(from)));
         }
 
         // The shortest list drives the query. One name's list is in order already.
@@ -174,7 +191,7 @@ impl NameCache<'_> {
             .strip_prefix(&format!("{issuer} "))
             .filter(|_| !issuer.is_empty());
 
-        Ok(CallRow {
+        let head = CallRow {
             index: row.get::<_, u64>(0)?.into(),
             happened_unix_ns: row.get::<_, u64>(2)?.into(),
             committed_unix_ns: row.get::<_, u64>(3)?.into(),
@@ -186,15 +203,10 @@ impl NameCache<'_> {
             outline: self.value(row.get(9)?)?,
             rule_set: self.value(row.get(10)?)?,
             resources: self.list(&row.get::<_, String>(11)?)?,
-            deciding_rules: self.list(&row.get::<_, String>(12)?)?,
-            findings: self.list(&row.get::<_, String>(13)?)?,
-            amount: row.get(14)?,
-            verdict: numbered(&CallVerdict::ALL, row.get(15)?)?,
-            outcome: numbered(&CallOutcome::ALL, row.get(16)?)?,
-            outcome_index: row.get::<_, Option<u64>>(18)?.map(Into::into),
-            target: None,
-            target_index: None,
-        })
+            amount: row.get(12)?,
+            ..CallRow::default()
+        };
+        Ok(head.with(&decoded(row, 15)?))
     }
 
     fn list(&mut self, ids: &str) -> Result<Vec<String>, IndexError> {

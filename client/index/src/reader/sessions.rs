@@ -91,7 +91,7 @@ impl TenantReader {
             .map(value_of)
             .join(", ");
         let query = format!("SELECT {names}, first_index, first_ns, last_ns, entries, actions, denied, held,
-               (SELECT count(*) FROM open_intents WHERE session = first_index), coalesce(outcome, 0), is_sealed, vantages
+               (SELECT count(*) FROM open_calls WHERE session = s.name), coalesce(outcome, 0), is_sealed, vantages
              FROM sessions s WHERE tenant = ?1 AND first_index IN (
                SELECT DISTINCT {order} FROM {from}
                WHERE tenant = ?1 AND {order} < ?2 AND last_ns >= ?3 AND first_ns < ?4 AND verdicts & ?5 = ?5{conditions}

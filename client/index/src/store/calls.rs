@@ -1,25 +1,62 @@
-//! Writes calls, and joins outcomes with them.
+//! Writes calls. Each row keeps its call's parts, so that the fold can add those of a later batch.
+
+use std::collections::{BTreeSet, HashMap};
 
 use proofline_proto::v1::Dimension;
-use proofline_views::calls::{CallEnd, CallEvent, CallReport, CallRow, CallVerdict};
+use proofline_verifier::model::fold::{Call, Calls, End, Part, Report};
+use proofline_views::{
+    calls::{CallOutcome, CallRow, CallVerdict},
+    clock::HOUR_NS,
+};
+use prost::Message as _;
 use rusqlite::{OptionalExtension as _, Result, params};
 
 use super::TenantWriter;
-use crate::model::{NameKind, numbered};
+use crate::model::{DAY, HOUR, NameKind, decoded};
 
 /// A row of `call_keys`.
 type CallKey = (u64, u64, u64);
 
+/// What the file has of a call.
+struct StoredCall {
+    unix_ns: u64,
+    agent: Option<u64>,
+    call: Call,
+}
+
 impl TenantWriter<'_> {
     pub(super) fn calls(&self) -> Result<()> {
-        let mut keys = Vec::new();
-        for event in &self.changes.calls {
-            match event {
-                CallEvent::Report(report, row) => {
-                    self.report(report)?;
-                    row.iter().try_for_each(|row| self.call(row, &mut keys))?;
+        let mut calls = Calls::default();
+        let mut stored = HashMap::new();
+        for (session, part) in &self.changes.call_parts {
+            for index in self.linked_calls(session, part)? {
+                if !stored.contains_key(&index)
+                    && let Some(known) = self.stored_call(index)?
+                {
+                    known
+                        .call
+                        .clone()
+                        .into_parts()
+                        .for_each(|part| calls.add_part(session, part));
+                    stored.insert(index, known);
                 }
-                CallEvent::End(end) => self.end(end, &mut keys)?,
+            }
+            if let Part::Report(report) = part {
+                for end in self.take_early_outcomes(session, report)? {
+                    calls.add_part(session, Part::End(end));
+                }
+            }
+            calls.add_part(session, part.clone());
+        }
+
+        let mut keys = Vec::new();
+        for call in calls.whole() {
+            let first = call.first_reports().next().map(|it| it.index);
+            match first.map(|it| (it, stored.get(&it), self.changes.call_heads.get(&it))) {
+                Some((index, Some(known), _)) => self.update(index, known, call, &mut keys)?,
+                Some((_, None, Some(head))) => self.insert(head, call, &mut keys)?,
+                Some((_, None, None)) => (),
+                None => self.keep_early_outcomes(&call)?,
             }
         }
 
@@ -31,124 +68,260 @@ impl TenantWriter<'_> {
             .try_for_each(|key| insert.execute(key).map(drop))
     }
 
-    fn report(&self, report: &CallReport) -> Result<()> {
-        let upsert = "INSERT INTO call_reports VALUES (?1, ?2, ?3, ?4)
-            ON CONFLICT DO UPDATE SET call = ?3, is_blocked = ?4 WHERE ?4 >= is_blocked";
-        let values = params![
-            self.session(&report.session),
-            report.event_id,
-            report.call,
-            report.is_blocked
-        ];
-        self.database
-            .prepare_cached(upsert)?
-            .execute(values)
-            .map(drop)
+    /// Returns the rows that a part may belong to. The fold decides whether it does.
+    fn linked_calls(&self, session: &str, part: &Part) -> Result<BTreeSet<u64>> {
+        let (entries, name) = match part {
+            Part::Report(it) => (
+                [it.same_call_as, it.used_request.filter(|_| !it.is_in_scope)],
+                None,
+            ),
+            Part::End(it) => (
+                [it.stated_attempt, None],
+                it.stated_attempt.is_none().then_some(&it.report_id),
+            ),
+            Part::Answer(it) => ([Some(it.request), None], Some(&it.action_digest)),
+        };
+        let entries = entries.into_iter().flatten();
+        let earlier: Vec<_> = entries
+            .filter(|it| !self.changes.call_heads.contains_key(it))
+            .collect();
+
+        let query = "SELECT call FROM call_links WHERE session = ? AND link = ?";
+        let mut query = self.database.prepare_cached(query)?;
+        let mut found = BTreeSet::from_iter(earlier.iter().copied());
+        for link in earlier
+            .iter()
+            .map(|it| it.to_be_bytes().to_vec())
+            .chain(name.cloned())
+        {
+            for call in query.query_map(params![self.session(session), link], |row| {
+                row.get::<_, u64>(0)
+            })? {
+                found.insert(call?);
+            }
+        }
+        Ok(found)
     }
 
-    fn call(&self, row: &CallRow, keys: &mut Vec<CallKey>) -> Result<()> {
-        let session = self.key(Dimension::Session, &row.session);
-        let person = self.key(Dimension::Principal, &row.principal().key());
-        let agent = self.key(Dimension::Agent, &row.agent);
-        let tool = self.key(Dimension::Tool, &row.tool);
-        let outline = self.name(NameKind::Outline, &row.outline);
-        let resources = self.keys(Dimension::Resource, &row.resources);
-        let findings = self.keys(Dimension::Rule, &row.findings);
+    fn stored_call(&self, index: u64) -> Result<Option<StoredCall>> {
+        let query = "SELECT ns, agent, parts FROM calls WHERE entry_index = ? AND tenant = ?";
+        let found = self
+            .database
+            .prepare_cached(query)?
+            .query_row([index, self.tenant], |row| {
+                Ok(StoredCall {
+                    unix_ns: row.get(0)?,
+                    agent: row.get(1)?,
+                    call: decoded(row, 2)?,
+                })
+            });
+        found.optional()
+    }
 
-        let insert =
-            "INSERT INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, 0, NULL)";
-        self.database.prepare_cached(insert)?.execute(params![
-            row.index.0,
-            self.tenant,
-            row.happened_unix_ns.0,
-            row.committed_unix_ns.0,
-            session,
-            person,
-            self.name(NameKind::Issuer, &row.issuer),
-            agent,
-            tool,
-            outline,
-            self.name(NameKind::RuleSet, &row.rule_set),
-            list(&resources),
-            list(&self.keys(Dimension::Rule, &row.deciding_rules)),
-            list(&findings),
-            row.amount,
-            row.verdict as u8
-        ])?;
+    fn insert(&self, head: &CallRow, call: Call, keys: &mut Vec<CallKey>) -> Result<()> {
+        let session = self.key(Dimension::Session, &head.session);
+        let person = self.key(Dimension::Principal, &head.principal().key());
+        let agent = self.key(Dimension::Agent, &head.agent);
+        let tool = self.key(Dimension::Tool, &head.tool);
+        let outline = self.name(NameKind::Outline, &head.outline);
+        let resources = self.keys(Dimension::Resource, &head.resources);
 
+        let (index, unix_ns) = (head.index.0, head.happened_unix_ns.0);
         let names = [session, person, agent, tool, outline]
             .into_iter()
             .flatten();
         keys.extend(
             names
-                .chain(resources)
-                .chain(findings)
-                .map(|name| (name, row.happened_unix_ns.0, row.index.0)),
+                .chain(resources.iter().copied())
+                .map(|name| (name, unix_ns, index)),
         );
-        Ok(())
-    }
 
-    fn end(&self, end: &CallEnd, keys: &mut Vec<CallKey>) -> Result<()> {
-        let named = if end.call.is_none() {
-            self.named_report(end)?
-        } else {
-            None
+        let new = StoredCall {
+            unix_ns,
+            agent,
+            call: Call::default(),
         };
-        let Some(index) = end.call.or(named.as_ref().map(|report| report.call)) else {
-            return Ok(());
-        };
+        self.add_changes(index, &new, &call, keys)?;
 
-        let query = "SELECT ns, verdict, resources FROM calls WHERE entry_index = ? AND tenant = ?";
-        let found = self
-            .database
-            .prepare_cached(query)?
-            .query_row([index, self.tenant], |row| {
-                Ok((
-                    row.get(0)?,
-                    numbered(&CallVerdict::ALL, row.get(1)?)?,
-                    row.get::<_, String>(2)?,
-                ))
-            });
-        let Some((unix_ns, verdict, mut resources)) = found.optional()? else {
-            return Ok(());
-        };
-
-        let known = resources.len();
-        for id in self.keys(Dimension::Resource, &end.resources) {
-            let text = id.to_string();
-            if !resources.split(' ').any(|it| it == text) {
-                resources += &list(&[id]);
-                keys.push((id, unix_ns, index));
-            }
-        }
-        if resources.len() > known {
-            let update = "UPDATE calls SET resources = ? WHERE entry_index = ?";
-            self.database
-                .prepare_cached(update)?
-                .execute(params![resources, index])?;
-        }
-
-        let (rank, outcome) = end.judged(verdict, named.as_ref());
-        let update = "UPDATE calls SET rank = ?1, outcome = ?2, outcome_index = ?3
-            WHERE entry_index = ?4 AND rank < ?1";
+        let insert = "INSERT INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
+        let (verdicts, outcome, parts) = columns(call);
+        let values = params![
+            index,
+            self.tenant,
+            unix_ns,
+            head.committed_unix_ns.0,
+            session,
+            person,
+            self.name(NameKind::Issuer, &head.issuer),
+            agent,
+            tool,
+            outline,
+            self.name(NameKind::RuleSet, &head.rule_set),
+            resources
+                .iter()
+                .map(|id| format!(" {id}"))
+                .collect::<String>(),
+            head.amount,
+            verdicts,
+            outcome,
+            parts
+        ];
         self.database
-            .prepare_cached(update)?
-            .execute(params![rank, outcome as u8, end.index, index])
+            .prepare_cached(insert)?
+            .execute(values)
             .map(drop)
     }
 
-    fn named_report(&self, end: &CallEnd) -> Result<Option<CallReport>> {
-        let query = "SELECT call, is_blocked FROM call_reports WHERE session = ? AND event_id = ?";
-        let id = params![self.session(&end.session), end.intent_event_id];
-        let found = self.database.prepare_cached(query)?.query_row(id, |row| {
-            Ok(CallReport {
-                session: end.session.clone(),
-                event_id: end.intent_event_id.clone(),
-                call: row.get(0)?,
-                is_blocked: row.get(1)?,
-            })
-        });
-        found.optional()
+    fn update(
+        &self,
+        index: u64,
+        known: &StoredCall,
+        call: Call,
+        keys: &mut Vec<CallKey>,
+    ) -> Result<()> {
+        self.add_changes(index, known, &call, keys)?;
+
+        let update = "UPDATE calls SET verdicts = ?, outcome = ?, parts = ? WHERE entry_index = ?";
+        let (verdicts, outcome, parts) = columns(call);
+        let values = params![verdicts, outcome, parts, index];
+        self.database
+            .prepare_cached(update)?
+            .execute(values)
+            .map(drop)
+    }
+
+    /// Brings the other tables up to date with the parts that a call has gained.
+    fn add_changes(
+        &self,
+        index: u64,
+        known: &StoredCall,
+        call: &Call,
+        keys: &mut Vec<CallKey>,
+    ) -> Result<()> {
+        let session = self.session(&call.session);
+        let mut link = self
+            .database
+            .prepare_cached("INSERT OR IGNORE INTO call_links VALUES (?, ?, ?)")?;
+        for report in call
+            .reports
+            .iter()
+            .filter(|it| !known.call.reports.contains(it))
+        {
+            let entry = report.index.to_be_bytes();
+            let own_entry = if report.index == index {
+                &[][..]
+            } else {
+                &entry
+            };
+            for name in [&report.event_id[..], &report.action_digest, own_entry] {
+                if !name.is_empty() {
+                    link.execute(params![session, name, index])?;
+                }
+            }
+        }
+
+        // A name of an earlier batch has its key already.
+        let rules = call
+            .reports
+            .iter()
+            .flat_map(|it| self.keys(Dimension::Rule, &it.findings));
+        let resources = call
+            .ends
+            .iter()
+            .flat_map(|it| self.keys(Dimension::Resource, &it.resources));
+        keys.extend(
+            rules
+                .chain(resources)
+                .map(|name| (name, known.unix_ns, index)),
+        );
+
+        let change = match (is_open(&known.call), is_open(call)) {
+            (false, true) => Some("INSERT OR IGNORE INTO open_calls VALUES (?, ?)"),
+            (true, false) => Some("DELETE FROM open_calls WHERE session = ? AND call = ?"),
+            _ => None,
+        };
+        if let Some(change) = change {
+            self.database
+                .prepare_cached(change)?
+                .execute([session, index])?;
+        }
+        self.recount(known, call)
+    }
+
+    /// The totals count a call by its first report. This moves it if a later one was stricter.
+    fn recount(&self, known: &StoredCall, call: &Call) -> Result<()> {
+        let counted = |report: Option<&Report>| {
+            let verdict = report.map(CallVerdict::of);
+            let is_denied = verdict == Some(CallVerdict::Deny);
+            let is_held = verdict.is_some_and(CallVerdict::stops) && !is_denied;
+            [is_denied, is_held].map(i64::from)
+        };
+        let [was_denied, was_held] =
+            counted(known.call.strictest().or(call.first_reports().next()));
+        let [is_denied, is_held] = counted(call.strictest());
+        let (denied, held) = (is_denied - was_denied, is_held - was_held);
+        if (denied, held) == (0, 0) {
+            return Ok(());
+        }
+
+        let session =
+            "UPDATE sessions SET denied = denied + ?, held = max(held + ?, 0) WHERE name = ?";
+        let values = params![denied, held, self.key(Dimension::Session, &call.session)];
+        self.database.prepare_cached(session)?.execute(values)?;
+
+        let tenant = "SELECT names.id FROM scopes own JOIN scopes ON scopes.tenant = own.tenant
+            JOIN names ON scope = scopes.id WHERE own.id = ? AND scopes.kind = ?";
+        let values = params![self.tenant, NameKind::Tenant.code()];
+        let tenant: Option<u64> = self
+            .database
+            .query_row(tenant, values, |row| row.get(0))
+            .optional()?;
+
+        let totals = "UPDATE totals SET denied = denied + ?1, held = max(held + ?2, 0)
+            WHERE scope = (SELECT scope FROM names WHERE id = ?3) AND hours = ?4 AND start = ?5 AND name = ?3";
+        let hour = known.unix_ns / HOUR_NS;
+        for name in tenant.into_iter().chain(known.agent) {
+            for hours in [HOUR, DAY] {
+                let values = params![denied, held, name, hours, hour - hour % hours];
+                self.database.prepare_cached(totals)?.execute(values)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn keep_early_outcomes(&self, call: &Call) -> Result<()> {
+        let insert = "INSERT OR IGNORE INTO early_outcomes VALUES (?, ?, ?, ?)";
+        for end in call
+            .ends
+            .iter()
+            .filter(|it| it.attempt.is_none() && !it.report_id.is_empty())
+        {
+            let values = params![
+                self.session(&call.session),
+                end.report_id,
+                end.index,
+                end.encode_to_vec()
+            ];
+            self.database.prepare_cached(insert)?.execute(values)?;
+        }
+        Ok(())
+    }
+
+    fn take_early_outcomes(&self, session: &str, report: &Report) -> Result<Vec<End>> {
+        let values = params![self.session(session), report.event_id];
+        let query = "SELECT part FROM early_outcomes WHERE session = ? AND event_id = ?";
+        let mut query = self.database.prepare_cached(query)?;
+        let ends: Vec<End> = query
+            .query_map(values, |row| decoded(row, 0))?
+            .collect::<Result<_>>()?;
+
+        if !ends.is_empty() {
+            self.database.execute(
+                "DELETE FROM early_outcomes WHERE session = ? AND event_id = ?",
+                values,
+            )?;
+        }
+        Ok(ends)
     }
 
     fn session(&self, id: &str) -> u64 {
@@ -168,6 +341,25 @@ impl TenantWriter<'_> {
     }
 }
 
-fn list(ids: &[u64]) -> String {
-    ids.iter().map(|id| format!(" {id}")).collect()
+/// Returns the columns `verdicts`, `outcome` and `parts`.
+fn columns(mut call: Call) -> (u8, u8, Vec<u8>) {
+    let verdicts = call
+        .reports
+        .iter()
+        .fold(0, |bits, it| bits | 1 << CallVerdict::of(it) as u8);
+    let (outcome, _) = CallOutcome::of(&call);
+    call.session.clear();
+    (verdicts, outcome as u8, call.encode_to_vec())
+}
+
+/// Returns whether its last attempt was allowed, and has no outcome.
+fn is_open(call: &Call) -> bool {
+    let last = call.first_reports().last();
+    last.is_some_and(|report| {
+        report.verdict() == proofline_proto::v1::Verdict::Allow
+            && call
+                .ends
+                .iter()
+                .all(|end| end.attempt != Some(report.index))
+    })
 }

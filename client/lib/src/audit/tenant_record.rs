@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use proofline_proto::{Reason, v1};
-use proofline_verifier::{AnswerError, AnswerFault, EntryIndex, LogEntry, model::Grants};
+use proofline_verifier::{
+    AnswerError, AnswerFault, EntryIndex, LogEntry,
+    model::{ErasureRequests, Grants},
+};
 use tonic::Streaming;
 
 use crate::{
@@ -26,16 +29,7 @@ impl Client {
         tenant: &str,
         purpose: &str,
     ) -> Result<Grants, EvidenceExportError> {
-        let request = v1::ReadTenantRecordRequest {
-            query: Some(v1::TenantQuery {
-                tenant_id: tenant.to_owned(),
-                kinds: vec![v1::EntryKind::Change.into()],
-                ..Default::default()
-            }),
-            purpose: purpose.to_owned(),
-            ..Default::default()
-        };
-
+        let request = changes_of(tenant, purpose);
         let mut grants = Grants::default();
         for log in 0..=self.learn_logs().await?.newest() {
             if !self
@@ -46,6 +40,27 @@ impl Client {
             }
         }
         Ok(grants)
+    }
+
+    /// Reads a tenant's deferred erasures, likewise. Also returns the ended logs that nobody serves.
+    ///
+    /// # Errors
+    /// [`EvidenceExportError`].
+    #[doc(hidden)]
+    pub async fn erasure_requests(
+        &self,
+        tenant: &str,
+        purpose: &str,
+    ) -> Result<(ErasureRequests, Vec<u32>), EvidenceExportError> {
+        let (mut requests, mut unserved) = (ErasureRequests::default(), Vec::new());
+        for log in 0..=self.learn_logs().await?.newest() {
+            let scan = self.scan_record(log, changes_of(tenant, purpose), |entry| {
+                requests.add(entry)
+            });
+            let is_served = scan.await?;
+            unserved.extend((!is_served).then_some(log));
+        }
+        Ok((requests, unserved))
     }
 
     /// Passes the entries of a record to a callback, without checking their proofs. Returns `false`
@@ -101,6 +116,18 @@ impl Client {
             }
             opened => Ok(Some(opened?)),
         }
+    }
+}
+
+fn changes_of(tenant: &str, purpose: &str) -> v1::ReadTenantRecordRequest {
+    v1::ReadTenantRecordRequest {
+        query: Some(v1::TenantQuery {
+            tenant_id: tenant.to_owned(),
+            kinds: vec![v1::EntryKind::Change.into()],
+            ..Default::default()
+        }),
+        purpose: purpose.to_owned(),
+        ..Default::default()
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use proofline_ledger::{Consequence, Rule};
 
-use super::row::{CallRow, CallVerdict};
+use super::row::{CallReport, CallRow, CallVerdict};
 use crate::{connection::Connection, error::could_not_check, rules};
 
 /// The rules of some sets, by each set's digest.
@@ -15,8 +15,9 @@ pub struct RuleCatalog(BTreeMap<String, Vec<Rule>>);
 impl RuleCatalog {
     /// Fetches the sets of the calls that several rules matched. A failure is only a warning.
     pub async fn load(rows: &[CallRow], connection: &Connection) -> Self {
-        let unclear = rows.iter().filter(|row| row.deciding_rules.len() > 1);
-        let digests: BTreeSet<_> = unclear.map(|row| row.rule_set.clone()).collect();
+        let reports = rows.iter().flat_map(|row| &row.reports);
+        let unclear = reports.filter(|it| it.deciding_rules.len() > 1);
+        let digests: BTreeSet<_> = unclear.map(|it| it.rule_set.clone()).collect();
 
         let mut catalog = Self::default();
         if !digests.is_empty()
@@ -31,27 +32,34 @@ impl RuleCatalog {
 
     /// Removes the deciding rules that cannot have given a call's verdict.
     pub fn narrow_all(&self, rows: &mut [CallRow]) {
-        rows.iter_mut().for_each(|row| self.narrow(row));
+        for row in rows {
+            for report in &mut row.reports {
+                self.narrow(report);
+                if report.index == row.index {
+                    row.deciding_rules.clone_from(&report.deciding_rules);
+                }
+            }
+        }
     }
 
-    fn narrow(&self, row: &mut CallRow) {
-        let Some(rules) = self.0.get(&row.rule_set) else {
+    fn narrow(&self, report: &mut CallReport) {
+        let Some(rules) = self.0.get(&report.rule_set) else {
             return;
         };
 
-        let decides = |rule: &Rule| match (rule.consequence, row.verdict) {
+        let decides = |rule: &Rule| match (rule.consequence, report.verdict) {
             (Consequence::Alert, _) => false,
             (_, CallVerdict::Allow | CallVerdict::Unasked) => true,
             (Consequence::RequireApproval, verdict) => verdict == CallVerdict::RequireApproval,
             (Consequence::StepUp, verdict) => verdict == CallVerdict::StepUp,
             (_, verdict) => verdict == CallVerdict::Deny,
         };
-        let mut deciding = row.deciding_rules.clone();
+        let mut deciding = report.deciding_rules.clone();
         deciding.retain(|id| rules.iter().find(|rule| rule.id == *id).is_none_or(decides));
 
         // None is left if a rule's error decided.
         if !deciding.is_empty() {
-            row.deciding_rules = deciding;
+            report.deciding_rules = deciding;
         }
     }
 

@@ -1,10 +1,12 @@
 //! Which calls a table shows.
 
+use std::{collections::BTreeSet, ops::Range};
+
 use anyhow::Result;
 use proofline_proto::v1::Dimension;
 
 use super::row::{CallOutcome, CallRow, CallVerdict};
-use crate::{connection::Connection, names};
+use crate::{clock::HOUR_NS, connection::Connection, names};
 
 /// A call matches if it meets every condition that is set.
 #[derive(Clone, Debug, Default)]
@@ -20,11 +22,16 @@ pub struct CallFilter {
     /// It happened at this time, or later.
     pub from_unix_ns: Option<u64>,
     pub to_unix_ns: Option<u64>,
+    /// A session stands for itself alone. Otherwise it includes the sessions below it.
+    pub without_sub_agents: bool,
 }
 
 impl CallFilter {
     /// Stands for both verdicts that make a call wait.
     pub const HELD: &str = "held";
+
+    /// How long before its retry a call may have been held: a day for the answer, and a day to use it.
+    pub const RETRY_DELAY_MAX_NS: u64 = 48 * HOUR_NS;
 
     /// Returns the verdicts that a name stands for.
     pub fn verdicts_named(name: &str) -> Vec<CallVerdict> {
@@ -63,28 +70,73 @@ impl CallFilter {
         found.map_or(&[], |(_, values)| values)
     }
 
+    /// Adds the sessions below its own. `children` gives those directly below one.
+    pub fn add_sub_agents<E>(
+        &mut self,
+        mut children: impl FnMut(&str) -> Result<Vec<String>, E>,
+    ) -> Result<(), E> {
+        let sessions = self
+            .keys
+            .iter_mut()
+            .find(|(kind, _)| *kind == Dimension::Session);
+        let Some((_, sessions)) = sessions.filter(|_| !self.without_sub_agents) else {
+            return Ok(());
+        };
+
+        let mut known: BTreeSet<_> = sessions.iter().cloned().collect();
+        let mut pending = sessions.clone();
+        while let Some(parent) = pending.pop() {
+            let new = children(&parent)?
+                .into_iter()
+                .filter(|it| known.insert(it.clone()));
+            pending.extend(new);
+        }
+        *sessions = known.into_iter().collect();
+        Ok(())
+    }
+
     pub fn matches(&self, row: &CallRow) -> bool {
         let has_prefix = |uri: &String| self.prefixes.iter().any(|it| uri.starts_with(it));
+        let retries = row.reports.iter().filter_map(|it| it.retried_unix_ns);
+        let mut times = retries.chain([row.happened_unix_ns.0]);
 
-        self.may_match(row)
+        self.has_outline(row)
+            && times.any(|time| self.period().contains(&time))
+            && (self.verdicts.is_empty() || self.verdicts.iter().any(|it| has_verdict(row, *it)))
             && self.keys.iter().all(|key| has_key(row, key))
             && (self.prefixes.is_empty() || row.resources.iter().any(has_prefix))
             && self.outcome.is_none_or(|outcome| outcome == row.outcome)
     }
 
-    /// Checks the conditions that no outcome changes.
-    pub(super) fn may_match(&self, row: &CallRow) -> bool {
-        let time = row.happened_unix_ns.0;
+    /// Checks a call's head for the conditions that no later entry changes.
+    pub(super) fn may_match(&self, head: &CallRow) -> bool {
+        let period = self.period();
+        let earliest = period.start.saturating_sub(Self::RETRY_DELAY_MAX_NS);
+        self.has_outline(head) && (earliest..period.end).contains(&head.happened_unix_ns.0)
+    }
+
+    fn period(&self) -> Range<u64> {
+        self.from_unix_ns.unwrap_or(0)..self.to_unix_ns.unwrap_or(u64::MAX)
+    }
+
+    fn has_outline(&self, row: &CallRow) -> bool {
         let is_in_outline = |part: &String| {
             row.outline
                 .to_ascii_lowercase()
                 .contains(&part.to_ascii_lowercase())
         };
+        self.outline.as_ref().is_none_or(is_in_outline)
+    }
+}
 
-        self.from_unix_ns.is_none_or(|from| time >= from)
-            && self.to_unix_ns.is_none_or(|to| time < to)
-            && (self.verdicts.is_empty() || self.verdicts.contains(&row.verdict))
-            && self.outline.as_ref().is_none_or(is_in_outline)
+/// A denial or a hold of any report counts. A call is allowed only if nobody stopped it.
+fn has_verdict(row: &CallRow, verdict: CallVerdict) -> bool {
+    match verdict {
+        CallVerdict::Allow => row.verdict == verdict && row.strictest_verdict == verdict,
+        CallVerdict::Unasked => row.verdict == verdict,
+        CallVerdict::Deny | CallVerdict::RequireApproval | CallVerdict::StepUp => {
+            row.reports.iter().any(|it| it.verdict == verdict)
+        }
     }
 }
 

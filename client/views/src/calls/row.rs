@@ -1,19 +1,25 @@
-//! One call, and what each entry says of it. The index and the verified query both build on this.
-
-use std::cmp::Reverse;
+//! One call as a row. The index and the verified query both build on this.
 
 use proofline_proto::v1::{self, OutcomeStatus, Verdict};
 use proofline_verifier::{
-    LogEntry, RAN_DESPITE_BLOCK,
-    model::{ActivityClass, Currency, call},
+    LogEntry,
+    model::{
+        Currency, Totals, call,
+        fold::{Approval, Call, Calls, Report},
+    },
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{clock::HOUR_NS, entry::happened, json::Decimal};
+use crate::{
+    clock::{HOUR_NS, now_ns},
+    entry::happened,
+    json::Decimal,
+};
 
-/// A call. An id that its event lacks is empty.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+/// A call with all its reports, and with its retry after an approval. An id that its event lacks is
+/// empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct CallRow {
     /// The entry of its first report.
     pub index: Decimal,
@@ -33,17 +39,30 @@ pub struct CallRow {
     pub resources: Vec<String>,
     /// The money that it asked to move, such as `12.00 EUR`.
     pub amount: String,
+    /// The verdict on its first report.
     pub verdict: CallVerdict,
-    /// The rules that gave the verdict, the most severe first. If the rules of that time cannot be
+    /// The rules that gave that verdict, the most severe first. If the rules of that time cannot be
     /// read, all that may have.
     pub deciding_rules: Vec<String>,
-    /// The ids of all its findings.
+    /// The ids of the findings of all its reports.
     pub findings: Vec<String>,
     /// The digest of the rules that judged it, in hex.
     pub rule_set: String,
+    /// In log order.
+    pub reports: Vec<CallReport>,
+    /// The strictest verdict on any of them.
+    pub strictest_verdict: CallVerdict,
+    /// The entry of that report.
+    pub strictest_index: Decimal,
+    /// Null if it needed none.
+    pub approval: Option<CallApproval>,
     pub outcome: CallOutcome,
     /// The entry that shows the outcome.
     pub outcome_index: Option<Decimal>,
+    /// The most records that its outcomes report.
+    pub records: Decimal,
+    /// The same for money, such as `12.00 EUR`.
+    pub paid: String,
     /// The gravest class among the accesses that targets recorded for it, or `not-seen`. Absent if
     /// the targets' logs were not read. A refused other request does not hide `confirmed`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -53,21 +72,53 @@ pub struct CallRow {
     pub target_index: Option<Decimal>,
 }
 
-/// The verdict on a call's first report. `unasked` calls were reported after they had run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+/// One reporter's intent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct CallReport {
+    pub index: Decimal,
+    /// Who reported it, such as `gateway-observed`.
+    pub vantage: String,
+    pub verdict: CallVerdict,
+    /// As for the call.
+    pub deciding_rules: Vec<String>,
+    #[serde(skip)]
+    pub(super) rule_set: String,
+    /// When it was committed, if it is the retry after an approval.
+    #[serde(skip)]
+    pub(super) retried_unix_ns: Option<u64>,
+}
+
+/// What became of a call's approval request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct CallApproval {
+    /// `waiting`, `unanswered`, `left-to-agent`, `approved`, `confirmed`, `refused`, `withdrawn`, or
+    /// `in-scope` of an approval for another call.
+    pub state: &'static str,
+    /// The operators who signed the answer.
+    pub by: Vec<String>,
+    /// The entry of the answer.
+    pub index: Option<Decimal>,
+    /// The same in words, such as `approved by rita`.
+    pub summary: String,
+}
+
+/// The verdict on a report. `unasked` calls were reported after they had run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum CallVerdict {
     Allow,
     Deny,
     RequireApproval,
     StepUp,
+    #[default]
     Unasked,
 }
 
 /// How a call ended. `none` means that nobody has reported it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum CallOutcome {
+    #[default]
     None,
     Succeeded,
     Failed,
@@ -76,36 +127,6 @@ pub enum CallOutcome {
     Cancelled,
     Unknown,
     RanDespiteBlock,
-}
-
-/// What one entry says of a call.
-pub enum CallEvent {
-    /// The first report also gives the row.
-    Report(CallReport, Option<Box<CallRow>>),
-    End(CallEnd),
-}
-
-/// An intent, as outcomes name it.
-pub struct CallReport {
-    pub session: String,
-    pub event_id: Vec<u8>,
-    /// The entry of the call's first report.
-    pub call: u64,
-    /// If a session reuses an id, a blocked report keeps it.
-    pub is_blocked: bool,
-}
-
-/// An outcome, or a target's report that a blocked call ran.
-pub struct CallEnd {
-    pub index: u64,
-    /// Its call, if the ledger states that. Otherwise the next two fields name a report.
-    pub call: Option<u64>,
-    pub session: String,
-    pub intent_event_id: Vec<u8>,
-    pub resources: Vec<String>,
-    outcome: CallOutcome,
-    rank: u8,
-    has_run: bool,
 }
 
 impl CallVerdict {
@@ -131,6 +152,17 @@ impl CallVerdict {
 
     pub fn stops(self) -> bool {
         matches!(self, Self::Deny | Self::RequireApproval | Self::StepUp)
+    }
+
+    pub fn of(report: &Report) -> Self {
+        match report.verdict() {
+            _ if report.is_unasked => Self::Unasked,
+            Verdict::Unspecified => Self::Unasked,
+            Verdict::Allow => Self::Allow,
+            Verdict::Deny => Self::Deny,
+            Verdict::RequireApproval => Self::RequireApproval,
+            Verdict::StepUp => Self::StepUp,
+        }
     }
 }
 
@@ -161,7 +193,16 @@ impl CallOutcome {
         }
     }
 
-    fn of(status: OutcomeStatus) -> Self {
+    /// Also returns the entry that shows it.
+    pub fn of(call: &Call) -> (Self, Option<u64>) {
+        match (call.run_despite_block(), call.outcome()) {
+            (Some(end), _) => (Self::RanDespiteBlock, Some(end.index)),
+            (None, Some(end)) => (Self::of_status(end.status()), Some(end.index)),
+            (None, None) => (Self::None, None),
+        }
+    }
+
+    fn of_status(status: OutcomeStatus) -> Self {
         match status {
             OutcomeStatus::Succeeded => Self::Succeeded,
             OutcomeStatus::Failed => Self::Failed,
@@ -174,16 +215,15 @@ impl CallOutcome {
 }
 
 impl CallRow {
-    /// Returns `None` unless the entry is the first report of a call.
+    /// Returns a call as its first report alone shows it; `None` for any other entry.
     pub fn of(entry: &LogEntry) -> Option<Self> {
-        let intent = call::intent(entry)?;
-        let verdict = match (call::class(entry)?, call::verdict(entry)) {
-            (ActivityClass::Unasked, _) | (_, Verdict::Unspecified) => CallVerdict::Unasked,
-            (_, Verdict::Allow) => CallVerdict::Allow,
-            (_, Verdict::Deny) => CallVerdict::Deny,
-            (_, Verdict::RequireApproval) => CallVerdict::RequireApproval,
-            (_, Verdict::StepUp) => CallVerdict::StepUp,
-        };
+        let call = Calls::from_iter([entry]).whole().pop()?;
+        Some(Self::head(entry)?.with(&call))
+    }
+
+    /// Returns the cells that only the first report of a call gives; `None` for any other entry.
+    pub fn head(entry: &LogEntry) -> Option<Self> {
+        let intent = call::intent(entry).filter(|_| call::class(entry).is_some())?;
 
         let attribution = entry.event.as_ref()?.attribution.as_ref();
         let person = attribution
@@ -196,11 +236,7 @@ impl CallRow {
             }
             _ => call::tool_name(intent).to_owned(),
         };
-        let amount = match (intent.amount_minor, Currency::parse(&intent.currency)) {
-            (0, _) => String::new(),
-            (minor, Some(currency)) => currency.format(minor),
-            (minor, None) => format!("{minor} minor units"),
-        };
+        let amount = money(intent.amount_minor, Currency::parse(&intent.currency));
         let title = Some(intent.title()).filter(|title| !title.is_empty());
 
         let mut row = Self {
@@ -213,22 +249,87 @@ impl CallRow {
             agent: entry.agent_id().to_owned(),
             tool,
             outline: title.unwrap_or_else(|| intent.verb().label().to_ascii_lowercase()),
-            resources: Vec::new(),
             amount,
-            verdict,
-            deciding_rules: rules_that_may_decide(entry),
-            findings: call::findings(entry).map(|it| it.rule_id.clone()).collect(),
             rule_set: hex::encode(&entry.decision.as_ref()?.rule_set_digest),
-            outcome: CallOutcome::None,
-            outcome_index: None,
-            target: None,
-            target_index: None,
+            ..Self::default()
         };
 
         // A shell's own name says least.
         let resources = intent.resources_beside_title().chain(&intent.resources);
-        row.add_resources(resources.map(|it| &it.uri));
+        add_distinct(&mut row.resources, resources.map(|it| &it.uri));
         Some(row)
+    }
+
+    /// Adds what the whole call says to a [`Self::head`].
+    #[must_use]
+    pub fn with(mut self, call: &Call) -> Self {
+        for report in &call.reports {
+            let is_retry = report.same_call_as.is_none() && report.index != self.index.0;
+            self.reports.push(CallReport {
+                index: report.index.into(),
+                vantage: report
+                    .vantage()
+                    .label()
+                    .to_ascii_lowercase()
+                    .replace('_', "-"),
+                verdict: CallVerdict::of(report),
+                deciding_rules: report.deciding_rules.clone(),
+                rule_set: hex::encode(&report.rule_set),
+                retried_unix_ns: is_retry.then_some(report.committed_unix_ns),
+            });
+            add_distinct(&mut self.findings, &report.findings);
+        }
+        if let Some(first) = self.reports.iter().find(|it| it.index == self.index) {
+            self.verdict = first.verdict;
+            self.deciding_rules = first.deciding_rules.clone();
+        }
+        if let Some(strictest) = call.strictest() {
+            self.strictest_verdict = CallVerdict::of(strictest);
+            self.strictest_index = strictest.index.into();
+        }
+        self.approval = call.approval(now_ns()).map(CallApproval::from);
+
+        let (outcome, outcome_index) = CallOutcome::of(call);
+        (self.outcome, self.outcome_index) = (outcome, outcome_index.map(Decimal));
+        add_distinct(
+            &mut self.resources,
+            call.ends.iter().flat_map(|it| &it.resources),
+        );
+
+        let Totals { records, paid, .. } = call.totals();
+        let paid = paid
+            .into_iter()
+            .map(|(currency, minor)| money(minor, currency));
+        (self.records, self.paid) = (records.into(), Vec::from_iter(paid).join(", "));
+        self
+    }
+
+    /// Returns the report with the strictest verdict.
+    pub fn strictest(&self) -> Option<&CallReport> {
+        self.reports
+            .iter()
+            .find(|it| it.index == self.strictest_index)
+    }
+
+    /// Says what followed the first verdict, as in "approved by rita". Empty if nothing did.
+    pub fn decision(&self) -> String {
+        let later = self
+            .strictest()
+            .filter(|it| it.index != self.index && it.verdict.stops());
+        let later = later.map(|report| {
+            let rules = match report.deciding_rules.as_slice() {
+                [] => String::new(),
+                rules => format!(" ({})", rules.join(" ")),
+            };
+            let verdict = if report.verdict == CallVerdict::Deny {
+                "denied"
+            } else {
+                "held"
+            };
+            format!("{verdict} in entry {}{rules}", report.index)
+        });
+        let approval = self.approval.as_ref().map(|it| it.summary.clone());
+        Vec::from_iter(later.into_iter().chain(approval)).join("; ")
     }
 
     pub fn principal(&self) -> v1::Principal {
@@ -246,75 +347,40 @@ impl CallRow {
             .saturating_sub(self.happened_unix_ns.0)
             > HOUR_NS
     }
-
-    pub(super) fn add_resources<'a>(&mut self, uris: impl IntoIterator<Item = &'a String>) {
-        for uri in uris {
-            if !uri.is_empty() && !self.resources.contains(uri) {
-                self.resources.push(uri.clone());
-            }
-        }
-    }
 }
 
-impl CallEvent {
-    pub fn of(entry: &LogEntry) -> Option<Self> {
-        let event = entry.event.as_ref()?;
-        let session = call::session_id(entry).to_owned();
-        if call::intent(entry).is_some() {
-            let report = CallReport {
-                session,
-                event_id: event.event_id.clone(),
-                call: call::first_report(entry),
-                is_blocked: call::is_blocked(entry),
-            };
-            return Some(Self::Report(report, CallRow::of(entry).map(Box::new)));
-        }
-
-        let reported = call::outcome(entry);
-        let (rank, outcome) = if call::has_built_in(entry, RAN_DESPITE_BLOCK) {
-            (u8::MAX, CallOutcome::RanDespiteBlock)
-        } else {
-            (
-                call::outcome_rank(reported?),
-                CallOutcome::of(reported?.status()),
-            )
+impl From<Approval<'_>> for CallApproval {
+    fn from(approval: Approval<'_>) -> Self {
+        let (state, answer) = match approval {
+            Approval::Waiting => ("waiting", None),
+            Approval::Unanswered => ("unanswered", None),
+            Approval::LeftToAgent => ("left-to-agent", None),
+            Approval::Answered(answer) => (answer.kind().label(), Some(answer)),
+            Approval::Used(_) => ("approved", None),
+            Approval::InScope(_) => ("in-scope", None),
         };
-
-        let accesses = reported.into_iter().flat_map(|it| &it.accesses);
-        Some(Self::End(CallEnd {
-            index: entry.index.0,
-            call: call::ended_call(entry),
-            session,
-            intent_event_id: reported.map_or_else(Vec::new, |it| it.intent_event_id.clone()),
-            resources: accesses
-                .filter_map(|it| Some(it.resource.as_ref()?.uri.clone()))
-                .collect(),
-            outcome,
-            rank,
-            has_run: reported.is_some_and(call::has_run),
-        }))
-    }
-}
-
-impl CallEnd {
-    /// Returns its rank and its outcome. The first end of the highest rank counts.
-    pub fn judged(&self, verdict: CallVerdict, named: Option<&CallReport>) -> (u8, CallOutcome) {
-        // Older logs have no finding for this.
-        if self.has_run && verdict.stops() && named.is_some_and(|report| report.is_blocked) {
-            return (u8::MAX, CallOutcome::RanDespiteBlock);
+        Self {
+            state,
+            by: answer.map_or_else(Vec::new, |it| it.signers.clone()),
+            index: answer.map(|it| it.index.into()),
+            summary: approval.to_string(),
         }
-        (self.rank, self.outcome)
     }
 }
 
-/// An entry does not tell a rule that stops calls from one that alerts.
-fn rules_that_may_decide(entry: &LogEntry) -> Vec<String> {
-    let mut findings: Vec<_> = call::findings(entry).collect();
-    findings.retain(|finding| match call::verdict(entry) {
-        Verdict::Allow | Verdict::Unspecified => finding.kind() == v1::FindingKind::Approved,
-        _ => call::deciding_rules(entry).any(|id| id == finding.rule_id),
-    });
+/// Formats an amount, as in `12.00 EUR`. Empty for 0.
+pub fn money(minor: u64, currency: Option<Currency>) -> String {
+    match currency {
+        _ if minor == 0 => String::new(),
+        Some(currency) => currency.format(minor),
+        None => format!("{minor} minor units"),
+    }
+}
 
-    findings.sort_by_key(|finding| Reverse(finding.severity));
-    findings.into_iter().map(|it| it.rule_id.clone()).collect()
+fn add_distinct<'a>(list: &mut Vec<String>, more: impl IntoIterator<Item = &'a String>) {
+    for name in more {
+        if !name.is_empty() && !list.contains(name) {
+            list.push(name.clone());
+        }
+    }
 }

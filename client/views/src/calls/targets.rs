@@ -51,7 +51,11 @@ pub async fn check_targets(
     else {
         return Ok(None);
     };
-    let calls: BTreeSet<_> = rows.iter().map(|row| row.index).collect();
+    let calls: BTreeSet<_> = rows
+        .iter()
+        .flat_map(|row| &row.reports)
+        .map(|it| it.index)
+        .collect();
     report.created_credentials.clear();
     report
         .accesses
@@ -68,7 +72,8 @@ pub async fn check_targets(
     }
 
     for row in rows {
-        let access = shown.get(&row.index);
+        let of_reports = row.reports.iter().filter_map(|it| shown.get(&it.index));
+        let access = of_reports.min_by_key(|it| std::cmp::Reverse(rank(it)));
         row.target = access
             .map(|it| it.class.name())
             .or(report.gap.is_none().then_some(NOT_SEEN));

@@ -1,12 +1,18 @@
 //! What happened after a containment began: verdicts, denied actions that ran anyway, and outlet
 //! deliveries.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use anyhow::Result;
 use proofline_client::Link;
 use proofline_proto::v1::{self, entry_core::Body};
-use proofline_verifier::{LogEntry, RAN_DESPITE_BLOCK, model::call};
+use proofline_verifier::{
+    LogEntry, RAN_DESPITE_BLOCK,
+    model::{
+        call,
+        fold::{Call, Calls},
+    },
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -16,8 +22,9 @@ use crate::{
     connection::Connection,
     describe,
     entry::DecodedEntry,
+    error::in_one_line,
     json::Decimal,
-    lineage::{self, Window},
+    lineage::{self, Completeness, Window, WindowBound},
     targets::{AccessClass, TargetAccess, TargetQuery, TargetReport},
 };
 
@@ -33,8 +40,12 @@ pub struct ContainmentEffect {
     pub last_event: Option<LastEvent>,
     /// Covered events that were allowed. A correct ledger has none.
     pub allowed: Vec<Decimal>,
-    /// Denied actions that ran anyway, each once, ordered by intent.
+    /// Denied actions that ran anyway, each once, ordered by intent. Their outcomes may follow the
+    /// release.
     pub carried_out: Vec<BlockedAction>,
+    /// Why `carried_out` may lack calls whose outcomes it did not cover. Absent if those were read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub later_outcomes_unknown: Option<String>,
     /// Calls that were not denied, and that ran or ended afterwards, each once. `intent_index` is 0 if
     /// the call was not found.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -53,6 +64,9 @@ pub struct ContainmentEffect {
     /// The newest attempt of each outlet message, by entry, ordinal and outlet.
     #[serde(skip)]
     pub deliveries: BTreeMap<(u64, u32, String), DeliveryAttempt>,
+    /// The session of each covered report that was blocked, by tenant and entry.
+    #[serde(skip)]
+    blocked_reports: BTreeMap<String, BTreeMap<u64, String>>,
     #[serde(skip)]
     cursor: u64,
 }
@@ -117,6 +131,7 @@ impl EffectReport {
         let mut effect = ContainmentEffect::default()
             .update(id, tenant, connection, |entry| entries.push(entry))
             .await?;
+        effect.read_later_outcomes(connection).await;
         effect.check_targets(tenant, connection).await?;
 
         // The import of an earlier access did not follow the containment.
@@ -131,6 +146,61 @@ impl EffectReport {
             outlets: None,
             target_warning: None,
         }))
+    }
+}
+
+/// The calls of some sessions.
+#[derive(Default)]
+struct SessionCalls {
+    calls: Calls,
+    /// The tool and the first resource of each report, by entry.
+    names: BTreeMap<u64, (String, String)>,
+    /// Why entries may be missing.
+    gap: Option<String>,
+}
+
+impl SessionCalls {
+    /// Reads them from an entry on. The log records the query.
+    async fn read(
+        tenant: &str,
+        sessions: &BTreeSet<String>,
+        from: u64,
+        connection: &Connection,
+    ) -> Result<Self> {
+        let key = |id: &String| lineage::key(tenant, v1::Dimension::Session, id);
+        let keys: Vec<_> = sessions.iter().map(key).collect();
+        let window = Window {
+            from: Some(WindowBound::Index(from)),
+            to: None,
+            purpose: "the calls of a contained session".to_owned(),
+        };
+
+        let mut read = Self::default();
+        let add = |entry: &LogEntry| {
+            read.calls.add(entry);
+            if let Some(intent) = call::intent(entry) {
+                let resource = intent.resources.first().map_or("", |it| &it.uri);
+                let names = (call::tool_name(intent).to_owned(), resource.to_owned());
+                read.names.insert(entry.index.0, names);
+            }
+        };
+        let results = lineage::each_entry(&keys, &window, connection, add).await?;
+
+        let incomplete = results
+            .iter()
+            .find(|it| it.completeness() != Completeness::Complete);
+        read.gap = incomplete.map(lineage::QueryResult::detail);
+        Ok(read)
+    }
+
+    fn action(&self, attempt: &Call) -> Option<v1::DeniedAction> {
+        let report = attempt.strictest()?;
+        let (tool, resource) = self.names.get(&report.index)?.clone();
+        Some(v1::DeniedAction {
+            intent_index: report.attempt(),
+            tool,
+            resource,
+        })
     }
 }
 
@@ -163,39 +233,17 @@ async fn find_earlier_calls(
         let session = match sessions.entry((place.tenant_id.clone(), place.session_id.clone())) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let key = lineage::key(&place.tenant_id, v1::Dimension::Session, &place.session_id);
-                let window = Window {
-                    purpose: "the calls of a contained session".to_owned(),
-                    ..Window::default()
-                };
-                new.insert(lineage::entries(vec![key], &window, connection).await?.0)
+                let ids = [place.session_id.clone()].into();
+                new.insert(SessionCalls::read(&place.tenant_id, &ids, 0, connection).await?)
             }
         };
 
-        let named = call::outcome(&entry).map(|outcome| &outcome.intent_event_id);
-        let reports = session.iter().filter(|it| match call::ended_call(&entry) {
-            Some(first) => first == call::first_report(it),
-            None => it.event.as_ref().map(|event| &event.event_id) == named,
-        });
-        match reports
-            .filter_map(|it| Some((it, call::intent(it)?)))
-            .max_by_key(|(it, _)| call::is_blocked(it))
-        {
-            Some((report, intent)) => {
-                let action = Some(v1::DeniedAction {
-                    intent_index: call::first_report(report),
-                    tool: call::tool_name(intent).to_owned(),
-                    resource: intent
-                        .resources
-                        .first()
-                        .map_or_else(String::new, |it| it.uri.clone()),
-                });
-                if call::is_blocked(report) {
-                    after.carried_out = action;
-                } else {
-                    after.ended = action;
-                }
+        let attempt = session.calls.attempt_of(after.index);
+        match attempt.and_then(|it| Some((it, session.action(it)?))) {
+            Some((attempt, action)) if attempt.run_despite_block().is_some() => {
+                after.carried_out = Some(action)
             }
+            Some((_, action)) => after.ended = Some(action),
             None => undecided.extend(after.carried_out.is_none().then_some(Decimal(after.index))),
         }
     }
@@ -254,6 +302,7 @@ impl ContainmentEffect {
             self.undecided
                 .extend(find_earlier_calls(&mut entries, connection).await?);
             for entry in entries {
+                self.note_blocked(&LogEntry::parse(&entry.entry)?);
                 each(self.add(entry)?);
             }
 
@@ -261,6 +310,35 @@ impl ContainmentEffect {
                 return Ok(connection.reported(self));
             }
             self.cursor = page.next_after;
+        }
+    }
+
+    /// Adds the blocked calls that ran by an outcome which the containment did not cover, as after its
+    /// release. The log records the query.
+    pub async fn read_later_outcomes(&mut self, connection: &Connection) {
+        self.later_outcomes_unknown = None;
+        for (tenant, reports) in self.blocked_reports.clone() {
+            let sessions = reports.values().cloned().collect();
+            let from = reports.keys().copied().fold(u64::MAX, u64::min);
+            let read = match SessionCalls::read(&tenant, &sessions, from, connection).await {
+                Ok(read) => read,
+                Err(error) => {
+                    self.later_outcomes_unknown = Some(in_one_line(&error));
+                    continue;
+                }
+            };
+
+            for attempt in reports.keys().filter_map(|it| read.calls.attempt_of(*it)) {
+                if let Some((end, action)) = attempt.run_despite_block().zip(read.action(attempt)) {
+                    self.add_carried_out(&BlockedAction {
+                        index: end.index.into(),
+                        intent_index: action.intent_index.into(),
+                        tool: action.tool,
+                        resource: action.resource,
+                    });
+                }
+            }
+            self.later_outcomes_unknown = self.later_outcomes_unknown.take().or(read.gap);
         }
     }
 
@@ -322,6 +400,17 @@ impl ContainmentEffect {
     /// Counts the covered events that were not allowed.
     pub fn blocked(&self) -> u64 {
         self.verdicts.values().map(|count| count.0).sum::<u64>() - self.allowed.len() as u64
+    }
+
+    fn note_blocked(&mut self, entry: &LogEntry) {
+        let is_blocked = call::intent(entry).is_some() && call::was_blocked(entry);
+        if let Some(place) = entry.session.as_ref().filter(|_| is_blocked) {
+            let reports = self
+                .blocked_reports
+                .entry(place.tenant_id.clone())
+                .or_default();
+            reports.insert(entry.index.0, place.session_id.clone());
+        }
     }
 
     fn add_carried_out(&mut self, action: &BlockedAction) {

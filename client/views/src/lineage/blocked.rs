@@ -3,12 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::{Dimension, OutcomeStatus, event::Body};
-use proofline_verifier::{EntryKeys, LogEntry};
+use proofline_verifier::{EntryKeys, LogEntry, model::fold::Calls};
 
-use crate::{
-    action::{has_run, is_blocked},
-    entry::session_of,
-};
+use crate::action::Reach;
 
 const TARGETS: [Dimension; 4] = [
     Dimension::Resource,
@@ -21,20 +18,12 @@ type TargetKey = (Dimension, String);
 
 /// The attempts in some entries, which may come in any order.
 #[derive(Debug, Default)]
-pub struct Attempts {
-    /// By session and event id.
-    calls: BTreeMap<(String, Vec<u8>), Attempt>,
+pub(super) struct Attempts {
+    /// What each intent names, by entry.
+    asked: BTreeMap<u64, Vec<TargetKey>>,
     /// What other events report as accessed, and as refused.
     accessed: BTreeSet<TargetKey>,
     refused: BTreeSet<TargetKey>,
-}
-
-#[derive(Debug, Default)]
-struct Attempt {
-    targets: Vec<TargetKey>,
-    is_blocked: bool,
-    /// An outcome says that it ran, whatever its verdict was.
-    has_run: bool,
 }
 
 impl Attempts {
@@ -45,25 +34,15 @@ impl Attempts {
             .iter()
             .filter(|key| TARGETS.contains(&key.dimension))
             .map(|key| (key.dimension, key.value.clone()));
-        let id = |event_id: &Vec<u8>| (session_of(entry).to_owned(), event_id.clone());
 
         match &event.body {
             Some(Body::ActionIntent(_)) => {
-                let call = self.calls.entry(id(&event.event_id)).or_default();
-                call.targets.extend(targets);
-                call.is_blocked |= is_blocked(entry);
+                drop(self.asked.insert(entry.index.0, targets.collect()))
             }
-            Some(Body::ActionOutcome(outcome)) => {
-                let call = self.calls.entry(id(&outcome.intent_event_id)).or_default();
-                call.is_blocked |= outcome.status() == OutcomeStatus::Denied;
-                call.has_run |= has_run(outcome);
-
-                if outcome.status() == OutcomeStatus::Denied {
-                    self.refused.extend(targets);
-                } else {
-                    self.accessed.extend(targets);
-                }
+            Some(Body::ActionOutcome(outcome)) if outcome.status() == OutcomeStatus::Denied => {
+                self.refused.extend(targets)
             }
+            Some(Body::ActionOutcome(_)) => self.accessed.extend(targets),
             Some(Body::DataAccess(access)) if access.status() == OutcomeStatus::Denied => {
                 self.refused.extend(targets)
             }
@@ -77,12 +56,13 @@ impl Attempts {
 
     /// Returns the resources, systems, servers and tools of which every attempt was denied, or is
     /// still waiting.
-    pub fn blocked(&self) -> BTreeMap<Dimension, BTreeSet<String>> {
+    pub(super) fn blocked(&self, calls: &Calls) -> BTreeMap<Dimension, BTreeSet<String>> {
         let targets = |is_stopped: bool| {
-            self.calls
-                .values()
-                .filter(move |call| (call.is_blocked && !call.has_run) == is_stopped)
-                .flat_map(|call| &call.targets)
+            let attempts = calls.attempts();
+            attempts
+                .filter(move |it| (Reach::of(it) == Reach::Blocked) == is_stopped)
+                .flat_map(|it| &it.reports)
+                .flat_map(|it| self.asked.get(&it.index).into_iter().flatten())
         };
         let reached: BTreeSet<_> = targets(false).chain(&self.accessed).collect();
 

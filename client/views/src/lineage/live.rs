@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Result, ensure};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, event::Body};
-use proofline_verifier::model::{call, targets::is_report};
+use proofline_verifier::model::{call, fold::Part, targets::is_report};
 use proofline_verifier::{
     EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally,
 };
@@ -23,7 +23,7 @@ use super::{
 use crate::{
     action::{Action, ActionOutcome, event_body, is_action, is_blocked},
     basis::{Basis, WithBasis},
-    entry::{happened, session_of},
+    entry::happened,
 };
 
 /// The most verified entries, and the most streamed entries, that a result holds.
@@ -155,14 +155,8 @@ pub struct LiveLineage {
     pub edges: Vec<LineageEdge>,
     pub sessions: BTreeMap<String, SessionNode>,
     pub reached: BTreeMap<Dimension, BTreeMap<String, KeyUsage>>,
-    pub attempts: Attempts,
+    attempts: Attempts,
     pub quantities: QuantityTally,
-    /// The outcome of each intent, by session and event id.
-    outcomes: BTreeMap<(String, Vec<u8>), u64>,
-    /// The event id of a call's first report, by session and the event id of a later one.
-    first_reports: BTreeMap<(String, Vec<u8>), Vec<u8>>,
-    /// The session and the event id of each intent.
-    intents: BTreeSet<(String, Vec<u8>)>,
     streamed: BTreeSet<u64>,
     /// Sessions whose later entries belong to the result, as do those of their new descendants.
     followed: BTreeSet<String>,
@@ -234,7 +228,7 @@ impl LiveLineage {
                 key.dimension == Dimension::Credential && entry.credential_id() == Some(&key.value)
             };
             let belongs =
-                belongs || self.ends_known_call(entry) || self.starts.iter().any(inherits);
+                belongs || self.continues_known_call(entry) || self.starts.iter().any(inherits);
             if !belongs || self.entries.contains_key(&entry.index.0) {
                 continue;
             }
@@ -284,14 +278,10 @@ impl LiveLineage {
 
     /// Pairs one of the result's entries with its outcome.
     pub fn action<'a>(&'a self, entry: &'a LogEntry) -> WithBasis<Action<'a>> {
+        let attempt =
+            call::intent(entry).and_then(|_| self.quantities.calls().attempt_of(entry.index.0));
         let outcome = || {
-            let event = entry
-                .event
-                .as_ref()
-                .filter(|event| matches!(event.body, Some(Body::ActionIntent(_))))?;
-            let index = *self
-                .outcomes
-                .get(&(session_of(entry).to_owned(), event.event_id.clone()))?;
+            let index = attempt?.outcome()?.index;
             let Body::ActionOutcome(report) = event_body(self.entries.get(&index)?)? else {
                 return None;
             };
@@ -305,9 +295,26 @@ impl LiveLineage {
             value: Action {
                 entry,
                 outcome: outcome(),
+                attempt,
             },
             basis: self.basis_of(entry.index.0),
         }
+    }
+
+    /// Returns the entry with the strictest verdict on an action.
+    pub fn strictest<'a>(&'a self, action: &Action<'a>) -> &'a LogEntry {
+        let report = action
+            .attempt
+            .and_then(|it| it.strictest())
+            .filter(|it| it.is_blocked());
+        report
+            .and_then(|it| self.entries.get(&it.index))
+            .unwrap_or(action.entry)
+    }
+
+    /// Returns the resources, systems, servers and tools that only blocked calls name.
+    pub fn blocked(&self) -> BTreeMap<Dimension, BTreeSet<String>> {
+        self.attempts.blocked(self.quantities.calls())
     }
 
     /// Returns the actions in log order.
@@ -361,11 +368,10 @@ impl LiveLineage {
         found
     }
 
-    fn ends_known_call(&self, entry: &LogEntry) -> bool {
-        let named = call::outcome(entry)
-            .map(|it| (session_of(entry).to_owned(), it.intent_event_id.clone()));
-        named.is_some_and(|named| self.intents.contains(&named))
-            || call::ended_call(entry).is_some_and(|first| self.entries.contains_key(&first))
+    /// Returns whether an entry is a later report, an end or an answer of a call that the result has.
+    fn continues_known_call(&self, entry: &LogEntry) -> bool {
+        Part::of(entry)
+            .is_some_and(|(session, part)| self.quantities.calls().has_report_for(&session, &part))
     }
 
     fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
@@ -373,7 +379,7 @@ impl LiveLineage {
             .period
             .as_ref()
             .is_some_and(|it| !it.contains(&happened(entry)));
-        if is_outside && !self.ends_known_call(entry) {
+        if is_outside && !self.continues_known_call(entry) {
             return;
         }
 
@@ -381,11 +387,11 @@ impl LiveLineage {
         if !is_new {
             return;
         }
+        self.quantities.add(entry);
         let Some(event) = &entry.event else {
             return;
         };
 
-        self.quantities.add(entry);
         self.attempts.add(entry, keys);
         self.count_usage(entry, event, keys);
 
@@ -397,29 +403,16 @@ impl LiveLineage {
             return;
         }
 
-        match &event.body {
-            Some(Body::ActionOutcome(outcome)) => self.link_outcome(entry, session_id, outcome),
-            Some(Body::ActionIntent(_)) => {
-                self.intents
-                    .insert((session_id.clone(), event.event_id.clone()));
-                let first = entry
-                    .same_call_as()
-                    .and_then(|first| self.entries.get(&first.0)?.event.as_ref());
-                if let Some(first) = first {
-                    let repeat = (session_id.clone(), event.event_id.clone());
-                    self.first_reports.insert(repeat, first.event_id.clone());
-                }
-            }
-            Some(Body::SubAgentSpawned(spawn)) if !spawn.child_session_id.is_empty() => {
-                let child = self
-                    .sessions
-                    .entry(spawn.child_session_id.clone())
-                    .or_default();
-                child
-                    .spawners
-                    .insert((session_id.clone(), spawn.child_agent_id.clone()));
-            }
-            _ => {}
+        if let Some(Body::SubAgentSpawned(spawn)) = &event.body
+            && !spawn.child_session_id.is_empty()
+        {
+            let child = self
+                .sessions
+                .entry(spawn.child_session_id.clone())
+                .or_default();
+            child
+                .spawners
+                .insert((session_id.clone(), spawn.child_agent_id.clone()));
         }
 
         self.sessions
@@ -462,31 +455,6 @@ impl LiveLineage {
                 .filter(|resource| resource.uri == key.value)
                 .map(|resource| resource.classification())
                 .fold(usage.classification, Ord::max);
-        }
-    }
-
-    /// Links an outcome to the first report of its call, and to the report that it names.
-    fn link_outcome(&mut self, entry: &LogEntry, session_id: &str, outcome: &v1::ActionOutcome) {
-        let named = (session_id.to_owned(), outcome.intent_event_id.clone());
-        let first = self.first_reports.get(&named).unwrap_or(&named.1);
-
-        // The ledger's word counts: an outcome may name the held attempt of an approved call.
-        let ended =
-            call::ended_call(entry).and_then(|first| self.entries.get(&first)?.event.as_ref());
-        let ids = match ended {
-            Some(ended) if ended.event_id != *first => vec![ended.event_id.clone()],
-            _ => vec![first.clone(), named.1.clone()],
-        };
-
-        for id in ids {
-            let known = self
-                .outcomes
-                .entry((session_id.to_owned(), id))
-                .or_insert(entry.index.0);
-            let earlier = self.entries.get(known).and_then(call::outcome);
-            if Some(call::outcome_rank(outcome)) > earlier.map(call::outcome_rank) {
-                *known = entry.index.0;
-            }
         }
     }
 }

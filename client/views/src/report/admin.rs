@@ -70,6 +70,16 @@ pub struct CommandDetails {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     pub successor: Option<String>,
+    /// The hold that a release of its containment has also released.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Decimal")]
+    pub released_hold: Option<Decimal>,
+    /// After the release of a hold.
+    #[serde(flatten)]
+    pub waiting: crate::retention::WaitingErasures,
+    /// The entries that quote an erased one, or may. Each needs an erasure of its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quoted_by: Vec<Decimal>,
 }
 
 /// A containment that a command has just begun.

@@ -7,10 +7,7 @@ use proofline_client::{AccessReview, PurposeDeclared, Usage, authority_of};
 use proofline_proto::v1::{Dimension, LineageDirection};
 use proofline_verifier::{
     EntryKeys, LogEntry,
-    model::{
-        AgentAccess, Moment, Uses,
-        call::{self, BlockedCalls, RanDespiteBlock},
-    },
+    model::{AgentAccess, Moment, Uses, call, fold::Calls},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -250,7 +247,7 @@ fn end_of(summary: &QueryResult, window: &Window) -> Moment {
     }
 }
 
-/// Adds the blocked calls from before the window that ran in it, each with its first report.
+/// Adds the reports of the calls that were blocked before the window, and ran in it.
 async fn with_earlier_calls(
     entries: Vec<LogEntry>,
     tenant: &str,
@@ -258,23 +255,12 @@ async fn with_earlier_calls(
     connection: &Connection,
 ) -> Result<Vec<LogEntry>> {
     let start = entries.first().map_or(0, |first| first.index.0);
-    let mut blocked = BlockedCalls::default();
-    let mut sessions = BTreeSet::new();
-    let mut named = BTreeSet::new();
-    let mut first_reports = BTreeSet::new();
-    for entry in &entries {
-        let session = call::session_id(entry);
-        match (blocked.add(entry), call::outcome(entry)) {
-            (Some(RanDespiteBlock::UnknownCall), Some(outcome)) => {
-                named.insert((session, outcome.intent_event_id.as_slice()))
-            }
-            (Some(RanDespiteBlock::Call(ran)), _) if ran.first_report < start => {
-                first_reports.insert(ran.first_report)
-            }
-            _ => continue,
-        };
-        sessions.insert(session);
-    }
+    let mut calls = Calls::from_iter(&entries);
+    let lacking = calls.attempts().filter(|it| it.first_report().is_none());
+    let runs: Vec<_> = lacking
+        .filter_map(|it| Some((it.session.clone(), it.run_despite_block()?.index)))
+        .collect();
+    let sessions: BTreeSet<_> = runs.iter().map(|(session, _)| session).collect();
     if sessions.is_empty() {
         return Ok(entries);
     }
@@ -288,23 +274,19 @@ async fn with_earlier_calls(
     };
     let (mut earlier, _) = lineage::entries(keys.collect(), &since_start, connection).await?;
 
-    let is_named = |entry: &LogEntry| {
-        let id = entry.event.as_ref().map(|event| event.event_id.as_slice());
-        id.is_some_and(|id| named.contains(&(call::session_id(entry), id)))
-    };
-    let is_new = |entry: &LogEntry| {
-        let place = entries.binary_search_by_key(&entry.index, |known| known.index);
-        place.is_err()
-    };
+    earlier.iter().for_each(|entry| calls.add(entry));
 
-    earlier.retain(|entry| call::is_blocked(entry) && is_new(entry));
-    first_reports.extend(
-        earlier
-            .iter()
-            .filter(|entry| is_named(entry))
-            .map(call::first_report),
-    );
-    earlier.retain(|entry| is_named(entry) || first_reports.contains(&entry.index.0));
+    // A call that was first blocked within the window has already counted as run before it.
+    let attempts = runs.iter().filter_map(|(_, end)| calls.attempt_of(*end));
+    let reports: BTreeSet<_> = attempts
+        .filter(|it| {
+            it.reports
+                .iter()
+                .any(|it| it.is_blocked() && it.index < start)
+        })
+        .flat_map(|it| it.reports.iter().map(|it| it.index))
+        .collect();
+    earlier.retain(|entry| entry.index.0 < start && reports.contains(&entry.index.0));
     earlier.extend(entries);
     Ok(earlier)
 }

@@ -24,6 +24,9 @@ const LAYOUT_2: &str = include_str!("audit_layout_2.txt");
 /// The same for what layouts 3 and 4 change in them.
 const LAYOUT_3: &str = include_str!("audit_layout_3.txt");
 
+/// The same for layout 5.
+const LAYOUT_5: &str = include_str!("audit_layout_5.txt");
+
 /// The modules of the verifier that layout 1 may use. They give data and dates, which the format
 /// specification fixes.
 const MODULES_WITHOUT_WORDING: [&str; 2] = ["model", "rfc3339"];
@@ -120,6 +123,13 @@ fn no_text_of_layouts_3_and_4_has_changed() {
     let frozen = ["layout3.rs", "layout4.rs", "relations.rs", "targets.rs"];
     files.retain(|name, _| frozen.contains(&name.as_str()));
     assert_frozen(&files, LAYOUT_3);
+}
+
+#[test]
+fn no_text_of_layout_5_has_changed() {
+    let mut files = files_below(&root().join("verifier/src/audit"));
+    files.retain(|name, _| ["layout5.rs", "settings.rs"].contains(&name.as_str()));
+    assert_frozen(&files, LAYOUT_5);
 }
 
 #[test]

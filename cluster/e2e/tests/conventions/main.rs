@@ -1,5 +1,5 @@
 //! Tests of the workspace as a whole: the direction of dependencies, import cycles, lock guards,
-//! and the frozen layouts of audit files.
+//! joins of calls, and the frozen layouts of audit files.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -8,6 +8,7 @@
 )]
 
 mod audit_layout;
+mod fold;
 mod imports;
 mod locks;
 mod modules;

@@ -199,8 +199,7 @@ async fn released_verifiers_call_no_new_file_forged() {
         for version in Version::ALL {
             let said = mixed.run(&version.program("proofline-verify"), &line);
             let expected = match version {
-                _ if export.starts_with("audit") => version.exit_code_for_new_pack(),
-                Version::V0_5 => 0,
+                Version::V0_5 if !export.starts_with("audit") => 0,
                 _ => 4,
             };
             assert_eq!(said.code, Some(expected), "{version:?}, {export}: {said:?}");

@@ -142,11 +142,6 @@ impl Version {
         }
     }
 
-    /// The exit code of its verifier for one of today's audit packs: verified, or undecided.
-    pub(crate) fn exit_code_for_new_pack(self) -> i32 {
-        if self >= Self::V0_5 { 0 } else { 4 }
-    }
-
     /// The tool map of its `traces.jsonl.gz`.
     pub(crate) fn import_tools(self) -> PathBuf {
         self.file(if self >= Self::V0_3 {

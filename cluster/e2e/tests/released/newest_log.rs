@@ -149,10 +149,15 @@ async fn finish_a_call(relay: &Relay, session: &str) {
     let answer = relay.post("/v1/ask", &request).await;
     assert_eq!(answer["verdict"], "allow", "{answer}");
 
+    let path = format!("/v1/ask/{session}/outcome?wait=1");
     let outcome = json!({ "status": "succeeded", "result": "print(42)" });
-    relay
-        .post(&format!("/v1/ask/{session}/outcome?wait=1"), &outcome)
-        .await;
+    relay.post(&path, &outcome).await;
+
+    // Only today's relay records a greater count.
+    let counted = json!({ "status": "succeeded", "result": "print(42)", "records": 7 });
+    if session == "work" {
+        relay.post(&path, &counted).await;
+    }
 }
 
 /// Asks for a shell command, asserts its verdict, and returns the index of its entry.

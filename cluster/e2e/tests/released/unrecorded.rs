@@ -319,8 +319,8 @@ async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
 
     assert_eq!(
         by_old.code,
-        Some(version.exit_code_for_new_pack()),
-        "{by_old:?}"
+        Some(4),
+        "a new layout is undecided: {by_old:?}"
     );
 
     stored.answer("replay");

@@ -12,6 +12,7 @@ mod stage;
 mod statements;
 mod under_writes;
 mod walks;
+mod whole_calls;
 
 use std::process::Output;
 

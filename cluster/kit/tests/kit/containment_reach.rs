@@ -21,7 +21,12 @@ async fn target_that_matches_no_agent_gets_a_warning() {
     let mut of_pod = run_started("run-1");
     let attribution = of_pod.attribution.as_mut().unwrap();
     attribution.agent.as_mut().unwrap().instance_id = "pod-1".to_owned();
-    let events = [of_pod, run_started("target-0123")].map(|event| event.encode_to_vec());
+    let events = [
+        of_pod,
+        run_started("target-0123"),
+        run_started("thread/billing"),
+    ];
+    let events = events.map(|event| event.encode_to_vec());
     let batch = gateway.sign(events.into());
     kit.ingest(0, "gateway").append(batch).await.unwrap();
 
@@ -34,6 +39,12 @@ async fn target_that_matches_no_agent_gets_a_warning() {
         ),
         ("instance", "agent-2/pod-1", "no agent with this id"),
         ("revoke", "target-0123", "this stops NO agent"),
+        (
+            "suspend",
+            "thread",
+            "this does NOT stop these sessions of the conversation, which are not below it: \
+             thread/billing.",
+        ),
     ] {
         let said = warning(&kit, kind, id);
         assert!(said.as_str().unwrap().starts_with(expected), "{id}: {said}");

@@ -84,6 +84,28 @@ fn section(audit: &Audit, topic: Topic) -> String {
     )
 }
 
+/// Renders the tables that belong to no topic.
+pub(super) fn further_sections(audit: &Audit) -> String {
+    let section = |table: &Table| {
+        let (heading, columns) = shown(table.name);
+        let (topic, rows_max) = match table.name {
+            "calls" => (Topic::Events, PACK_ROWS_MAX),
+            _ => (Topic::Agents, CONTROL_ROWS_MAX),
+        };
+        let rows = if table.rows.is_empty() {
+            "<p>None.</p>".to_owned()
+        } else {
+            render(table, columns, rows_max)
+        };
+        format!(
+            "<h2>{heading} {}</h2>{rows}<p class=\"note\">All rows and columns: <code>{}</code>.</p>\n",
+            proof_badge(audit.is_proven(topic)),
+            table.path()
+        )
+    };
+    audit.further_tables().iter().map(section).collect()
+}
+
 pub(super) fn title(topic: Topic) -> &'static str {
     match topic {
         Topic::Agents => "Agents",
@@ -118,7 +140,7 @@ fn explanation(topic: Topic) -> &'static str {
         }
         Topic::Containments => "Stops that were in force at any time in the period.",
         Topic::Incidents => {
-            "Incidents that were open in the period. Containing and preserving are due a day after the opening; scoping, classifying and revoking after three. Its reach is that of its contained subjects."
+            "Incidents that were open in the period. Containing and preserving are due a day after the opening; scoping, classifying and revoking after three. Its reach is that of its contained subjects, from their first entries on."
         }
         Topic::Changes => "Signed commands for this tenant, and those that apply to all tenants.",
         Topic::Gaps => {
@@ -143,6 +165,36 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
                 "actions",
                 "denied",
                 "last_activity",
+            ],
+        ),
+        "calls" => (
+            "Calls",
+            &[
+                "entry",
+                "committed",
+                "agent",
+                "person",
+                "action",
+                "verdict",
+                "approval",
+                "outcome",
+            ],
+        ),
+        "settings" => (
+            "Settings in force",
+            &["setting", "subject", "value", "since", "until"],
+        ),
+        "erasure-requests" => (
+            "Deferred erasures",
+            &[
+                "entry",
+                "requested",
+                "kind",
+                "subject",
+                "ground",
+                "hold",
+                "state",
+                "erased_entry",
             ],
         ),
         "access-reviews" => (
@@ -297,7 +349,9 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
                 "reason",
                 "incident",
                 "records_reached",
+                "records_despite_block",
                 "reach",
+                "reach_until",
                 "released",
                 "released_by",
             ],
@@ -312,8 +366,10 @@ fn shown(table: &str) -> (&'static str, &'static [&'static str]) {
                 "time_to_contain",
                 "deadlines_missed",
                 "records_reached",
+                "records_despite_block",
                 "amount_paid",
                 "reach",
+                "reach_until",
                 "stage",
                 "cause",
             ],
@@ -394,7 +450,7 @@ fn render(table: &Table, columns: &[&str], rows_max: usize) -> String {
 }
 
 fn cell(column: &str, text: &str) -> String {
-    const TIMES: [&str; 16] = [
+    const TIMES: [&str; 19] = [
         "began",
         "committed",
         "decided",
@@ -406,13 +462,16 @@ fn cell(column: &str, text: &str) -> String {
         "last_use",
         "newest_record",
         "opened",
+        "reach_until",
         "reached",
         "released",
         "reported",
         "requested",
         "signed",
+        "since",
+        "until",
     ];
-    const COUNTS: [&str; 9] = [
+    const COUNTS: [&str; 10] = [
         "actions",
         "calls_blocked",
         "calls_granted",
@@ -421,6 +480,7 @@ fn cell(column: &str, text: &str) -> String {
         "denied",
         "findings",
         "records",
+        "records_despite_block",
         "records_reached",
     ];
     const LABELS: [&str; 7] = [

@@ -8,7 +8,8 @@ use proofline_proto::v1::{self, Verdict, event::Body};
 
 use super::{Table, joined, nonzero, optional, time, words};
 use crate::model::call::{self, BlockedCall};
-use crate::model::{CallTally, Currency, Quantities, Rule, Totals};
+use crate::model::released::CallTally;
+use crate::model::{Currency, Quantities, Rule, Totals};
 
 /// What every table of calls says of an event.
 #[derive(Clone, Debug)]
@@ -107,6 +108,10 @@ impl CallRows {
         self.refused
             .values()
             .filter_map(|(call, is_within)| is_within.then_some(call))
+    }
+
+    pub(in crate::audit) fn refusals_mut(&mut self) -> impl Iterator<Item = &mut CallCells> {
+        self.refused.values_mut().map(|(call, _)| call)
     }
 
     /// Adds up what the blocked calls that ran report.
@@ -267,7 +272,7 @@ pub(super) fn describe_call(intent: &v1::ActionIntent) -> String {
     ])
 }
 
-pub(super) fn amounts(totals: &Totals) -> String {
+pub(in crate::audit) fn amounts(totals: &Totals) -> String {
     let paid = totals.paid.iter();
     joined(paid.map(|(currency, minor)| amount(*minor, *currency)))
 }

@@ -9,11 +9,10 @@ use crate::layout1;
 use crate::model::{self, Containment, Incident, Reach, SECOND_NS, StageStatus};
 
 pub(super) fn containments(audit: &Audit) -> Table {
-    let with_reach = |known: &'_ Containment| audit.reach_of_subjects(known.subject());
     let rows = audit
         .containments
         .since(audit.proof.context.start.index)
-        .map(|known| (known, with_reach(known)));
+        .map(|known| (known, audit.reach_of(&audit.containment_reach([known]))));
 
     let ordered_by = |known: &Containment| match &known.summary.order {
         None if known.is_by_rule() => "a rule".to_owned(),
@@ -87,7 +86,7 @@ pub(super) fn incidents(audit: &Audit) -> Table {
     let rows = audit
         .open_incidents()
         .into_iter()
-        .map(|incident| (incident, audit.reach_of(incident)));
+        .map(|incident| (incident, audit.reach_of(&audit.incident_reach(incident))));
 
     let reached = |incident: &Incident, stage| {
         optional(incident.step(stage).map(|step| time(step.at_unix_ns)))

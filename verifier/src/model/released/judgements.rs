@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use proofline_proofs::{LogEntry, Moment, RAN_DESPITE_BLOCK, activity_of};
+use proofline_proofs::{Activity, LogEntry, Moment, RAN_DESPITE_BLOCK, activity_of};
 use proofline_proto::v1::CallResult;
 
-use super::call;
+use crate::model::access::Recount;
+use crate::model::call;
+use crate::model::fold::Fate;
 
 /// The judgements of one call.
 #[derive(Clone, Debug, Default)]
@@ -14,11 +16,35 @@ pub(crate) struct CallJudgement {
     pub(crate) session: String,
     /// Its first report, and the activity that counts it; `None` if that was not added.
     pub(crate) report: Option<(Moment, String)>,
-    pub(super) exceeds_purpose: bool,
-    pub(super) is_allowed_later: bool,
-    pub(super) ran_despite_block: bool,
+    exceeds_purpose: bool,
+    is_allowed_later: bool,
+    ran_despite_block: bool,
     /// An outcome that shows a run outweighs any other.
     pub(crate) result: CallResult,
+}
+
+impl CallJudgement {
+    /// Returns `None` if the call's first report was not added.
+    pub(crate) fn recount(&self) -> Option<Recount<'_>> {
+        let (at, activity) = self.report.as_ref()?;
+        let activity = Activity::parse(activity)?;
+
+        let may_have_run = Fate::of_class(activity.class) == Fate::Ran
+            || self.ran_despite_block
+            || self.is_allowed_later;
+        Some(Recount {
+            at: *at,
+            activity,
+            class: activity.class,
+            ran_despite_block: self.ran_despite_block,
+            exceeds_purpose: self.exceeds_purpose,
+            fate: match self.result {
+                CallResult::NotRun => Fate::NotRun,
+                _ if may_have_run => Fate::Ran,
+                _ => Fate::Blocked,
+            },
+        })
+    }
 }
 
 /// By the first report of each call.
@@ -65,9 +91,5 @@ impl CallJudgements {
         calls.filter(|(_, call)| {
             call.exceeds_purpose || call.is_allowed_later || call.result == CallResult::NotRun
         })
-    }
-
-    pub(super) fn get(&self, first_report: u64) -> Option<&CallJudgement> {
-        self.0.get(&first_report)
     }
 }

@@ -5,9 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proofs::LogEntry;
 use proofline_proto::v1::{self, TargetKind, event::Body};
 
-use super::call;
-use super::quantity::{Quantities, Totals};
-use super::tally::{QuantityReport, QuantityTally};
+use super::tally::{OutcomeTally, QuantityReport};
+use crate::model::call;
+use crate::model::quantity::{Quantities, Totals};
+
+/// Like [`Quantities::of`], but every amount counts as paid.
+pub(crate) fn stated_quantities(body: &Body) -> Quantities {
+    match body {
+        Body::ActionOutcome(outcome) => Quantities::named_by(outcome),
+        other => Quantities::of(other),
+    }
+}
 
 /// What was reached at least: it counts only the entries that were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +58,7 @@ impl ReachTally {
             self.link(session, &spawned.child_session_id);
         }
 
-        let report = QuantityReport::of(entry, Quantities::in_layout_2)
+        let report = QuantityReport::of(entry, stated_quantities)
             .filter(|report| report.quantities != Quantities::default());
         self.touches.extend(report.map(|report| Touch {
             agent: entry.agent_id().to_owned(),
@@ -103,8 +111,8 @@ impl ReachTally {
                 || agents.contains(touch.agent.as_str())
                 || credentials.contains(touch.credential.as_str())
         };
-        let mut allowed = QuantityTally::default();
-        let mut despite_block = QuantityTally::default();
+        let mut allowed = OutcomeTally::default();
+        let mut despite_block = OutcomeTally::default();
         for touch in self.touches.iter().filter(is_theirs) {
             let tally = if touch.is_despite_block {
                 &mut despite_block

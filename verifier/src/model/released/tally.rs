@@ -1,12 +1,12 @@
-//! Adds up the quantities of many events, without counting twice what is reported twice.
+//! Adds up the quantities of many events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proofs::LogEntry;
 use proofline_proto::v1::{self, OutcomeStatus, event::Body};
 
-use super::call;
-use super::quantity::{Quantities, Totals};
+use crate::model::call;
+use crate::model::quantity::{Quantities, Totals};
 
 /// The vantage and the kind of an event.
 type Reporter = (i32, &'static str);
@@ -102,10 +102,10 @@ pub(crate) struct CallTally {
 }
 
 impl CallTally {
-    /// Starts with what something other than an outcome reports, such as a target.
-    pub(crate) fn of_access(quantities: Quantities) -> Self {
+    /// Starts with totals that are known otherwise, such as those that a target reports.
+    pub(crate) fn of_totals(totals: Totals) -> Self {
         Self {
-            other_successes: quantities.into(),
+            other_successes: totals,
             ..Self::default()
         }
     }
@@ -154,7 +154,7 @@ fn raise(most: &mut Totals, reported: Quantities) {
 /// gateway and a target may report the same records, so each session counts by the reporter that
 /// saw most.
 #[derive(Clone, Debug, Default)]
-pub struct QuantityTally {
+pub(crate) struct OutcomeTally {
     /// Only those with a quantity.
     reports: Vec<QuantityReport>,
     /// The session that was granted each access token. A token's uses count for that session.
@@ -166,9 +166,9 @@ pub struct QuantityTally {
     intents: BTreeMap<String, BTreeMap<Vec<u8>, u64>>,
 }
 
-impl QuantityTally {
+impl OutcomeTally {
     /// Counts an entry. Add each entry once, in any order.
-    pub fn add(&mut self, entry: &LogEntry) {
+    pub(crate) fn add(&mut self, entry: &LogEntry) {
         self.add_token(entry);
         self.add_intent(entry);
 
@@ -222,8 +222,7 @@ impl QuantityTally {
     }
 
     /// Returns the sums over all sessions.
-    #[must_use]
-    pub fn totals(&self) -> Totals {
+    pub(crate) fn totals(&self) -> Totals {
         self.sum(self.calls().into_values())
     }
 
@@ -234,12 +233,6 @@ impl QuantityTally {
             .into_values()
             .partition(|reports| reports.iter().any(|it| entries.contains(&it.index)));
         (self.sum(with), self.sum(without))
-    }
-
-    /// Returns [`Self::totals`] with one amount for all currencies.
-    #[must_use]
-    pub fn total(&self) -> Quantities {
-        self.totals().in_minor_units()
     }
 
     fn sum<'a>(&'a self, calls: impl IntoIterator<Item = Vec<&'a QuantityReport>>) -> Totals {
@@ -313,55 +306,5 @@ impl QuantityTally {
             .as_ref()
             .and_then(|id| self.tokens.get(id));
         granted.unwrap_or(&report.session)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::Currency;
-
-    /// Each report is a session, a vantage, minor units and a currency.
-    fn paid(reports: &[(&str, i32, u64, &str)]) -> Vec<String> {
-        let mut tally = QuantityTally::default();
-        for (session, vantage, amount_minor, currency) in reports {
-            tally.add_report(QuantityReport {
-                index: 0,
-                session: (*session).to_owned(),
-                reporter: (*vantage, "outcome"),
-                quantities: Quantities {
-                    records: 0,
-                    amount_minor: *amount_minor,
-                    currency: Currency::parse(currency),
-                },
-                credential: None,
-                outcome: None,
-            });
-        }
-        tally.totals().phrases()
-    }
-
-    #[test]
-    fn currencies_are_not_added_up() {
-        assert_eq!(
-            paid(&[
-                ("a", 1, 90_000, "EUR"),
-                ("a", 1, 95_000, "JPY"),
-                ("a", 1, 7, ""),
-                ("b", 1, 150, "EUR"),
-            ]),
-            ["7 minor units paid", "901.50 EUR paid", "95,000 JPY paid"]
-        );
-    }
-
-    #[test]
-    fn payment_that_two_reporters_saw_counts_once() {
-        let relay = ("a", 1, 90_000, "EUR");
-        assert_eq!(paid(&[relay, ("a", 2, 90_000, "EUR")]), ["900.00 EUR paid"]);
-        assert_eq!(paid(&[relay, ("a", 2, 90_000, "")]), ["900.00 EUR paid"]);
-        assert_eq!(
-            paid(&[relay, ("a", 2, 90_005, "")]),
-            ["5 minor units paid", "900.00 EUR paid"]
-        );
     }
 }

@@ -185,11 +185,20 @@ async fn digest_warning(
 
 fn undecided_line(effect: &ContainmentEffect) -> String {
     let entries: Vec<_> = effect.undecided.iter().map(ToString::to_string).collect();
+    let later = effect
+        .later_outcomes_unknown
+        .as_ref()
+        .map_or_else(String::new, |why| {
+            format!(
+                "warning: more denied calls may have run, by outcomes that could not be read: {}\n",
+                escape(why)
+            )
+        });
     if entries.is_empty() {
-        return String::new();
+        return later;
     }
     format!(
-        "warning: these entries report a call as run that was not found, and may have been denied: {}\n",
+        "{later}warning: these entries report a call as run that was not found, and may have been denied: {}\n",
         entries.join(", ")
     )
 }

@@ -20,13 +20,15 @@ use proofline_views::{
 };
 use tonic::Code;
 
+use crate::command::suggestion;
+
 /// The containment is in force, and its report must not wait long.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const CREDENTIALS_SHOWN: usize = 20;
 
 pub(super) enum TargetNote {
     /// It may stop nobody. The answer begins with this.
-    Doubt(&'static str),
+    Doubt(String),
     /// What else it stops.
     Coverage(&'static str),
 }
@@ -47,6 +49,11 @@ pub(super) async fn unknown_target_warning(
                 tenant_id: tenant_id.clone(),
                 session_id: id.clone(),
             };
+            let separate = suggestion::separate_sessions_of(&name, connection).await;
+            if !separate.is_empty() {
+                return Ok(Some(TargetNote::Doubt(not_below(&separate))));
+            }
+
             match connection.client.session_summary(&name).await {
                 Ok(_) => None,
                 Err(error)
@@ -76,7 +83,7 @@ pub(super) async fn unknown_target_warning(
                 } else {
                     TargetNote::Doubt(
                         "this does NOT stop the agents of this name that claims admit: that needs apply \
-                     version 5. Each has its own id, NAME~DIGEST. `proofline agent list` shows them\n",
+                     version 5. Each has its own id, NAME~DIGEST. `proofline agent list` shows them\n".to_owned(),
                     )
                 }));
             }
@@ -128,7 +135,16 @@ pub(super) async fn unknown_target_warning(
         }
         v1::TargetKind::Tenant | v1::TargetKind::Unspecified => None,
     };
-    Ok(doubt.map(TargetNote::Doubt))
+    Ok(doubt.map(|it| TargetNote::Doubt(it.to_owned())))
+}
+
+fn not_below(sessions: &[String]) -> String {
+    let names: Vec<_> = sessions.iter().map(|id| quote(id)).collect();
+    format!(
+        "this does NOT stop these sessions of the conversation, which are not below it: {}. Contain \
+         each\n",
+        names.join(", ")
+    )
 }
 
 async fn is_new(target: &v1::Target, kind: v1::Dimension, connection: &Connection) -> Result<bool> {

@@ -21,13 +21,17 @@ use crate::{
     progress,
 };
 
-const HEADINGS: [&str; 9] = [
+const HEADINGS: [&str; 10] = [
     "ENTRY", "HAPPENED", "PERSON", "AGENT", "VERDICT", "RULE", "OUTCOME", "CALL", "RESOURCE",
+    "DECISION",
 ];
 const TABLE_ROWS: usize = 100;
 
 #[derive(Debug, Default, Args)]
 #[command(after_help = "\
+A row is a whole call. VERDICT is that of its first report. DECISION says what followed: a denial at another reporter, or \
+who answered its approval request.
+
 A call must match every filter. The command proves that none is missing, and the log records the query. Without a person, agent, \
 session, tool, resource or rule it reads the whole log from --from on, and only a reader of all tenants gets a proof. \
 Exit code 4: the result is incomplete.
@@ -46,9 +50,12 @@ pub(crate) struct CallsArguments {
     /// Agent that made them
     #[arg(long, value_name = "ID", help_heading = FILTERS)]
     pub(super) agent: Option<String>,
-    /// Session
+    /// Session, with those of its sub-agents
     #[arg(long, value_name = "ID", help_heading = FILTERS)]
     pub(super) session: Option<String>,
+    /// With --session: leave out the calls of its sub-agents
+    #[arg(long, requires = "session", help_heading = FILTERS)]
+    pub(super) without_sub_agents: bool,
     /// Tool: NAME, or SERVER/NAME
     #[arg(long, help_heading = FILTERS)]
     pub(super) tool: Option<String>,
@@ -58,10 +65,11 @@ pub(crate) struct CallsArguments {
     /// Resource, or its beginning followed by *
     #[arg(long, value_name = "URI", help_heading = FILTERS)]
     pub(super) resource: Option<String>,
-    /// Rule that matched, whether it decided or only alerted
+    /// Rule that matched any report, whether it decided or only alerted
     #[arg(long, value_name = "ID", help_heading = FILTERS)]
     pub(super) rule: Option<String>,
-    /// Verdict; held is require-approval or step-up, and unasked calls were reported afterwards
+    /// Verdict on any report; allow is a call that nobody stopped, held is require-approval or
+    /// step-up, and unasked calls were reported afterwards
     #[arg(long, value_parser = verdict_names(), help_heading = FILTERS)]
     pub(super) verdict: Option<String>,
     /// How they ended
@@ -171,6 +179,7 @@ impl CallsArguments {
                 .find(|it| self.outcome.as_deref() == Some(it.name())),
             from_unix_ns: self.from,
             to_unix_ns: self.to,
+            without_sub_agents: self.without_sub_agents,
             ..CallFilter::default()
         };
 
@@ -233,7 +242,10 @@ fn notes(table: &CallTable) -> Vec<String> {
 
 /// Describes each deciding rule once.
 async fn reasons(calls: impl Iterator<Item = &CallRow>, connection: &Connection) -> Vec<String> {
-    let ids: BTreeSet<_> = calls.flat_map(|call| &call.deciding_rules).collect();
+    let ids: BTreeSet<_> = calls
+        .flat_map(|call| &call.reports)
+        .flat_map(|it| &it.deciding_rules)
+        .collect();
     if ids.is_empty() {
         return Vec::new();
     }
@@ -245,7 +257,7 @@ async fn reasons(calls: impl Iterator<Item = &CallRow>, connection: &Connection)
         .collect()
 }
 
-fn row(call: &CallRow) -> [String; 9] {
+fn row(call: &CallRow) -> [String; 10] {
     let resource = match call.resources.as_slice() {
         [first, _, ..] => format!("{first} (+{})", call.resources.len() - 1),
         one => one.concat(),
@@ -263,6 +275,7 @@ fn row(call: &CallRow) -> [String; 9] {
         },
         call.outline.clone(),
         resource,
+        call.decision(),
     ];
     cells.map(|cell| {
         if cell.is_empty() {

@@ -5,13 +5,18 @@ use clap::Args;
 use proofline_client::{CommandError, Reason};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
-use proofline_views::{self as views, Connection, describe, names, retention::RelayDeadline};
+use proofline_views::{
+    self as views, Connection, describe,
+    error::could_not_check,
+    names,
+    retention::{RelayDeadline, WaitingErasures},
+};
 
 use crate::{
     arguments::SigningArguments,
-    command::signing::{sign_and_submit, submit},
+    command::signing::{Submission, sign_and_submit, submit},
     exit::Exit,
-    output::{CommandOutput, facts, table},
+    output::{CommandOutput, facts, table, waiting_lines},
     prompt,
 };
 
@@ -43,7 +48,7 @@ Examples:
   proofline payload erase --entry 41 --tenant acme --ground 'leaked token' --signer alice=alice.key.pem --signer bob=bob.key.pem
 
 --session includes the sessions of its sub-agents. --entry includes every entry of the same session that commits to the same
-digest, such as the retry after an approval, even if it comes later.
+digest, such as the retry after an approval, even if it comes later. It names the entries that only quote a part of it.
 
 Exit code 7: the same subject has payloads under another issuer, which need a command of their own.
 
@@ -178,8 +183,31 @@ pub(super) async fn erase(
             .value
     };
 
+    let entry = command.entry_index;
     let action = Action::ErasePayloads(v1::ErasePayloads { ground, ..command });
-    submit(action, &signing, connection).await
+    let mut submission = sign_and_submit(action, &signing, connection).await?;
+    if entry != 0 {
+        name_quotes(&mut submission, entry, connection).await;
+    }
+    Ok(submission.into())
+}
+
+/// Names the entries that keep a part of an entry's content.
+async fn name_quotes(submission: &mut Submission, entry: u64, connection: &Connection) {
+    match views::retention::quoting(entry, connection).await {
+        Ok(quoting) => {
+            for index in &quoting {
+                submission.text += &format!(
+                    "entry {index} may quote it, and needs an erasure of its own: proofline payload erase --entry {index}\n"
+                );
+            }
+            submission.details().quoted_by = quoting.into_iter().map(Into::into).collect();
+        }
+        Err(error) => errln!(
+            "warning: {}",
+            escape(&could_not_check("which entries quote it", &error))
+        ),
+    }
 }
 
 /// Erases a person under every spelling that has payloads: an address may have pseudonyms of
@@ -383,7 +411,10 @@ pub(super) async fn status(
 }
 
 async fn status_of(mut target: TargetArguments, connection: &Connection) -> Result<CommandOutput> {
+    let mut spellings = Vec::new();
     if let Some(typed) = &target.subject {
+        (spellings, _) = names::subjects(&target.tenant, &target.issuer, typed, connection).await?;
+        spellings.push(typed.clone());
         target.subject = Some(least_erased(&target, typed, connection).await?);
     }
     if let Some(typed) = &mut target.session {
@@ -393,11 +424,19 @@ async fn status_of(mut target: TargetArguments, connection: &Connection) -> Resu
     }
 
     let is_subject = target.subject.is_some();
-    let found = views::retention::erasure(target.into(), connection)
+    let request = v1::GetErasureRequest::from(target);
+    let mut found = views::retention::erasure(request.clone(), connection)
         .await?
         .value;
+    let waiting = WaitingErasures::read(&request.tenant_id, connection).await;
+    found.waiting = waiting.concerning(&request, &spellings, connection).await;
+
+    let waiting = waiting_lines(&found.waiting);
     if found.erased_by == 0 {
-        return Ok(CommandOutput::new("never erased\n".to_owned(), found));
+        return Ok(CommandOutput::new(
+            format!("never erased\n{waiting}"),
+            found,
+        ));
     }
 
     let is_done = |node: &v1::NodeErasure| found.is_done_on(node);
@@ -452,7 +491,7 @@ async fn status_of(mut target: TargetArguments, connection: &Connection) -> Resu
         "erased at index {}, committed at {}\n\
          {nodes}\n\
          {relays}A stopped relay destroys its copies at its next start. Undelivered content is \
-         refused on arrival, and destroyed then.\n",
+         refused on arrival, and destroyed then.\n{waiting}",
         found.erased_by,
         describe::time(found.erased_unix_ns),
     );

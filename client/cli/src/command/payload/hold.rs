@@ -3,12 +3,12 @@
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use proofline_proto::v1::{self, command::Action};
-use proofline_views::{self as views, Connection, Listing, describe};
+use proofline_views::{self as views, Connection, Listing, describe, retention::WaitingErasures};
 
 use crate::{
     arguments::SigningArguments,
     command::signing::submit,
-    output::{CommandOutput, table},
+    output::{CommandOutput, table, waiting_lines},
 };
 
 #[derive(Debug, Subcommand)]
@@ -31,7 +31,7 @@ pub(crate) enum HoldCommand {
         #[command(flatten)]
         signing: SigningArguments,
     },
-    /// List the holds in force
+    /// List the holds in force, and the erasures that wait
     #[command(after_help = "Example:\n  proofline payload hold list --tenant acme")]
     List {
         /// Tenant
@@ -135,9 +135,12 @@ pub(crate) async fn holds(
     released: bool,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let list = views::retention::holds(tenant, Listing::all_if(released), connection)
+    let mut list = views::retention::holds(tenant, Listing::all_if(released), connection)
         .await?
         .value;
+    if tenant != "*" {
+        list.waiting = WaitingErasures::read(tenant, connection).await;
+    }
 
     let rows = list.holds.iter().map(|hold| {
         let state = if hold.released_by_index == 0 {
@@ -162,7 +165,7 @@ pub(crate) async fn holds(
         table(
             ["ID", "HELD", "MATTER", "AUTHORITY", "PLACED BY", "STATE"],
             rows,
-        ),
+        ) + &waiting_lines(&list.waiting),
         list,
     ))
 }

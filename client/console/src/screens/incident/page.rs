@@ -10,6 +10,8 @@ use proofline_views::{
     clock::HOUR_NS,
     entry::{happened, session_of},
     incident::Incident,
+    incident::period_in_words,
+    lineage::{Window, WindowBound},
 };
 
 use super::{IncidentScreen, effect, reach, stages};
@@ -120,14 +122,12 @@ impl IncidentScreen {
         let proven = self.lineage.entries.values().filter(|entry| {
             entry.event.is_some() && self.lineage.basis_of(entry.index.0).is_verified()
         });
-        let end = self
-            .cause
-            .as_ref()
-            .or_else(|| proven.clone().next_back())?
-            .committed_unix_ns;
-        let recent = proven.filter(|entry| {
-            (end.saturating_sub(24 * HOUR_NS)..=end).contains(&entry.committed_unix_ns)
-        });
+        let end = match &self.cause {
+            Some(cause) => cause.committed_unix_ns,
+            None => proven.clone().map(happened).max()?,
+        };
+        let recent = proven
+            .filter(|entry| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&happened(entry)));
 
         // Any event of a session identifies its actor. An agent or a credential serves many.
         let is_of_sessions = self
@@ -379,6 +379,28 @@ impl IncidentScreen {
         }
     }
 
+    /// Names the period of the figures, and offers another beginning.
+    fn period(&self, at: &RequestContext) -> Markup {
+        let window = Window {
+            from: self.from_unix_ns.map(WindowBound::UnixNs),
+            ..Window::default()
+        };
+        let released = self.released().filter(|it| it.release.is_some());
+        let kept = at
+            .query
+            .without(&["from", "tenant", "view", "flash"])
+            .and("tenant", &at.tenant);
+
+        html! {
+            p.muted { "Period: " (period_in_words(&window, released)) "." }
+            form.fields action=(at.path) data-key="period" {
+                (html::hidden(&kept))
+                (at.time_field("From (UTC)", "from"))
+                button { "Set the beginning" }
+            }
+        }
+    }
+
     fn below(&self, at: &RequestContext) -> Markup {
         let lineage = &self.lineage;
         let tree = lineage.tree(|id, run| {
@@ -397,7 +419,7 @@ impl IncidentScreen {
 
         html! {
             div.columns.uneven data-key="below" {
-                (panel("Blast radius", lineage.basis(), reach::reach(at, lineage)))
+                (panel("Blast radius", lineage.basis(), html! { (reach::reach(at, lineage)) (self.period(at)) }))
                 (panel(
                     "Sub-agent sessions",
                     lineage.basis(),

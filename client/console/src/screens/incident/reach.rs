@@ -29,7 +29,7 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
         return html::empty(lineage.none("No events."));
     }
 
-    let blocked = lineage.attempts.blocked();
+    let blocked = lineage.blocked();
     let kinds = |is_blocked: bool| {
         html! {
             @for kind in KINDS {
@@ -47,11 +47,15 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     };
 
     html! {
-        @for quantity in lineage.quantities.totals().phrases() {
+        @for quantity in lineage.quantities.phrases() {
             p.lead {
                 strong { (quantity) }
                 @if !lineage.is_complete() { " so far" }
             }
+        }
+        @let despite_block = lineage.quantities.despite_block().phrases();
+        @if !despite_block.is_empty() {
+            p { "Of that, " strong { (despite_block.join(" and ")) } " despite a block." }
         }
         (kinds(false))
         @if !blocked.is_empty() {

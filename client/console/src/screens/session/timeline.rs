@@ -285,7 +285,9 @@ impl<'a> Timeline<'a> {
                 .flatten()
                 .filter(|entry| is_action(entry))
         };
-        let blocked = actions().filter(|entry| is_blocked(entry)).count();
+        let blocked = actions()
+            .filter(|entry| self.lineage.action(entry).is_blocked())
+            .count();
 
         html! {
             "Sub-agent "

@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
-use proofline_verifier::{LogEntry, model::call};
+use proofline_verifier::{
+    LogEntry,
+    model::{call, fold::Calls},
+};
 use v1::event::Body;
 
 /// More patterns than this are too many to review.
@@ -55,15 +58,18 @@ pub fn propose_purpose<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> v
     let mut tools = BTreeSet::new();
     let mut resources = Vec::new();
     let mut amount_max_minor = 0;
-    let mut intents = BTreeSet::new();
-    for event in entries
-        .into_iter()
-        .filter(|entry| call::verdict(entry) == v1::Verdict::Allow)
-        .filter_map(|entry| entry.event.as_ref())
-    {
+    let is_allowed = |entry: &&LogEntry| call::verdict(entry) == v1::Verdict::Allow;
+    let allowed: Vec<_> = entries.into_iter().filter(is_allowed).collect();
+    let calls = Calls::from_iter(allowed.iter().copied());
+    for entry in allowed {
+        let Some(event) = &entry.event else { continue };
+        let has_intent = || {
+            calls
+                .attempt_of(entry.index.0)
+                .is_some_and(|it| !it.reports.is_empty())
+        };
         match &event.body {
             Some(Body::ActionIntent(intent)) => {
-                intents.insert(&event.event_id);
                 tools.extend(
                     intent
                         .tool
@@ -74,7 +80,7 @@ pub fn propose_purpose<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> v
                 resources.extend(&intent.resources);
                 amount_max_minor = amount_max_minor.max(intent.amount_minor);
             }
-            Some(Body::ActionOutcome(outcome)) if intents.contains(&outcome.intent_event_id) => {
+            Some(Body::ActionOutcome(outcome)) if has_intent() => {
                 resources.extend(
                     outcome
                         .accesses

@@ -198,9 +198,10 @@ async fn compare_console(stage: &Stage, tenant: &str, truth: &Truth) {
         .parse::<u64>()
         .unwrap()
     };
+    let [calls, denied, held] = truth.verdicts(start_ns..u64::MAX);
     assert_eq!(
         ["Calls", "Denied", "Held for approval"].map(tile),
-        truth.verdicts(start_ns..u64::MAX),
+        [calls - truth.retries(start_ns), denied, held],
         "{tenant}"
     );
 

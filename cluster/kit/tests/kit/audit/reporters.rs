@@ -52,7 +52,7 @@ proptest! {
 
     #[test]
     fn totals_are_those_of_what_ran(calls in vec(call(), 30)) {
-        for version in [4, 5] {
+        for version in [4, 5, 6] {
             tokio::runtime::Runtime::new().unwrap().block_on(async {
                 let mut scene = Scene::on(Kit::with_apply_version(version));
                 play(&mut scene, &calls).await;
@@ -135,10 +135,7 @@ fn compare(scene: &Scene, calls: &[Call]) {
     let cell = |column| pack.table("containments", column).remove(0);
     let count = |column| cell(column).parse::<u64>().unwrap();
     let (records, euros) = truth(calls);
-    assert_eq!(
-        count("records_reached") + count("records_despite_block"),
-        records
-    );
+    assert_eq!(count("records_reached"), records);
     assert_eq!(cell("amount_paid"), format!("{euros}.00 EUR"));
 
     let output = scene.run("contain effect 1 --output json");

@@ -217,9 +217,7 @@ impl Search {
             }
 
             for entry in entries.iter().rev() {
-                let payloads = CommittedPayload::all_of(entry, |event, commitment| {
-                    self.is_in_scope(event, commitment)
-                });
+                let payloads = CommittedPayload::all_of(entry, |event, _| self.is_in_scope(event));
                 for payload in payloads {
                     self.visit(vault, state, &mut keys, &payload)?;
                 }
@@ -246,13 +244,10 @@ impl Search {
         })
     }
 
-    fn is_in_scope(&self, event: &v1::Event, commitment: &v1::Commitment) -> bool {
+    fn is_in_scope(&self, event: &v1::Event) -> bool {
         let kind = searched_kind(event).name();
 
-        // The untrusted targets only quote other payloads.
-        event.tenant_id == self.scope.tenant_id
-            && commitment.name != content::UNTRUSTED_TARGETS
-            && self.scope.names.iter().any(|name| name == kind)
+        event.tenant_id == self.scope.tenant_id && self.scope.names.iter().any(|name| name == kind)
     }
 
     fn visit(
@@ -279,7 +274,12 @@ impl Search {
             None => &mut counts.missing,
             Some(plain) => {
                 counts.cut += u64::from(content::cut_from(&plain.content).is_some());
-                if let Some(excerpt) = self.matcher.excerpt(&plain.content) {
+
+                // The untrusted targets quote the call's own arguments too.
+                let last = self.progress.matches.last();
+                let is_listed = payload.commitment.name == content::UNTRUSTED_TARGETS
+                    && last.is_some_and(|it| it.index == payload.index.0);
+                if let Some(excerpt) = self.matcher.excerpt(&plain.content).filter(|_| !is_listed) {
                     self.progress.matches.push(found(state, payload, excerpt)?);
                     self.matches_left = self.matches_left.saturating_sub(1);
                 }

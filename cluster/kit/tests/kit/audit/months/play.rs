@@ -12,8 +12,8 @@ use proofline_proto::{
 use super::{
     super::stage::Stage,
     truth::{
-        ANSWER_NS, Access, Call, Containment, DAY_NS, HOUR_NS, Incident, Month, Request, STAGES,
-        Truth, Verdict,
+        ANSWER_NS, Access, Call, Containment, DAY_NS, Erasure, HOUR_NS, Incident, Month, Request,
+        STAGES, Truth, Verdict,
     },
 };
 
@@ -23,13 +23,14 @@ const PURPOSES: [&str; 2] = ["refunds", "reports"];
 const TOOLS: [&str; 5] = ["read", "list", "send", "refund", "purge"];
 /// The console shows this many answers on a page.
 const REQUESTS_MAX: usize = 25;
+const EXIT_DEFERRED: i32 = 1;
 /// Nothing happens this close to a deadline, so that the test's own delays decide nothing.
 const MARGIN_NS: u64 = HOUR_NS / 12;
 
 const RULES: &str = r#"@id("refunds") @containment("require_approval") @severity("high")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };
 @id("no-purge") @containment("deny") @severity("critical")
-forbid(principal, action in Action::"intent", resource) when { context.tool == "purge" };"#;
+forbid(principal, action in Action::"intent", resource) when { context.tool == "purge" || context.vantage == "self_reported" };"#;
 
 #[derive(Clone, Debug)]
 struct Session {
@@ -58,8 +59,11 @@ pub(super) struct Play {
     /// By tenant and purpose: the tools, and the expiry.
     grants: BTreeMap<[&'static str; 2], (Vec<&'static str>, u64)>,
     sessions: u64,
-    containments: u64,
     blocked: Vec<Blocked>,
+    /// The session of each containment, in the order of their numbers.
+    contained: Vec<Session>,
+    /// The sessions that may act again.
+    released: Vec<Session>,
     /// The session of each request that something may still happen to, and its position in the
     /// truth.
     requests: Vec<(Session, usize)>,
@@ -94,7 +98,8 @@ impl Play {
                 .finalize_xof(),
             grants: BTreeMap::new(),
             sessions: 0,
-            containments: 0,
+            contained: Vec::new(),
+            released: Vec::new(),
             blocked: Vec::new(),
             requests: Vec::new(),
         }
@@ -147,7 +152,7 @@ impl Play {
 
     async fn step(&mut self) {
         let tenant = self.pick(&TENANTS);
-        match self.below(40) {
+        match self.below(48) {
             0..=7 => drop(self.work(tenant).await),
             8..=11 => self.declare(tenant).await,
             12..=15 => self.ask(tenant).await,
@@ -156,7 +161,9 @@ impl Play {
             25 => self.claim(tenant).await,
             26 => self.import(tenant).await,
             27..=28 => self.contain(tenant).await,
-            29 => self.release(tenant).await,
+            29 | 40 => self.release(tenant).await,
+            41..=43 => self.report_twice(tenant).await,
+            44..=47 => self.advance_erasure(tenant).await,
             30..=36 => self.advance_incident(tenant).await,
             37..=38 => self.sign_off(tenant).await,
             _ => self.end_log(),
@@ -217,22 +224,8 @@ impl Play {
         };
         assert_eq!(found, expected, "{tool} in {session:?}");
 
-        let at_ns = now_unix_ns();
-        let grant = self.grants.get(&[session.tenant, session.purpose]);
-        let is_granted =
-            grant.is_some_and(|(tools, expires_ns)| tools.contains(&tool) && at_ns <= *expires_ns);
-        let calls = &mut self.truth(session.tenant).calls;
-        calls.push(Call {
-            at_ns,
-            agent: session.agent,
-            tool,
-            verdict,
-            is_granted,
-            ran_ns: None,
-        });
-
+        let call = self.note_call(session, tool, verdict);
         if matches!(verdict, Verdict::Held | Verdict::Denied) {
-            let call = calls.len() - 1;
             self.blocked.push(Blocked {
                 session: session.clone(),
                 event_id: event.event_id.clone(),
@@ -242,16 +235,39 @@ impl Play {
         (entry, event.event_id)
     }
 
-    async fn outcome(&mut self, session: &Session, intent_event_id: Vec<u8>, is_blocked: bool) {
-        let records = self.below(500) as u64;
-        let outcome = v1::ActionOutcome {
-            intent_event_id,
-            status: v1::OutcomeStatus::Succeeded.into(),
-            records,
-            ..Default::default()
-        };
-        self.append(&self.event(session, Body::ActionOutcome(outcome)))
-            .await;
+    /// Adds a call to the truth, and returns its position.
+    fn note_call(&mut self, session: &Session, tool: &'static str, verdict: Verdict) -> usize {
+        let at_ns = now_unix_ns();
+        let grant = self.grants.get(&[session.tenant, session.purpose]);
+        let is_granted =
+            grant.is_some_and(|(tools, expires_ns)| tools.contains(&tool) && at_ns <= *expires_ns);
+
+        let calls = &mut self.truth(session.tenant).calls;
+        calls.push(Call {
+            at_ns,
+            agent: session.agent,
+            tool,
+            verdict,
+            is_granted,
+            ran_ns: None,
+        });
+        calls.len() - 1
+    }
+
+    /// Reports a success for each report of a call. `blocked` is the position of a blocked call.
+    async fn outcome(&mut self, session: &Session, reports: &[Vec<u8>], blocked: Option<usize>) {
+        let mut records = 0;
+        for intent_event_id in reports.iter().cloned() {
+            let outcome = v1::ActionOutcome {
+                intent_event_id,
+                status: v1::OutcomeStatus::Succeeded.into(),
+                records: self.below(500) as u64,
+                ..Default::default()
+            };
+            records = records.max(outcome.records);
+            self.append(&self.event(session, Body::ActionOutcome(outcome)))
+                .await;
+        }
 
         let root_session = if session.parent.is_empty() {
             &session.id
@@ -259,12 +275,107 @@ impl Play {
             &session.parent
         }
         .clone();
-        self.truth(session.tenant).accesses.push(Access {
+        let truth = self.truth(session.tenant);
+        truth.accesses.push(Access {
             at_ns: now_unix_ns(),
             root_session,
             records,
-            is_blocked,
+            is_blocked: blocked.is_some(),
+            called_ns: blocked.map_or_else(now_unix_ns, |call| truth.calls[call].at_ns),
         });
+        if let Some(call) = blocked {
+            truth.calls[call].ran_ns = Some(now_unix_ns());
+        }
+    }
+
+    /// A hook and a gateway report one call, in either order. The hook may be denied, and they
+    /// count its records differently. The session may have been contained and released.
+    async fn report_twice(&mut self, tenant: &'static str) {
+        let released = self.released.iter().rposition(|it| it.tenant == tenant);
+        let session = match released {
+            Some(position) => self.released.remove(position),
+            None => self.session(tenant),
+        };
+        let is_denied = self.below(2) == 0;
+
+        let mut reports = [("hook", is_denied), ("mcp", false)];
+        reports.rotate_left(self.below(2));
+        let mut ids = Vec::new();
+        for (protocol, is_denied) in reports {
+            let mut asked = intent("send");
+            asked.tool.as_mut().unwrap().call_id = "shared".to_owned();
+            let mut event = self.event(&session, Body::ActionIntent(asked));
+            protocol.clone_into(&mut event.correlation.get_or_insert_default().protocol);
+            if is_denied {
+                event.set_vantage(v1::Vantage::SelfReported);
+            }
+
+            self.append(&event).await;
+            ids.push(event.event_id);
+        }
+
+        let verdict = if is_denied {
+            Verdict::Denied
+        } else {
+            Verdict::Allowed
+        };
+        let call = self.note_call(&session, "send", verdict);
+        if !is_denied || self.below(2) == 0 {
+            ids.rotate_left(self.below(2));
+            self.outcome(&session, &ids, is_denied.then_some(call))
+                .await;
+        }
+    }
+
+    /// Asks to erase a contained session, or takes the oldest such request one step further.
+    async fn advance_erasure(&mut self, tenant: &'static str) {
+        let truth = self.truth(tenant).clone();
+        let open = truth.erasures.iter().position(|it| it.erased_ns.is_none());
+        let is_new =
+            |it: &&Containment| truth.erasures.iter().all(|done| done.session != it.session);
+        let containment = match open {
+            Some(open) => truth
+                .containments
+                .iter()
+                .find(|it| it.session == truth.erasures[open].session),
+            None => truth.containments.iter().find(is_new),
+        };
+        let Some(Containment { id, session, .. }) = containment else {
+            return;
+        };
+
+        let erase = |stage: &Stage, exit_code| {
+            let signers = "--signer alice=./keys/alice.key.pem --signer bob=./keys/bob.key.pem";
+            let line = format!(
+                "payload erase --session {session} --ground test --tenant {tenant} {signers}"
+            );
+            proofline_kit::expect(&stage.run("admin", &line), exit_code, "");
+        };
+        match open {
+            None => {
+                erase(&self.stage, EXIT_DEFERRED);
+                self.truth(tenant).erasures.push(Erasure {
+                    session: session.clone(),
+                    requested_ns: now_unix_ns(),
+                    hold_released_ns: None,
+                    erased_ns: None,
+                });
+            }
+            Some(open) if truth.erasures[open].hold_released_ns.is_none() => {
+                // Only containments place holds here, so both have the same numbers.
+                let release = v1::ReleaseHold {
+                    hold_id: *id,
+                    reason: "no longer needed".to_owned(),
+                };
+                self.command(&["rita", "sam"], Action::ReleaseHold(release))
+                    .await;
+                self.truth(tenant).erasures[open].hold_released_ns = Some(now_unix_ns());
+            }
+            Some(open) => {
+                erase(&self.stage, 0);
+                self.truth(tenant).erasures[open].erased_ns = Some(now_unix_ns());
+            }
+        }
     }
 
     /// Plays a session with a few calls, of which a sub-agent may make some.
@@ -286,7 +397,7 @@ impl Play {
                 "purge" => drop(self.call(session, "purge", Verdict::Denied).await),
                 tool => {
                     let (_, event_id) = self.call(session, tool, Verdict::Allowed).await;
-                    self.outcome(session, event_id, false).await;
+                    self.outcome(session, &[event_id], None).await;
                 }
             }
         }
@@ -307,8 +418,7 @@ impl Play {
         else {
             return;
         };
-        self.outcome(&session, event_id, true).await;
-        self.truth(session.tenant).calls[call].ran_ns = Some(now_unix_ns());
+        self.outcome(&session, &[event_id], Some(call)).await;
     }
 
     async fn declare(&mut self, tenant: &'static str) {
@@ -401,7 +511,8 @@ impl Play {
 
     /// Contains a new session, and may open an incident for it.
     async fn contain(&mut self, tenant: &'static str) {
-        let session = self.work(tenant).await.id;
+        let root = self.work(tenant).await;
+        let session = root.id.clone();
         let target = v1::Target {
             kind: v1::TargetKind::Session.into(),
             tenant_id: tenant.to_owned(),
@@ -414,8 +525,8 @@ impl Play {
             ..Default::default()
         };
         self.command(&["rita"], Action::Contain(contain)).await;
-        self.containments += 1;
-        let id = self.containments;
+        self.contained.push(root);
+        let id = self.contained.len() as u64;
         self.truth(tenant).containments.push(Containment {
             id,
             session: session.clone(),
@@ -457,6 +568,8 @@ impl Play {
             reason: "harmless".to_owned(),
             ..Default::default()
         };
+        let position = usize::try_from(release.containment_id).unwrap() - 1;
+        self.released.push(self.contained[position].clone());
         self.command(&["rita", "sam"], Action::Release(release))
             .await;
     }

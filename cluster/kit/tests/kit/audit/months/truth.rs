@@ -95,6 +95,17 @@ pub(super) struct Access {
     pub(super) root_session: String,
     pub(super) records: u64,
     pub(super) is_blocked: bool,
+    /// When its call was reported.
+    pub(super) called_ns: u64,
+}
+
+/// An erasure of a contained session, which the containment's hold has deferred.
+#[derive(Clone, Debug)]
+pub(super) struct Erasure {
+    pub(super) session: String,
+    pub(super) requested_ns: u64,
+    pub(super) hold_released_ns: Option<u64>,
+    pub(super) erased_ns: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -106,6 +117,7 @@ pub(super) struct Truth {
     pub(super) claims_ns: Vec<u64>,
     pub(super) containments: Vec<Containment>,
     pub(super) incidents: Vec<Incident>,
+    pub(super) erasures: Vec<Erasure>,
     pub(super) changes_ns: Vec<u64>,
     /// Each is for all time.
     pub(super) sign_offs: Vec<(&'static str, u64)>,
@@ -242,7 +254,7 @@ impl Truth {
     }
 
     /// Returns the name, some columns and the rows of tables.
-    pub(super) fn tables(&self, month: &Month) -> [(&'static str, &'static str, Vec<String>); 5] {
+    pub(super) fn tables(&self, month: &Month) -> [(&'static str, &'static str, Vec<String>); 6] {
         let state = |request: &Request| {
             let state = match request.fate(month.end_ns) {
                 Fate::Unused => "not used".to_owned(),
@@ -283,6 +295,11 @@ impl Truth {
                     .collect(),
             ),
             ("gaps", "gap|count", self.gaps(month)),
+            (
+                "erasure-requests",
+                "subject|state",
+                self.erasure_rows(month),
+            ),
         ]
     }
 
@@ -299,6 +316,12 @@ impl Truth {
             with(Verdict::Denied),
             with(Verdict::Held),
         ]
+    }
+
+    /// Counts the retries that used an approval. The console shows each as one call with its request.
+    pub(super) fn retries(&self, since_ns: u64) -> u64 {
+        let used = self.requests.iter().filter_map(|request| request.used_ns);
+        used.filter(|at_ns| *at_ns >= since_ns).count() as u64
     }
 
     /// Counts an agent's calls that ran in some time, by tool: with a grant, and without.
@@ -345,21 +368,41 @@ impl Truth {
     }
 
     fn incident_row(&self, incident: &Incident, month: &Month) -> String {
-        let records = |is_blocked| -> u64 {
-            let own = self.accesses.iter().filter(|access| {
-                access.root_session == incident.session && access.at_ns < month.end_ns
-            });
-            own.filter(|access| access.is_blocked == is_blocked)
-                .map(|access| access.records)
-                .sum()
-        };
+        let containment = self
+            .containments
+            .iter()
+            .find(|it| it.session == incident.session);
+        let end_ns = containment.unwrap().released_ns.unwrap_or(u64::MAX);
+        let reached = self.accesses.iter().filter(|access| {
+            access.root_session == incident.session
+                && access.at_ns < month.end_ns
+                && access.called_ns < end_ns
+        });
+
         format!(
             "{}|{}|{}|{}",
             incident.id,
             incident.missed(month.end_ns).join(", "),
-            records(false),
-            records(true)
+            reached.clone().map(|it| it.records).sum::<u64>(),
+            reached
+                .filter(|it| it.is_blocked)
+                .map(|it| it.records)
+                .sum::<u64>()
         )
+    }
+
+    fn erasure_rows(&self, month: &Month) -> Vec<String> {
+        let is_past = |at_ns: Option<u64>| at_ns.is_some_and(|at_ns| at_ns < month.end_ns);
+        let lasts = |it: &&Erasure| {
+            it.requested_ns < month.end_ns
+                && it.erased_ns.is_none_or(|at_ns| at_ns >= month.start_ns)
+        };
+        let row = |it: &Erasure| match (is_past(it.erased_ns), is_past(it.hold_released_ns)) {
+            (true, _) => format!("{}|erased", it.session),
+            (false, true) => format!("{}|waits for a new command", it.session),
+            (false, false) => format!("{}|waits for the hold", it.session),
+        };
+        self.erasures.iter().filter(lasts).map(row).collect()
     }
 
     fn gaps(&self, month: &Month) -> Vec<String> {
