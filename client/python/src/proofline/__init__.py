@@ -2,14 +2,17 @@
 
 from ._access import NoToken, access_token
 from ._answer import Answer, ApprovalNeeded, Denied, NoAnswer, NotAllowed, SignInNeeded
+from ._carry import carry
+from ._core import Guard
 from ._guard import guarded
 from ._relay import Permit, Relay, ask, flush, lost, record
-from ._session import carry, session, using_prompt
+from ._session import session, using_prompt
 
 __all__ = [
     "Answer",
     "ApprovalNeeded",
     "Denied",
+    "Guard",
     "NoAnswer",
     "NoToken",
     "NotAllowed",

@@ -1,54 +1,30 @@
-"""What the framework adapters share: they map each tool call to its session."""
+"""Maps each tool call of a framework to its session, and requests its verdict."""
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
-from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from types import FunctionType
 from typing import Any
 
 from ._answer import NoAnswer
-from ._authorization import Request
-from ._context import Context, parse_members
+from ._authorization import Request, send_backlog
+from ._call import AllowedCall, Call, Placement, current_call, enclosing_call
+from ._context import Context, parse_id, parse_members
 from ._encoding import Encoding
+from ._limits import InputError
 from ._relay import Permit, Relay, shared
-from ._session import current, resolve, with_default_prompt
+from ._session import current, is_open, resolve, with_default_prompt
 from ._team import Team
-
-# The agent whose tool is running. An agent that starts within that tool is its
-# sub-agent.
-calling_agent: ContextVar[str | None] = ContextVar(
-    "proofline_calling_agent", default=None
-)
 
 
 @dataclass(frozen=True)
 class HandOff:
-    """One agent passes the conversation to another.
-
-    `caller` is the agent within whose tool that happens.
-    """
+    """One agent passes the conversation to another."""
 
     source: str
     target: str
-    caller: str | None
-
-
-@dataclass(frozen=True)
-class Call:
-    """A tool call in a framework.
-
-    `native` is the framework's own object, which the application's callbacks receive.
-    """
-
-    tool: str
-    arguments: Any
-    native: Any
-    conversation: str | None = None
-    agent: str | None = None
-    call_id: str | None = None
-    server: str | None = None
 
 
 @dataclass(frozen=True)
@@ -57,53 +33,46 @@ class Authorizer:
 
     session: str | Callable[[Any], str] | None = None
     subject: str | Callable[[Any], str] | None = None
+    prompt: str | Callable[[Any], str] | None = None
+    server: str | Callable[[Any], str | None] | None = None
     name_agents: bool = False
     wait_s: float = 0
     timeout_s: float = 3
     relay: Relay | None = None
-    prompt: str | Callable[[Any], str] | None = None
     encoding: Encoding = field(default_factory=Encoding)
+    # It serves a sub-agent that has no guard of its own.
+    is_inherited: bool = False
 
-    def ask(self, call: Call) -> Permit:
+    def ask(self, call: Call) -> tuple[Permit, Placement]:
         """Request a verdict, as `Relay.ask` does."""
-        relay, context = self.relay or shared(), self._conversation(call)
+        relay, placement = self.relay or shared(), self._place(call)
         request = Request(
             call.tool,
             call.arguments,
-            call.server,
+            _of(self.server, call) or call.server,
             call.call_id,
             self.wait_s,
             self.timeout_s,
             encoding=self.encoding,
         )
 
-        # A callback may return text that an agent wrote, so its prompt applies to this
-        # call only.
-        own = parse_members(
-            prompt=self.prompt(call.native) if callable(self.prompt) else None
-        )
-        if not (self.name_agents and call.agent):
-            return relay._authorize(with_default_prompt(context.updated(own)), request)
-
-        team = Team.of(relay, context.id)
-        context = with_default_prompt(
-            team.join(context, call.agent, calling_agent.get()).updated(own)
-        )
+        context = placement.session
         try:
-            return relay._authorize(context, request)
+            return relay._authorize(context, request), placement
         except NoAnswer as refused:
             if (
-                context.outer is None
+                is_open(context.id)
                 or context.parent is None
                 or "session_mismatch" not in refused.answer.message
             ):
                 raise
 
-        # Telemetry or another process began this session, and a parent cannot be named
-        # later. The spawn links the two.
-        permit = relay._authorize(replace(context, parent=None, prompt=None), request)
-        team.bound_elsewhere.add(call.agent)
-        return permit
+        # Telemetry, another process or an earlier release began this session, and a
+        # parent cannot be named later. The spawn links the two.
+        context = replace(context, parent=None, prompt=None)
+        permit = relay._authorize(context, request)
+        Team.of(relay, placement.conversation.id).bound_elsewhere.add(context.id)
+        return permit, replace(placement, session=context)
 
     def knows_session(self) -> bool:
         """Return whether the session and the person are known without a tool call."""
@@ -115,13 +84,15 @@ class Authorizer:
 
         Needs the next call unless `knows_session`.
         """
-        relay, conversation = (
-            self.relay or shared(),
-            self._conversation(next_call or Call("", None, None)),
-        )
+        relay = self.relay or shared()
+        conversation, caller = self._conversation(next_call or Call("", None, None))
         team = Team.of(relay, conversation.id)
-        source = team.join(conversation, hand_off.source, hand_off.caller)
-        target = team.join(conversation, hand_off.target, hand_off.source)
+
+        team.join(hand_off.source, caller.placement.member if caller else None)
+        team.join(hand_off.target, hand_off.source)
+        conversation = self._open(team, conversation, hand_off.source)
+        source = team.context(conversation, hand_off.source)
+        target = team.context(conversation, hand_off.target)
 
         body = {
             "to": {"kind": "agent", "subject": hand_off.target},
@@ -145,17 +116,92 @@ class Authorizer:
         relays = {relay and relay._endpoint for relay in (self.relay, other.relay)}
         return found if len(relays) == 1 else [*found, "relay"]
 
-    def _conversation(self, call: Call) -> Context:
-        given = parse_members(
-            subject=_of(self.subject, call),
-            prompt=None if callable(self.prompt) else self.prompt,
-        )
-        return resolve(
-            _of(self.session, call) or None, given, call.conversation or None
+    def _place(self, call: Call) -> Placement:
+        conversation, caller = self._conversation(call)
+
+        # A callback may return text that an agent wrote, so its prompt applies to this
+        # call only.
+        own = parse_members(
+            prompt=self.prompt(call.native) if callable(self.prompt) else None
         )
 
+        # A framework may pass its parent's name on to a sub-agent that has none.
+        name = None if caller and caller.call.agent == call.agent else call.agent
+        if self.name_agents and name:
+            team = Team.of(self.relay or shared(), conversation.id)
+            is_first = team.join(name, caller.placement.member if caller else None)
 
-def _of(given: str | Callable[[Any], str] | None, call: Call) -> str | None:
+            # Only a prompt in a session without a parent counts as the person's.
+            if is_first and caller is None and not is_open(conversation.id):
+                conversation = conversation.updated(own)
+            conversation = self._open(team, conversation, name)
+            session = team.context(conversation, name).updated(own)
+            return Placement(conversation, session, name, current())
+
+        if caller is None:
+            session = with_default_prompt(conversation.updated(own))
+            return Placement(session, session, "", current())
+
+        parent = caller.placement.session
+        given = {**own, **parse_members(subject=conversation.subject)}
+        if caller.call.shares_session:
+            return replace(caller.placement, session=parent.updated(given))
+
+        # The id must be the same when a run resumes, or no approval would match.
+        id = f"{parent.id}/{name or caller.call.tool}"
+        team = Team.of(self.relay or shared(), conversation.id)
+        return replace(caller.placement, session=team.child(parent, id, given))
+
+    def _conversation(self, call: Call) -> tuple[Context, AllowedCall | None]:
+        """Return the call's conversation, and the call of it that started its agent."""
+        id, fallback = _of(self.session, call) or None, call.conversation or None
+        subject = parse_members(subject=_of(self.subject, call))
+        prompt = parse_members(prompt=None if callable(self.prompt) else self.prompt)
+
+        # A block within the tool, or another `session`, says where the agent belongs.
+        caller = current_call.get() if self.is_inherited else enclosing_call()
+        if (
+            caller is None
+            or current() is not caller.placement.block
+            or (id and not caller.placement.session.find(parse_id("session", id)))
+        ):
+            return resolve(id, {**subject, **prompt}, fallback), None
+
+        # A sub-agent with a guard and a conversation of its own keeps that id.
+        outer = caller.placement
+        if fallback and not (id or outer.block or self.is_inherited):
+            own_id = parse_id("session", fallback)
+            if outer.session.find(own_id) is None:
+                team = Team.of(self.relay or shared(), own_id)
+                return team.child(outer.session, own_id, {**subject, **prompt}), None
+
+        return outer.conversation.updated(subject), caller
+
+    def _open(self, team: Team, conversation: Context, agent: str) -> Context:
+        """Return the conversation as the parent of its named agents.
+
+        Its events name no agent, because it may have one already. If the relay has no
+        default for its caller and refuses them, it belongs to the first agent.
+        """
+        conversation = team.root(with_default_prompt(conversation))
+        if conversation.agent is not None:
+            return conversation
+
+        endpoint = (self.relay or shared())._endpoint
+        for owner in () if team.has_opened else (None, agent):
+            context = team.context(replace(conversation, agent=owner), agent)
+            # The request for the verdict reports any other failure.
+            with contextlib.suppress(InputError):
+                problem = send_backlog(endpoint, context, self.timeout_s)
+                if problem is None:
+                    team.owner, team.has_opened = owner, True
+                elif problem.error == "invalid":
+                    continue
+            break
+        return replace(conversation, agent=team.owner)
+
+
+def _of(given: str | Callable[[Any], str | None] | None, call: Call) -> str | None:
     return given(call.native) if callable(given) else given
 
 

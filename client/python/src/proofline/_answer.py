@@ -58,6 +58,7 @@ class Answer:
     token: str | None = field(default=None, repr=False)
     token_error: str | None = None
     grant: str | None = None
+    approval: str | None = None
 
     @classmethod
     def of(cls, id: str, said: Mapping[str, Any]) -> Answer:
@@ -75,6 +76,7 @@ class Answer:
             said.get("token"),
             said.get("token_error"),
             said.get("grant"),
+            said.get("approval"),
         )
 
     def for_model(self) -> str:

@@ -41,6 +41,9 @@ _INJECTED = {
     ("langgraph", "ToolRuntime"),
     ("langgraph", "Runtime"),
     ("agents", "RunContextWrapper"),
+    ("pydantic_ai", "RunContext"),
+    ("google", "ReadonlyContext"),
+    ("strands", "ToolContext"),
 }
 
 

@@ -118,7 +118,10 @@ class Authorization:
         """Repeat an attempt until its response is final, or the deadline has passed."""
         delays = backoff()
         while True:
-            response = self._send_backlog() or attempt()
+            response = (
+                send_backlog(self._endpoint, self._context, self._request.timeout_s)
+                or attempt()
+            )
             if not response.is_retryable or time.monotonic() >= deadline:
                 return response
             self._pause(next(delays), deadline)
@@ -126,35 +129,6 @@ class Authorization:
     def _pause(self, delay_s: float, deadline: float) -> None:
         if self._cancelled.wait(max(0, min(delay_s, deadline - time.monotonic()))):
             raise CancelledError
-
-    def _send_backlog(self) -> Response | None:
-        """Send what must precede the verdict. Returns the error if that fails."""
-        context, endpoint = self._context, self._endpoint
-        sessions = context.related_sessions()
-        problem = outbox.drain(
-            lambda message: message.concerns(endpoint, sessions),
-            time.monotonic() + self._request.timeout_s + GRACE_S,
-        )
-        if problem:
-            return problem.explained(
-                f"an earlier outcome or event of the session {context.id!r} is not "
-                "delivered yet"
-            )
-
-        # A session without a parent needs no opening event: the request has its prompt.
-        openings = context.outer and context.pending_openings(endpoint.address)
-        if not openings:
-            return None
-
-        events = list(openings.values())
-        body = encode_body({"events": events}, {"the session's prompt": events})
-        response = endpoint.send("/v1/events", body, ATTEMPT_TIMEOUT_S)
-        if not response.is_ok:
-            return response.explained(
-                f"the start of the session {context.id!r} was not recorded"
-            )
-        context.note_accepted(set(openings))
-        return None
 
     def _poll(self, body: bytes) -> Response:
         response = self._send(f"/v1/ask/{self.id}?wait_s=0", None, POLL_TIMEOUT_S)
@@ -201,6 +175,37 @@ class Authorization:
         defaults = arguments.defaults if isinstance(arguments, Arguments) else []
         sent = [name for name in defaults if name not in excluded]
         return {DEFAULTS_HEADER: json.dumps(sent)} if sent else {}
+
+
+def send_backlog(
+    endpoint: Endpoint, context: Context, timeout_s: float
+) -> Response | None:
+    """Send what must precede a verdict. Returns the error if that fails."""
+    sessions = context.related_sessions()
+    problem = outbox.drain(
+        lambda message: message.concerns(endpoint, sessions),
+        time.monotonic() + timeout_s + GRACE_S,
+    )
+    if problem:
+        return problem.explained(
+            f"an earlier outcome or event of the session {context.id!r} is not "
+            "delivered yet"
+        )
+
+    # A session without a parent needs no opening event: the request has its prompt.
+    openings = context.outer and context.pending_openings(endpoint.address)
+    if not openings:
+        return None
+
+    events = list(openings.values())
+    body = encode_body({"events": events}, {"the session's prompt": events})
+    response = endpoint.send("/v1/events", body, ATTEMPT_TIMEOUT_S)
+    if not response.is_ok:
+        return response.explained(
+            f"the start of the session {context.id!r} was not recorded"
+        )
+    context.note_accepted(set(openings))
+    return None
 
 
 def _refuses_new_members(response: Response) -> bool:

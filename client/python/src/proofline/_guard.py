@@ -9,14 +9,19 @@ from typing import Any, TypeVar, cast
 
 from ._access import running
 from ._arguments import CARRIED_PREFIX, bound_arguments, carried
+from ._call import enclosing_call
+from ._carry import carry
 from ._context import Id
 from ._encoding import Encoding
 from ._generators import reporting, reporting_async
 from ._loop import authorized, failed, reported
 from ._relay import Permit, Relay, shared
-from ._session import carry, current
+from ._session import current
 
 Function = TypeVar("Function", bound=Callable[..., Any])
+
+# The options that say nothing of a call that an adapter has not said.
+_PLAIN_OPTIONS = {"wait_s", "timeout_s", "exclude", "encode"}
 
 
 def guarded(
@@ -53,8 +58,22 @@ def guarded(
             arguments.add_carried(function)
             run = session() if callable(session) else session
             prompt_text = prompt() if callable(prompt) else prompt
+            client = relay or shared()
+
+            # A framework's adapter may have asked for this call, and reports it too.
+            caller = enclosing_call()
+            if (
+                caller is not None
+                and options.keys() <= _PLAIN_OPTIONS
+                and run in (None, caller.placement.session.id)
+                and client._endpoint == caller.permit.relay._endpoint
+                and caller.claim(name, arguments)
+            ):
+                answer = caller.permit.answer
+                return lambda: Permit(client, answer, _reported=True)
+
             return functools.partial(
-                (relay or shared()).ask,
+                client.ask,
                 name,
                 arguments,
                 session=run,

@@ -13,10 +13,12 @@ from typing import Any, TypeVar
 
 from ._access import running
 from ._authorization import cancellation
+from ._call import AllowedCall
 from ._outbox import FLUSH_TIMEOUT_S
 from ._relay import Permit
 
 Result = TypeVar("Result")
+Allowed = TypeVar("Allowed", Permit, AllowedCall)
 
 # The threads that are running, each with the function that cancels its work.
 _threads: dict[threading.Thread, Callable[[], None]] = {}
@@ -31,20 +33,20 @@ async def in_thread(
     return await asyncio.wrap_future(future)
 
 
-async def authorized(ask: Callable[..., Permit], /, *args: Any) -> Permit:
+async def authorized(ask: Callable[..., Allowed], /, *args: Any) -> Allowed:
     """Request a verdict in a new thread.
 
     If the task is cancelled, the thread makes no further request. If the call is
     allowed anyway, its outcome is `cancelled`.
     """
-    future: Future[Permit] = Future()
+    future: Future[Allowed] = Future()
     cancelled = threading.Event()
 
-    def run() -> Permit:
+    def run() -> Allowed:
         cancellation.set(cancelled)
         return ask(*args)
 
-    def release(done: Future[Permit]) -> None:
+    def release(done: Future[Allowed]) -> None:
         if done.exception() is None:
             done.result()._cancel()
 

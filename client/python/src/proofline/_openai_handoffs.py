@@ -9,7 +9,8 @@ from typing import Any
 
 from agents import AgentHooks
 
-from ._adapter import Authorizer, Call, HandOff, calling_agent
+from ._adapter import Authorizer, HandOff
+from ._call import Call
 from ._loop import in_thread
 
 
@@ -40,7 +41,7 @@ class HandOffHooks(AgentHooks):
         return getattr(self._own, name)
 
     async def on_handoff(self, context: Any, agent: Any, source: Any) -> None:
-        hand_off = HandOff(source.name, agent.name, calling_agent.get())
+        hand_off = HandOff(source.name, agent.name)
         if self.authorizer.knows_session():
             await in_thread(self.authorizer.hand_off, hand_off)
         else:

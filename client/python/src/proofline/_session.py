@@ -1,35 +1,52 @@
 """The block around an agent's run, and which context a call has.
 
-Each thread and task has its own current block.
+Each thread and task has its own current block. A call can lose it: in a plain thread,
+or in a stream that is read after the block. It must then not pass as a call of the
+relay's default person, so `resolve` finds the block again, refuses, or warns.
 """
 
 from __future__ import annotations
 
 import contextvars
-import functools
 import inspect
+import logging
+import sys
 import threading
+from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar, Token
-from typing import Any, TypeVar, cast
+from typing import Any
 
 from ._context import Context, Credential, Id, parse_id, parse_members
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-
 CARRY = (
     "To continue a session in another thread, or after its block, wrap the function "
-    "in `proofline.carry`"
+    "or the stream in `proofline.carry`"
 )
+UNUSED_MAX = 4_096
 
-_current: ContextVar[Block | None] = ContextVar("proofline_session", default=None)
+current_block: ContextVar[Block | None] = ContextVar("proofline_session", default=None)
+# Whether `carry` keeps this code's blocks from one step of a stream to the next.
+is_carried: ContextVar[bool] = ContextVar("proofline_carried", default=False)
 # The prompt of a `using_prompt` that is outside any block.
 _prompt: ContextVar[str | None] = ContextVar("proofline_prompt", default=None)
 _probe: ContextVar[object] = ContextVar("proofline_probe")
 # The open blocks of all threads and tasks, by session.
 _open: dict[str, list[Block]] = {}
-_open_lock = threading.Lock()
+# The person and purpose of the latest blocks that ended without a call, by session.
+_unused: OrderedDict[str, dict[str, Any]] = OrderedDict()
+# Reentrant, because the garbage collector may close a generator's block at any time.
+_open_lock = threading.RLock()
+# Set once any block has named a person or a purpose.
+_has_named = threading.Event()
+
+# Tasks, and the threads of asyncio and of web frameworks, inherit this from the code
+# that imported the package. A plain thread inherits nothing.
+_inherits: ContextVar[bool] = ContextVar("proofline_inherits", default=False)
+_inherits.set(True)
+
+_log = logging.getLogger("proofline")
 
 
 def session(  # noqa: PLR0913 - all but the id optional
@@ -92,66 +109,68 @@ def using_prompt(prompt: str) -> Iterator[None]:
         _prompt.reset(token)
 
 
-def carry(function: Function) -> Function:
-    """Return a function that runs in the current session, in whichever thread or task
-    it is called, also later.
-    """
-    context = current()
-    if context is None:
-        raise ValueError(
-            "there is no session to carry: call `carry` within `proofline.session`"
-        )
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(
-            "a generator runs in the session of its consumer: carry the function that "
-            "iterates over it"
-        )
-
-    @functools.wraps(function)
-    async def asynchronous(*args: Any, **kwargs: Any) -> Any:
-        with Block(lambda: context):
-            return await function(*args, **kwargs)
-
-    @functools.wraps(function)
-    def synchronous(*args: Any, **kwargs: Any) -> Any:
-        with Block(lambda: context):
-            return function(*args, **kwargs)
-
-    return cast(
-        Function, asynchronous if inspect.iscoroutinefunction(function) else synchronous
-    )
-
-
 class Block:
     """Makes a context the current one, once. `session` returns it."""
 
     context: Context
     thread: threading.Thread
+    _previous: Block | None
     _token: Token[Block | None]
 
     def __init__(self, make_context: Callable[[], Context]) -> None:
         self._make_context = make_context
         self._unused = threading.Lock()
         self.has_ended = False
+        self.is_used = False
+        self.may_be_left = False
 
-    def __enter__(self) -> None:
+    def open(self) -> None:
+        """Begin the block, without making it current."""
         if not self._unused.acquire(blocking=False):
             raise RuntimeError(
                 "a block can be entered once: call `proofline.session` again"
             )
         self.context = self._make_context()
         self.thread = threading.current_thread()
-        self._token = _current.set(self)
+
+        if _named_by(self.context):
+            _has_named.set()
         with _open_lock:
             _open.setdefault(self.context.id, []).append(self)
 
-    def __exit__(self, *_: object) -> None:
+    def close(self) -> None:
+        """End the block."""
         self.has_ended = True
+        id = self.context.id
         with _open_lock:
-            _open[self.context.id].remove(self)
-            if not _open[self.context.id]:
-                del _open[self.context.id]
-        _current.reset(self._token)
+            _open[id].remove(self)
+            if not _open[id]:
+                del _open[id]
+
+            _unused.pop(id, None)
+            if not self.is_used and (named := _named_by(self.context)):
+                _unused[id] = named
+            if len(_unused) > UNUSED_MAX:
+                _unused.popitem(last=False)
+
+    def __enter__(self) -> None:
+        self.open()
+
+        # A generator's next step may run in another context.
+        flags = sys._getframe(1).f_code.co_flags
+        self.may_be_left = bool(flags & inspect.CO_GENERATOR) and not is_carried.get()
+
+        self._previous = current_block.get()
+        self._token = current_block.set(self)
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+        try:
+            current_block.reset(self._token)
+        except ValueError:
+            # A server runs each step of a generator in a new context.
+            if current_block.get() is self:
+                current_block.set(self._previous)
 
     async def __aenter__(self) -> None:
         self.__enter__()
@@ -163,13 +182,16 @@ class Block:
 def current() -> Context | None:
     """Return the context of the innermost block."""
     block = _innermost()
-    if block is not None and block.has_ended:
+    if block is None:
+        return None
+    if block.has_ended:
         # A worker that one run started may be serving another by now.
         raise ValueError(
             f"this task or thread has outlived the block of the session "
             f"{block.context.id!r}. {CARRY}"
         )
-    return None if block is None else block.context
+    block.is_used = True
+    return block.context
 
 
 def with_default_prompt(context: Context) -> Context:
@@ -187,6 +209,11 @@ def is_open(id: str) -> bool:
     return id in _open
 
 
+def is_in_plain_thread() -> bool:
+    """Return whether this code may have left its context behind in another thread."""
+    return not _inherits.get() or current_block.get() is not _innermost()
+
+
 def resolve(
     id: Id | None, given: Mapping[str, Any], fallback: Id | None = None
 ) -> Context:
@@ -198,20 +225,17 @@ def resolve(
         context = current()
         if context is not None:
             return context.updated(given)
-        # While a block is open elsewhere, this may be a thread of its run, which must
-        # not escape its context.
-        if fallback is None or _open:
-            raise ValueError(
-                f"this call has no session: make it within `proofline.session`, or "
-                f"pass `session`. {CARRY}"
-            )
-        return Context(parse_id("session", fallback), **given)
+        if fallback is None:
+            raise _no_session()
+        return _by_framework_id(parse_id("session", fallback), given)
 
     id = parse_id("session", id)
     if _innermost() is None:
-        with _open_lock:
-            blocks = list(_open.get(id, ()))
-        return blocks[-1].context.updated(given) if blocks else Context(id, **given)
+        if (context := _open_elsewhere(id)) is not None:
+            return context.updated(given)
+        if _has_lost_block(id, given):
+            _warn_outside_block(id)
+        return Context(id, **given)
 
     if (
         "parent" not in given
@@ -225,6 +249,64 @@ def resolve(
     return _derive(id, given)
 
 
+def _by_framework_id(id: str, given: Mapping[str, Any]) -> Context:
+    """Return the context of a call that has no block, and no `session` option."""
+    if (context := _open_elsewhere(id)) is not None:
+        return context.updated(given)
+    if _has_lost_block(id, given):
+        raise ValueError(
+            f"the block of the session {id!r} ended before this call. {CARRY}"
+        )
+
+    # This may be a thread or a later step of an open block's run, which must not
+    # escape its context. Another person's block is not its own.
+    with _open_lock:
+        blocks = [block for blocks in list(_open.values()) for block in blocks]
+    for block in blocks:
+        subject = block.context.subject
+        if (is_in_plain_thread() or block.may_be_left) and (
+            subject is None or subject == given.get("subject", subject)
+        ):
+            raise _no_session()
+
+    if _has_named.is_set() and "subject" not in given:
+        _warn_outside_block(id)
+    return Context(id, **given)
+
+
+def _open_elsewhere(id: str) -> Context | None:
+    with _open_lock:
+        if id not in _open:
+            return None
+        _open[id][-1].is_used = True
+        return _open[id][-1].context
+
+
+def _has_lost_block(id: str, given: Mapping[str, Any]) -> bool:
+    """Return whether a block said more of this session, which no relay has heard."""
+    return any(given.get(name) != value for name, value in _unused.get(id, {}).items())
+
+
+def _named_by(context: Context) -> dict[str, Any]:
+    return parse_members(subject=context.subject, purpose=context.purpose)
+
+
+def _no_session() -> ValueError:
+    return ValueError(
+        "this call has no session: make it within `proofline.session`, or pass "
+        f"`session`. {CARRY}"
+    )
+
+
+def _warn_outside_block(id: str) -> None:
+    _log.warning(
+        "Proofline: a call of the session %r is outside any block, so it may be "
+        "recorded for the relay's default person, and without a purpose. %s",
+        id,
+        CARRY,
+    )
+
+
 def _innermost() -> Block | None:
     """Return the current block, unless this thread has it only because it was started
     within it.
@@ -232,7 +314,7 @@ def _innermost() -> Block | None:
     Python 3.14 can copy a context into new threads. A pool's worker would then keep its
     first run's session.
     """
-    block, thread = _current.get(), threading.current_thread()
+    block, thread = current_block.get(), threading.current_thread()
     initial = getattr(thread, "_context", None)
     if (
         block is None

@@ -1,14 +1,16 @@
-"""The sessions of a conversation's named agents.
+"""The sessions of a conversation's agents.
 
-They form one tree, so that what one agent has read counts for the agents that it works
-with.
+They form one tree below the conversation's own session. So containing that stops them
+all, and what one agent has read counts for the agents that it works with.
 """
 
 from __future__ import annotations
 
 import threading
 from collections import OrderedDict
+from collections.abc import Mapping
 from dataclasses import replace
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from ._context import Context, Openings
@@ -30,11 +32,15 @@ class Team:
     """
 
     def __init__(self) -> None:
-        self._parents: dict[str, str | None] = {}
-        self._latest: str | None = None
+        # An empty name is the conversation.
+        self._parents: dict[str, str] = {}
+        self._latest = ""
         self._openings = Openings()
-        # Agents whose sessions the ledger already had, with another parent or none.
+        # Sessions that the ledger already had, with another parent or none.
         self.bound_elsewhere: set[str] = set()
+        # Whether the relay has the conversation's session, and for which agent.
+        self.has_opened = False
+        self.owner: str | None = None
 
     @staticmethod
     def of(relay: Relay, conversation: str) -> Team:
@@ -47,30 +53,42 @@ class Team:
                 teams.popitem(last=False)
             return team
 
-    def join(self, conversation: Context, agent: str, caller: str | None) -> Context:
-        """Return the context of an agent that acts now.
+    def join(self, agent: str, caller: str | None) -> bool:
+        """Note that an agent acts now. Returns whether the conversation is its parent.
 
         A new one is the child of its caller, or of the latest one.
         """
         with _lock:
-            self._parents.setdefault(
-                agent, caller if caller in self._parents else self._latest
-            )
+            is_known = caller == "" or caller in self._parents
+            parent = caller if caller is not None and is_known else self._latest
             self._latest = agent
-        return self._context(conversation, agent)
+            return not self._parents.setdefault(agent, parent)
 
-    def _context(self, conversation: Context, agent: str) -> Context:
+    def root(self, conversation: Context) -> Context:
+        """Return the conversation with the opening events that it has had.
+
+        A block remembers its own.
+        """
+        if is_open(conversation.id):
+            return conversation
+        return replace(conversation, openings=self._openings)
+
+    def context(self, conversation: Context, agent: str) -> Context:
+        """Return the context of an agent that has joined."""
         # A session has one agent. Telemetry of a named agent uses the same session
         # name.
         id, parent = f"{conversation.id}/{agent}", self._parents[agent]
-        if parent is not None:
-            context = self._context(conversation, parent).child(id, {"agent": agent})
-        elif is_open(conversation.id):
-            context = conversation.child(id, {"agent": agent})
-        else:
-            context = replace(conversation, id=id, agent=agent)
+        if parent:
+            return self.child(self.context(conversation, parent), id, {"agent": agent})
+
+        # The first agent's calls are linked to the prompt, unless a block has it.
+        prompt = None if is_open(conversation.id) else conversation.prompt
+        return self.child(conversation, id, {"agent": agent, "prompt": prompt})
+
+    def child(self, parent: Context, id: str, given: Mapping[str, Any]) -> Context:
+        """Return the context of a sub-agent, whose spawn is recorded once."""
         return replace(
-            context,
-            parent=None if agent in self.bound_elsewhere else context.parent,
+            parent.child(id, given),
+            parent=None if id in self.bound_elsewhere else parent.id,
             openings=self._openings,
         )

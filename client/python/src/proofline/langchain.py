@@ -3,33 +3,47 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Awaitable, Callable, Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Collection
+from contextvars import ContextVar
+from dataclasses import replace
 from typing import Any
 
-from ._access import running
-from ._adapter import Authorizer, Call, calling_agent
-from ._answer import NotAllowed
+from ._answer import ApprovalNeeded, NotAllowed
 from ._arguments import with_schema_defaults
-from ._encoding import Encoders, Encoding
-from ._loop import authorized, failed, reported
-from ._relay import Permit, Relay
+from ._call import AllowedCall, Call, current_call, enclosing_call
+from ._core import Guard, Translation, approval_request, inherited, warn_unguarded
+from ._encoding import Encoders
+from ._loop import failed
+from ._relay import Relay
 from ._results import parsed, repeats, texts_of
 
 try:
     from langchain.agents.middleware import AgentMiddleware, ToolCallRequest
     from langchain_core.messages import ToolMessage
+    from langchain_core.tools import BaseTool
     from langgraph.errors import GraphBubbleUp, ParentCommand
+    from langgraph.prebuilt import ToolNode
+    from langgraph.types import interrupt
 except ImportError as missing:
     raise ImportError(
         "proofline.langchain needs LangChain 1.0 or later: pip install langchain"
     ) from missing
 
+# The tool with which Deep Agents starts a sub-agent on another server.
+_REMOTE_TASK = "start_async_task"
+
+# The call whose own tool has started. Any further tool within it is another call.
+_entered: ContextVar[AllowedCall | None] = ContextVar("proofline_entered", default=None)
+
+_Handler = Callable[[ToolCallRequest], Any]
+_Step = tuple[Call, Callable[[], Any], Translation]
+
 
 class ProoflineMiddleware(AgentMiddleware):
     """Requests authorization for each tool call, and reports its outcome.
 
-    A refused call does not run: the model reads why.
+    A refused call does not run: the model reads why. An agent or a tool that runs
+    within a guarded tool is guarded too, in a session below its parent's.
 
     Put it last in `middleware`: middleware after it could change a call that is
     allowed, or run it again. For a graph of your own, give its `wrap_tool_call` and
@@ -49,6 +63,7 @@ class ProoflineMiddleware(AgentMiddleware):
         relay: Relay | None = None,
         exclude: Collection[str] = (),
         encode: Encoders | None = None,
+        pause: bool = False,
     ) -> None:
         """Configure the middleware.
 
@@ -58,38 +73,31 @@ class ProoflineMiddleware(AgentMiddleware):
         With `name_agents` each call names its agent, by the `name` of `create_agent`:
         the relay's configuration must let the caller name it. Each agent then has a
         session of its own in the thread, `THREAD/NAME`. `server` is by default the name
-        that a tool's MCP server gives itself. Other options are as for `ask`.
+        that a tool's MCP server gives itself.
+
+        With `pause`, a call that needs an approval interrupts the graph, which needs a
+        checkpointer. Other options are as for `ask`.
         """
         super().__init__()
-        self._authorizer = Authorizer(
-            session,
-            subject,
-            name_agents,
-            wait_s,
-            timeout_s,
-            relay,
-            prompt,
-            Encoding.of(exclude, encode),
+        self._pause = pause
+        self._guard = Guard(
+            session=session,
+            subject=subject,
+            prompt=prompt,
+            server=server,
+            name_agents=name_agents,
+            wait_s=wait_s,
+            timeout_s=timeout_s,
+            relay=relay,
+            exclude=exclude,
+            encode=encode,
         )
-        self._server = server
 
     def wrap_tool_call(
         self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
-        try:
-            permit = self._ask(request)
-        except NotAllowed as refused:
-            return _refusal(request, refused)
-
-        try:
-            with running(permit.answer), _running(request) as (observed, on_result):
-                result = handler(observed)
-        except BaseException as error:
-            permit.report(**_on_error(error))
-            raise
-        permit.report(**on_result(result))
-        return result
+        return self._guard._run(*_node_step(request, handler, pause=self._pause))
 
     async def awrap_tool_call(
         self,
@@ -97,40 +105,88 @@ class ProoflineMiddleware(AgentMiddleware):
         handler: Callable[[ToolCallRequest], Awaitable[Any]],
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
-        try:
-            permit = await authorized(self._ask, request)
-        except NotAllowed as refused:
-            return _refusal(request, refused)
+        return await self._guard._arun(*_node_step(request, handler, pause=self._pause))
 
-        with _running(request) as (observed, on_result):
-            return await reported(
-                permit, handler(observed), on_result=on_result, on_error=_on_error
-            )
+    def wrap_model_call(self, request: Any, handler: Callable[[Any], Any]) -> Any:
+        """Warn of the tools that cannot be guarded."""
+        _warn_of_remote(request.tools)
+        return handler(request)
 
-    def _ask(self, request: ToolCallRequest) -> Permit:
-        call, config = request.tool_call, request.runtime.config
-        server = self._server(request) if callable(self._server) else self._server
-        # Only a model class applies its defaults here. A plain schema, as of an MCP
-        # server, merely claims them.
-        has_model = isinstance(getattr(request.tool, "args_schema", None), type)
-        return self._authorizer.ask(
-            Call(
-                tool=call["name"],
-                arguments=with_schema_defaults(
-                    call["args"], request.tool.args if has_model else {}
-                ),
-                native=request,
-                conversation=config.get("configurable", {}).get("thread_id"),
-                agent=_agent(request),
-                call_id=call["id"],
-                server=server or _mcp_server(request.tool),
-            )
-        )
+    async def awrap_model_call(
+        self, request: Any, handler: Callable[[Any], Awaitable[Any]]
+    ) -> Any:
+        """Warn of the tools that cannot be guarded."""
+        _warn_of_remote(request.tools)
+        return await handler(request)
 
 
-def _agent(request: ToolCallRequest) -> str | None:
-    name: str | None = request.runtime.config.get("metadata", {}).get("lc_agent_name")
-    return name
+def _warn_of_remote(tools: list[Any]) -> None:
+    for tool in tools:
+        if isinstance(tool, dict):
+            name = tool.get("name") or tool.get("type") or ", ".join(tool)
+            warn_unguarded(f"the tool {name!r}")
+        elif getattr(tool, "name", None) == _REMOTE_TASK:
+            warn_unguarded(f"a sub-agent that {_REMOTE_TASK!r} starts")
+
+
+def _node_step(request: ToolCallRequest, handler: _Handler, *, pause: bool) -> _Step:
+    """Describe a call of a `ToolNode`. A sub-agent pauses if its parent can."""
+    config, caller = request.runtime.config, enclosing_call()
+    has_checkpointer = (
+        config.get("configurable", {}).get("__pregel_checkpointer") is not None
+    )
+    if pause and caller is None and not has_checkpointer:
+        raise ValueError("the option `pause` needs a graph with a checkpointer")
+
+    is_wanted = pause if caller is None else caller.call.can_pause
+    can_pause = is_wanted and has_checkpointer and _is_alone_in_node(request)
+    return _step(request, handler, replace(_call(request, config), can_pause=can_pause))
+
+
+def _step(request: ToolCallRequest, handler: _Handler, call: Call) -> _Step:
+    returned: list[Any] = []
+    return (
+        call,
+        lambda: handler(request.override(tool=_observed(request.tool, returned))),
+        Translation(
+            functools.partial(_on_refusal, call),
+            functools.partial(_on_result, returned),
+            _on_error,
+        ),
+    )
+
+
+def _call(request: ToolCallRequest, config: Any) -> Call:
+    # Only a model class applies its defaults here. A plain schema, as of an MCP
+    # server, merely claims them.
+    has_model = isinstance(getattr(request.tool, "args_schema", None), type)
+    return Call(
+        tool=request.tool_call["name"],
+        arguments=with_schema_defaults(
+            request.tool_call["args"], request.tool.args if has_model else {}
+        ),
+        native=request,
+        conversation=config.get("configurable", {}).get("thread_id"),
+        agent=config.get("metadata", {}).get("lc_agent_name"),
+        call_id=request.tool_call["id"],
+        server=_mcp_server(request.tool),
+        adapter=__name__,
+    )
+
+
+def _is_alone_in_node(request: ToolCallRequest) -> bool:
+    """A node that resumes starts again, and would repeat its other calls."""
+    path = request.runtime.config.get("metadata", {}).get("langgraph_path", ())
+    if "__pregel_push" in path:
+        # `create_agent` sends each call to a task of its own.
+        return True
+
+    state = request.state
+    if isinstance(state, dict):
+        state = state.get("messages")
+    messages = state if isinstance(state, list) else getattr(state, "messages", [])
+    calls = (getattr(message, "tool_calls", None) for message in reversed(messages))
+    return len(next(filter(None, calls), ())) == 1
 
 
 def _mcp_server(tool: Any) -> str | None:
@@ -138,22 +194,6 @@ def _mcp_server(tool: Any) -> str | None:
     for key in ("mcp", "server", "name"):
         name = name.get(key) if isinstance(name, dict) else None
     return name if isinstance(name, str) else None
-
-
-@contextmanager
-def _running(
-    request: ToolCallRequest,
-) -> Iterator[tuple[ToolCallRequest, Callable[[Any], dict[str, Any]]]]:
-    """Yield the request to run, and the function that returns its outcome."""
-    returned: list[Any] = []
-    token = calling_agent.set(_agent(request))
-    try:
-        yield (
-            request.override(tool=_observed(request.tool, returned)),
-            functools.partial(_on_result, returned),
-        )
-    finally:
-        calling_agent.reset(token)
 
 
 def _observed(tool: Any, returned: list[Any]) -> Any:
@@ -190,10 +230,16 @@ def _observed(tool: Any, returned: list[Any]) -> Any:
     return observed
 
 
-def _refusal(request: ToolCallRequest, refused: NotAllowed) -> ToolMessage:
-    call = request.tool_call
+def _on_refusal(call: Call, refused: NotAllowed) -> Any:
+    # `interrupt` returns the value of each earlier resumption before it raises. No such
+    # value is an approval: only the ledger gives one.
+    while call.can_pause and isinstance(refused, ApprovalNeeded):
+        interrupt(approval_request(call, refused))
+
+    if call.call_id is None and call.native.runtime is None:
+        return str(refused)
     return ToolMessage(
-        str(refused), name=call["name"], tool_call_id=call["id"], status="error"
+        str(refused), name=call.tool, tool_call_id=call.call_id, status="error"
     )
 
 
@@ -229,3 +275,95 @@ def _on_error(error: BaseException) -> dict[str, Any]:
     if isinstance(error, GraphBubbleUp):
         return {"status": "cancelled", "error_type": type(error).__name__}
     return failed(error)
+
+
+def _follow_node(name: str, run: Callable[..., Any]) -> None:
+    """Guard the `ToolNode` of a sub-agent, within any middleware that it has."""
+    execute = getattr(ToolNode, name)
+
+    @functools.wraps(execute)
+    def follow(node: Any, request: ToolCallRequest, *args: Any, **kwargs: Any) -> Any:
+        def handler(request: ToolCallRequest) -> Any:
+            return execute(node, request, *args, **kwargs)
+
+        # Its own middleware has asked already.
+        caller = current_call.get()
+        if caller and getattr(caller.call.native, "runtime", None) is request.runtime:
+            return handler(request)
+
+        guard = inherited(__name__)
+        if guard is None:
+            return handler(request)
+        return run(guard, *_node_step(request, handler, pause=False))
+
+    setattr(ToolNode, name, follow)
+
+
+def _direct_step(
+    tool: Any, tool_input: Any, options: dict[str, Any], handler: _Handler
+) -> tuple[Guard, _Step] | None:
+    """Describe a call that code makes without a `ToolNode`, if it needs a verdict."""
+    caller, call_id = current_call.get(), options.get("tool_call_id")
+    if (
+        caller is not None
+        and caller is not _entered.get()
+        and (caller.call.adapter, caller.call.tool, caller.call.call_id)
+        == (__name__, tool.name, call_id)
+    ):
+        return None
+
+    guard = inherited(__name__)
+    if guard is None:
+        return None
+
+    if isinstance(tool_input, dict):
+        tool_input = tool._filter_injected_args(tool_input)
+    elif len(tool.args) == 1:
+        tool_input = dict.fromkeys(tool.args, tool_input)
+    request = ToolCallRequest(
+        tool_call={"name": tool.name, "args": tool_input, "id": call_id},
+        tool=tool,
+        state=None,
+        runtime=None,
+    )
+
+    call = _call(request, options.get("config") or {})
+    if caller is not None and caller.claim(call.tool, call.arguments):
+        return None
+    return guard, _step(request, handler, call)
+
+
+def _follow_tools() -> None:
+    """Guard the tools that a sub-agent's own nodes, or a tool's code, invoke."""
+    run, arun = BaseTool.run, BaseTool.arun
+
+    @functools.wraps(run)
+    def follow(tool: Any, tool_input: Any, *args: Any, **kwargs: Any) -> Any:
+        def enter(tool: Any) -> Any:
+            token = _entered.set(current_call.get())
+            try:
+                return run(tool, tool_input, *args, **kwargs)
+            finally:
+                _entered.reset(token)
+
+        found = _direct_step(tool, tool_input, kwargs, lambda it: enter(it.tool))
+        return enter(tool) if found is None else found[0]._run(*found[1])
+
+    @functools.wraps(arun)
+    async def afollow(tool: Any, tool_input: Any, *args: Any, **kwargs: Any) -> Any:
+        async def enter(tool: Any) -> Any:
+            token = _entered.set(current_call.get())
+            try:
+                return await arun(tool, tool_input, *args, **kwargs)
+            finally:
+                _entered.reset(token)
+
+        found = _direct_step(tool, tool_input, kwargs, lambda it: enter(it.tool))
+        return await (enter(tool) if found is None else found[0]._arun(*found[1]))
+
+    BaseTool.run, BaseTool.arun = follow, afollow
+
+
+_follow_node("_execute_tool_sync", Guard._run)
+_follow_node("_execute_tool_async", Guard._arun)
+_follow_tools()

@@ -12,19 +12,20 @@ import copy
 import functools
 import inspect
 import json
-import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
-from ._adapter import Authorizer, Call, calling_agent
-from ._answer import NotAllowed
+from ._adapter import Authorizer
+from ._answer import ApprovalNeeded, NotAllowed
 from ._arguments import with_schema_defaults
+from ._call import AllowedCall, Call, enclosing_call
+from ._core import Guard, Translation, inherited, run_allowed, warn_unguarded
 from ._json import encodable
-from ._loop import authorized, reported, succeeded
-from ._relay import Permit, Relay
+from ._loop import authorized, succeeded
+from ._relay import Relay
 from ._results import unwrapped
 
 try:
@@ -35,12 +36,12 @@ try:
         ToolGuardrailFunctionOutput,
         ToolInputGuardrail,
         ToolInputGuardrailData,
-        get_current_span,
         get_current_trace,
     )
     from agents.tool_context import ToolContext
 
     from ._openai_handoffs import HandOffHooks, record_deferred
+    from ._openai_spans import CallSpans
 except ImportError as missing:
     raise ImportError(
         "proofline.openai_agents needs the OpenAI Agents SDK, 0.28 or later: "
@@ -56,25 +57,26 @@ RUNS_HERE = ("computer", "editor", "executor", "on_invoke_tool")
 
 
 @dataclass
-class _AllowedCall:
-    """A call between its guardrail and its tool, where the SDK awaits hooks."""
+class _Verdict:
+    """A call between its verdict and its tool, where the SDK awaits hooks.
 
-    permit: Permit
+    Without an `answer`, the call has not been asked for, and must not run.
+    """
+
+    context: Any
+    answer: AllowedCall | NotAllowed | None
     has_started: bool = False
-    is_cancelled: bool = False
 
-    def cancel_unless_started(self, task: asyncio.Task[Any]) -> None:
-        if not self.has_started and (task.cancelled() or task.exception()):
-            self.is_cancelled = True
-            self.permit._cancel()
+    def cancel_unless_started(self, _: object) -> None:
+        if isinstance(self.answer, AllowedCall) and not self.has_started:
+            self.answer._cancel()
 
 
-# The call that is about to run. The SDK runs guardrails and tool in one task, other
-# calls in others.
-_allowed: ContextVar[_AllowedCall | None] = ContextVar(
-    "proofline_allowed", default=None
-)
-# The options of the guardrails and hand-off functions that this module has installed.
+# The call that is about to run, and its context. The SDK handles the approval, the
+# guardrails and the tool of a call in one task, and other calls in others.
+_verdict: ContextVar[_Verdict | None] = ContextVar("proofline_verdict", default=None)
+_starting: ContextVar[CallSpans | None] = ContextVar("proofline_spans", default=None)
+# The options of the hand-off functions that this module has installed.
 _installed: WeakKeyDictionary[Any, Authorizer] = WeakKeyDictionary()
 
 
@@ -88,16 +90,20 @@ def guard_agent(  # noqa: PLR0913 - all but the agent optional
     wait_s: float = 0,
     timeout_s: float = 3,
     relay: Relay | None = None,
+    pause: bool = False,
 ) -> Agent:
     """Guard an agent, and those that it hands off to or uses as tools. Returns it.
 
-    This covers the tools, MCP servers and hand-offs that they have now. Tools that the
-    model's provider runs are not guarded.
+    This covers the tools, MCP servers and hand-offs that they have now, and any agent
+    that runs within their tools. Tools that the model's provider runs are not guarded.
 
     `session` is by default the enclosing `proofline.session`, or else the `group_id` of
     the run's configuration, or its trace. With `name_agents` each call names its agent:
     the relay's configuration must let the caller name it. Each agent then has a session
-    of its own, `SESSION/NAME`. Other options are as for `ask`.
+    of its own, `SESSION/NAME`.
+
+    With `pause`, a call that needs an approval becomes one of the run's
+    `interruptions`. Other options are as for `ask`.
 
     Raises ValueError if one of these agents or servers is already guarded with other
     options.
@@ -107,15 +113,24 @@ def guard_agent(  # noqa: PLR0913 - all but the agent optional
             "`guard_agent` takes an agent of the OpenAI Agents SDK, "
             f"not {type(agent).__name__}"
         )
-    _Guard(
-        Authorizer(session, subject, name_agents, wait_s, timeout_s, relay, prompt)
-    ).follow(agent)
+    guard = Guard(
+        session=session,
+        subject=subject,
+        prompt=prompt,
+        name_agents=name_agents,
+        wait_s=wait_s,
+        timeout_s=timeout_s,
+        relay=relay,
+    )
+    _Installer(guard, pause=pause).follow(agent)
     return agent
 
 
-class _Guard:
-    def __init__(self, authorizer: Authorizer) -> None:
-        self._authorizer = authorizer
+class _Installer:
+    def __init__(self, guard: Guard, *, pause: bool) -> None:
+        self._guard = guard
+        self._authorizer = guard._authorizer
+        self._pause = pause
 
     def follow(self, first: Any) -> None:
         """Guard an agent, and every other one that it leads to."""
@@ -132,7 +147,7 @@ class _Guard:
                     found.append(other)
 
         for agent in found:
-            tools = [self._tool(tool, agent) for tool in agent.tools]
+            tools = [self.tool(tool, agent) for tool in agent.tools]
             # Keep the list if nothing changed: the SDK treats a new one as a change,
             # which would break concurrent runs of the agent.
             if any(guarded is not tool for guarded, tool in zip(tools, agent.tools)):
@@ -161,7 +176,7 @@ class _Guard:
             *agent.mcp_servers,
         ]
         earlier = [
-            *(_guard_of(part) for part in parts),
+            *(it.guard._authorizer for it in map(_guardrail_of, parts) if it),
             *(
                 _options_of(handoff.on_invoke_handoff)
                 for handoff in agent.handoffs
@@ -179,15 +194,17 @@ class _Guard:
                     "options, and run the agent within `proofline.session`"
                 )
 
-    def _tool(self, tool: Any, agent: Any) -> Any:
+    def tool(self, tool: Any, agent: Any) -> Any:
+        """Return a guarded copy of a tool, or the tool if there is nothing to do."""
         if not isinstance(tool, FunctionTool):
             if any(getattr(tool, part, None) is not None for part in RUNS_HERE):
                 raise TypeError(
                     f"{tool.name!r} of {agent.name!r} cannot be guarded: make it a "
                     "function tool"
                 )
+            warn_unguarded(f"the tool {tool.name!r} of {agent.name!r}")
             return tool
-        if _guard_of(tool):
+        if _guardrail_of(tool):
             return tool
 
         guarded = copy.copy(tool)
@@ -206,6 +223,11 @@ class _Guard:
             guarded.on_invoke_tool._invoke_tool_impl = _reporting(
                 invoker._invoke_tool_impl, succeeded
             )
+            if self._pause and not callable(tool.needs_approval):
+                # With this, the SDK would interrupt any call whose arguments it
+                # converts, instead of consulting our `needs_approval`.
+                wrapper = guarded.on_invoke_tool._invoke_tool_impl
+                vars(wrapper).pop("__agents_prepare_arguments__", None)
         elif not hasattr(invoker, "__agents_bind_function_tool__"):
             guarded.on_invoke_tool = _reporting(invoker, succeeded)
 
@@ -215,15 +237,25 @@ class _Guard:
         )
         return guarded
 
+    def server_tool(self, tool: Any, agent: Any) -> Any:
+        """Return a guarded copy of a server's tool, for one turn of a sub-agent."""
+        for server in agent.mcp_servers:
+            _observe(server)
+
+        guarded = copy.copy(tool)
+        name = tool._tool_origin and tool._tool_origin.mcp_server_name
+        guarded.tool_input_guardrails = self._guardrails(
+            tool, _server_name(name), {}, is_observed=True
+        )
+        return guarded
+
     def _server(self, server: Any) -> None:
         """Guard a server. Each turn rebuilds its tools, with its guardrails."""
-        if not _guard_of(server):
-            # A name that is derived from a URL may contain a password.
-            name = None if "://" in server.name else server.name
+        if not _guardrail_of(server):
             server.tool_input_guardrails = self._guardrails(
-                server, name, {}, is_observed=True
+                server, _server_name(server.name), {}, is_observed=True
             )
-            server.call_tool = _reporting(server.call_tool, _on_server_result)
+            _observe(server)
 
     def _handoff(self, handoff: Any) -> None:
         """Guard a dynamically chosen agent at the time of the hand-off."""
@@ -253,81 +285,137 @@ class _Guard:
         A call that they refuse never reaches the relay. `is_observed` says whether
         `_reporting` wraps the tool.
         """
-
-        async def ask(data: ToolInputGuardrailData) -> ToolGuardrailFunctionOutput:
-            call = Call(
-                tool=data.context.tool_name,
-                arguments=with_schema_defaults(
-                    _parsed(data.context.tool_arguments or "{}"), properties
-                ),
-                native=data.context,
-                conversation=_conversation(data.context),
-                agent=data.agent.name,
-                call_id=data.context.tool_call_id,
-                server=server or _namespace(data.context),
-            )
-            _annotate(call, "gen_ai.tool.call.id", call.call_id)
-            await record_deferred(self._authorizer, call)
-
-            try:
-                permit = await authorized(self._authorizer.ask, call)
-            except NotAllowed as refused:
-                _mark_refused(call, refused)
-                return ToolGuardrailFunctionOutput.reject_content(
-                    str(refused), asdict(refused.answer)
-                )
-
-            allowed = _AllowedCall(permit)
-            if is_observed and (task := asyncio.current_task()):
-                task.add_done_callback(allowed.cancel_unless_started)
-            _allowed.set(allowed)
-            calling_agent.set(call.agent)
-            return ToolGuardrailFunctionOutput.allow()
-
-        _installed[ask] = self._authorizer
+        guardrail = _Guardrail(
+            self._guard,
+            server,
+            properties,
+            pause=self._pause,
+            is_observed=is_observed,
+            is_agent=getattr(owner, "_is_agent_tool", False),
+        )
         return [
             *(owner.tool_input_guardrails or []),
-            ToolInputGuardrail(ask, name=GUARDRAIL),
+            ToolInputGuardrail(guardrail.check, name=GUARDRAIL),
         ]
 
 
-def _mark_refused(call: Call, refused: NotAllowed) -> None:
-    """Mark the span of a refused call as failed.
+@dataclass(frozen=True)
+class _Guardrail:
+    """Requests the verdicts for one tool or server, once for each call."""
 
-    The SDK traces it as a success, which the ledger would read as an ignored denial.
-    """
-    span = get_current_span()
-    if span is not None and span.span_data.type == "function":
-        span.set_error({"message": str(refused), "data": {"tool_name": call.tool}})
-    # Not every instrumentation passes that error on.
-    _annotate(call, "error.type", type(refused).__name__)
+    guard: Guard
+    server: str | None
+    properties: Mapping[str, Any]
+    pause: bool
+    is_observed: bool
+    is_agent: bool
+
+    async def check(self, data: ToolInputGuardrailData) -> ToolGuardrailFunctionOutput:
+        spans = _spans_of(data.context.tool_call_id) or CallSpans(data.context)
+        spans.add_call_id()
+
+        if self.is_observed and _is_before_approval(data.context):
+            # The SDK runs the guardrails again before the tool.
+            _verdict.set(_Verdict(data.context, None))
+            return ToolGuardrailFunctionOutput.allow()
+
+        verdict = _verdict.get()
+        if verdict is None or verdict.context is not data.context:
+            verdict = await self._ask(data.context, data.agent)
+        if not isinstance(verdict.answer, NotAllowed):
+            return ToolGuardrailFunctionOutput.allow()
+
+        spans.mark_refused(verdict.answer)
+        return ToolGuardrailFunctionOutput.reject_content(
+            str(verdict.answer), asdict(verdict.answer.answer)
+        )
+
+    def pausing(self, tool: Any) -> Any:
+        """Return a copy of a tool whose `needs_approval` requests the verdict."""
+        own = tool.needs_approval
+
+        async def needs_approval(run: Any, arguments: Any, call_id: str) -> bool:
+            needed = own(run, arguments, call_id) if callable(own) else own
+            if await needed if inspect.isawaitable(needed) else needed:
+                return True
+
+            # Otherwise the guardrail asks. Of the tools that run an agent, only the
+            # SDK's own pass an interruption on.
+            spans, caller = _spans_of(call_id), enclosing_call()
+            if spans is None or (caller and not caller.call.shares_session):
+                return False
+
+            verdict = await self._ask(spans.context, spans.context.agent)
+            if isinstance(verdict.answer, ApprovalNeeded):
+                spans.add_call_id()
+                spans.mark_refused(verdict.answer)
+            return isinstance(verdict.answer, ApprovalNeeded)
+
+        pausing = copy.copy(tool)
+        pausing.needs_approval = needs_approval
+        return pausing
+
+    async def _ask(self, context: ToolContext[Any], agent: Any) -> _Verdict:
+        call = Call(
+            tool=context.tool_name,
+            arguments=with_schema_defaults(
+                _parsed(context.tool_arguments or "{}"), self.properties
+            ),
+            native=context,
+            conversation=_conversation(context),
+            agent=agent.name,
+            call_id=context.tool_call_id,
+            server=self.server or _namespace(context),
+            adapter=__name__,
+            shares_session=self.is_agent,
+        )
+        await record_deferred(self.guard._authorizer, call)
+
+        verdict = _Verdict(context, None)
+        try:
+            verdict.answer = await authorized(self.guard._ask, call)
+        except NotAllowed as refused:
+            verdict.answer = refused
+
+        if self.is_observed and (task := asyncio.current_task()):
+            task.add_done_callback(verdict.cancel_unless_started)
+        _verdict.set(verdict)
+        return verdict
 
 
-def _annotate(call: Call, name: str, value: str | None) -> None:
-    """Add to the call's span what instrumentations leave out, if the program uses
-    OpenTelemetry.
-    """
-    tracing = sys.modules.get("opentelemetry.trace")
-    if tracing is None or not value:
-        return
-    span = tracing.get_current_span()
-    # Without an instrumentation of the SDK, the current span is one of the program's
-    # own.
-    if getattr(span, "name", None) in (
-        call.tool,
-        f"execute_tool {call.tool}",
-        f"{call.tool}.tool",
-    ):
-        span.set_attribute(name, value)
+def _spans_of(call_id: str) -> CallSpans | None:
+    spans = _starting.get()
+    return spans if spans and spans.context.tool_call_id == call_id else None
 
 
-def _guard_of(part: Any) -> Authorizer | None:
-    """Return the options with which a tool or server is guarded."""
-    found = (
-        _options_of(guardrail.guardrail_function)
+def _is_before_approval(context: ToolContext[Any]) -> bool:
+    """Return whether the SDK runs the guardrails only to decide on asking its user."""
+    execution = getattr(context.run_config, "tool_execution", None)
+    record = getattr(context, "_tool_invocations", {}).get(context.tool_call_id)
+    return (
+        getattr(execution, "pre_approval_tool_input_guardrails", False)
+        and getattr(record, "executed", None) is False
+    )
+
+
+def _guardrail_of(part: Any) -> _Guardrail | None:
+    """Return our guardrail of a tool or server."""
+    owners = (
+        getattr(guardrail.guardrail_function, "__self__", None)
         for guardrail in part.tool_input_guardrails or []
     )
-    return next(filter(None, found), None)
+    return next((owner for owner in owners if isinstance(owner, _Guardrail)), None)
+
+
+def _server_name(name: str | None) -> str | None:
+    """A name that is derived from a URL may contain a password."""
+    return None if name is None or "://" in name else name
+
+
+def _observe(server: Any) -> None:
+    if not hasattr(server.call_tool, "_proofline"):
+        server.call_tool = _reporting(server.call_tool, _on_server_result)
+        server.call_tool._proofline = True
 
 
 def _options_of(function: Any) -> Authorizer | None:
@@ -370,16 +458,21 @@ def _reporting(
 ) -> Callable[..., Awaitable[Any]]:
     @functools.wraps(run)
     async def reporting(*args: Any, **kwargs: Any) -> Any:
-        allowed = _allowed.get()
-        if allowed is None:
+        verdict = _verdict.get()
+        if verdict is None:
             return await run(*args, **kwargs)
-        if allowed.is_cancelled:
+        if not isinstance(verdict.answer, AllowedCall):
+            raise RuntimeError("the SDK started a tool without running its guardrails")
+        if verdict.answer.has_ended:
             raise asyncio.CancelledError
 
         # A nested call must not use this permit.
-        _allowed.set(None)
-        allowed.has_started = True
-        return await reported(allowed.permit, run(*args, **kwargs), on_result=on_result)
+        _verdict.set(None)
+        _starting.set(None)
+        verdict.has_started = True
+        return await run_allowed(
+            verdict.answer, lambda: run(*args, **kwargs), Translation(str, on_result)
+        )
 
     return reporting
 
@@ -391,3 +484,49 @@ def _on_server_result(result: Any) -> dict[str, Any]:
         "status": "failed" if envelope.get("isError") else "succeeded",
         "result": unwrapped(envelope),
     }
+
+
+def _follow_tools() -> None:
+    """Adapt the tools of each turn: guard those of a sub-agent, and let calls pause."""
+    get_all_tools = AgentBase.get_all_tools
+    from_agent_context = ToolContext.from_agent_context.__func__
+
+    @functools.wraps(get_all_tools)
+    async def follow(agent: Any, *args: Any, **kwargs: Any) -> list[Any]:
+        return [
+            _for_turn(tool, agent)
+            for tool in await get_all_tools(agent, *args, **kwargs)
+        ]
+
+    # `needs_approval` is not given the call's context, which names the run's group. The
+    # SDK creates it within the call's task and span.
+    @functools.wraps(from_agent_context)
+    def note(*args: Any, **kwargs: Any) -> Any:
+        context = from_agent_context(*args, **kwargs)
+        _starting.set(CallSpans(context))
+        return context
+
+    AgentBase.get_all_tools = follow
+    ToolContext.from_agent_context = classmethod(note)
+
+
+def _for_turn(tool: Any, agent: Any) -> Any:
+    is_function = isinstance(tool, FunctionTool)
+    if is_function and (guardrail := _guardrail_of(tool)):
+        return guardrail.pausing(tool) if guardrail.pause else tool
+
+    guard = inherited(__name__)
+    if guard is None:
+        return tool
+
+    installer = _Installer(guard, pause=False)
+    if is_function and tool._mcp_tool_binding and tool.name not in _names(agent):
+        return installer.server_tool(tool, agent)
+    return installer.tool(tool, agent)
+
+
+def _names(agent: Any) -> list[str]:
+    return [tool.name for tool in agent.tools]
+
+
+_follow_tools()

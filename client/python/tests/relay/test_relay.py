@@ -19,10 +19,21 @@ from pathlib import Path
 
 import pytest
 
-from proofline import ApprovalNeeded, Denied, NoAnswer, Relay, guarded
+from proofline import ApprovalNeeded, Denied, Guard, NoAnswer, Relay, guarded
 
 HERE = Path(__file__).parent
 TIMEOUT_S = 30
+
+# A caller that must name each agent, because it has no default.
+NAMED_TOKEN = "a-token-of-the-caller-that-names-its-agents"
+NAMED_CALLER = """
+[[caller]]
+name = "named"
+tenant = "acme"
+token_file = "named-token"
+agents = ["*"]
+subjects = ["you"]
+"""
 
 
 def run(program, *arguments):
@@ -44,7 +55,10 @@ def cluster(tmp_path_factory):
             config.read_text().replace(
                 "tools = [", f'tools = ["{HERE / "tools.toml"}", '
             )
+            + NAMED_CALLER
         )
+        (root / "relay/named-token").touch(0o600)
+        (root / "relay/named-token").write_text(NAMED_TOKEN)
         run("proofline-cluster", "up", "--dir", root, "--nodes", "1")
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PROOFLINE_PROFILE", f"{root}/clients/admin.toml")
@@ -273,3 +287,41 @@ def test_client_and_relay_agree_on_the_nesting_limit(guard):
     save(deepest)
     with pytest.raises(NoAnswer, match="`rows` is nested too deeply"):
         save([deepest])
+
+
+def call_as_lead(conversation, relay=None):
+    guard = Guard(name_agents=True, timeout_s=TIMEOUT_S, relay=relay or Relay())
+    return guard.call("ls", {}, lambda: "ran", conversation=conversation, agent="lead")
+
+
+def contain(cluster, session):
+    signer = f"--signer=rita={cluster}/keys/rita.key.pem"
+    run("proofline", "contain", "revoke", session, "--reason", "a test", signer)
+
+
+@pytest.mark.parametrize("token", [None, NAMED_TOKEN], ids=["default", "no default"])
+def test_containing_a_conversation_stops_its_agent(cluster, session, token):
+    assert call_as_lead(session, Relay(token=token)) == "ran"
+    contain(cluster, session)
+    assert "contain" in call_as_lead(session, Relay(token=token))
+
+
+def test_agent_whose_session_has_no_parent_continues(cluster, session):
+    # As releases up to 0.5.0 began a thread's first agent.
+    own = f"{session}/lead"
+    Relay().ask("ls", {}, session=own, agent="lead", timeout_s=TIMEOUT_S).report()
+
+    relay = Relay()
+    assert [call_as_lead(session, relay) for _ in range(2)] == ["ran", "ran"]
+    contain(cluster, own)
+    assert "contain" in call_as_lead(session, relay)
+
+
+def test_sub_agents_own_conversation_without_a_parent_continues(session):
+    guard, side = Guard(timeout_s=TIMEOUT_S, relay=Relay()), f"{session}-side"
+
+    def search():
+        return guard.call("ls", {}, lambda: "ran", conversation=side)
+
+    assert search() == "ran"
+    assert guard.call("task", {}, search, conversation=session) == "ran"

@@ -1,0 +1,172 @@
+"""A plugin that authorizes the tool calls of Google's Agent Development Kit.
+
+The plugin's callback only notes what the model sent. The verdict is requested around
+the tool itself, because another callback, or the kit's own confirmation, may still
+stop the call after the plugin, which would use up its approval.
+"""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from ._answer import ApprovalNeeded, NotAllowed
+from ._arguments import with_schema_defaults
+from ._call import Call, enclosing_call
+from ._core import Guard, Translation, approval_request, inherited, warn_unguarded
+from ._loop import succeeded
+from ._results import parsed
+
+try:
+    from google.adk.plugins import BasePlugin
+    from google.adk.plugins.plugin_manager import PluginManager
+except ImportError as missing:
+    raise ImportError(
+        "proofline.google_adk needs the Agent Development Kit: pip install google-adk"
+    ) from missing
+
+# On a call's `ToolContext`: the function that runs its tool within the guard.
+_GUARDED = "_proofline_guarded"
+
+
+class ProoflinePlugin(BasePlugin):
+    """Requests authorization for each tool call of a runner, and reports its outcome.
+
+    A refused call does not run: the model reads why. An agent that runs within a
+    guarded tool is guarded too, in a session below its parent's.
+    """
+
+    def __init__(self, *, pause: bool = False, **options: Any) -> None:
+        """Take the options of `proofline.Guard`, whose functions get the `ToolContext`.
+
+        The default session is the kit's. With `pause`, a call that needs an approval
+        ends the run with a request for a confirmation.
+        """
+        super().__init__(name="proofline")
+        self._pause = pause
+        self._guard = Guard(**options)
+
+    async def before_run_callback(self, *, invocation_context: Any) -> None:
+        """Warn of the agents and the code that cannot be guarded."""
+        agents = [invocation_context.agent]
+        for agent in agents:
+            tools = getattr(agent, "tools", ())
+            called = [tool.agent for tool in tools if hasattr(tool, "agent")]
+            for other in [*getattr(agent, "sub_agents", ()), *called]:
+                if not any(other is known for known in agents):
+                    agents.append(other)
+
+            if any(kind.__name__ == "RemoteA2aAgent" for kind in type(agent).__mro__):
+                warn_unguarded(f"the agent {agent.name!r}")
+            if getattr(agent, "code_executor", None) is not None:
+                warn_unguarded(f"the code executor of {agent.name!r}")
+
+    async def before_model_callback(
+        self, *, callback_context: Any, llm_request: Any
+    ) -> None:
+        """Warn of the tools that the model's provider runs."""
+        for tool in llm_request.config.tools or ():
+            for name, value in vars(tool).items():
+                if value is not None and name != "function_declarations":
+                    warn_unguarded(f"the tool {name!r}")
+
+    async def before_tool_callback(
+        self, *, tool: Any, tool_args: dict[str, Any], tool_context: Any
+    ) -> None:
+        """Have the tool run only if the ledger allows the call."""
+        # An `AgentTool` passes this plugin on to a run with a random session, which
+        # cannot be resumed.
+        if enclosing_call() is not None and (guard := inherited(__name__)):
+            _prepare(guard, tool, tool_args, tool_context, pause=False)
+        else:
+            _prepare(self._guard, tool, tool_args, tool_context, pause=self._pause)
+
+
+def _prepare(
+    guard: Guard, tool: Any, arguments: dict[str, Any], context: Any, *, pause: bool
+) -> None:
+    call = Call(
+        tool=tool.name,
+        arguments=with_schema_defaults(copy.deepcopy(arguments), _properties(tool)),
+        native=context,
+        conversation=context.session.id,
+        agent=context.agent_name,
+        call_id=context.function_call_id,
+        adapter=__name__,
+    )
+
+    def on_refusal(refused: NotAllowed) -> dict[str, str]:
+        # The kit asks for a call's confirmation only once.
+        is_first = context.tool_confirmation is None
+        if pause and is_first and isinstance(refused, ApprovalNeeded):
+            request = approval_request(call, refused)
+            context.request_confirmation(hint=str(refused), payload=request)
+            context.actions.skip_summarization = True
+        return {"error": str(refused)}
+
+    async def run(handler: Callable[[], Awaitable[Any]]) -> Any:
+        confirmation = context.tool_confirmation
+        if pause and confirmation is not None and not confirmation.confirmed:
+            return {"error": "The user did not confirm this call."}
+        translation = Translation(on_refusal, lambda result: succeeded(parsed(result)))
+        return await guard._arun(call, handler, translation)
+
+    _intercept(tool if "run_async" in vars(tool) else type(tool))
+    setattr(context, _GUARDED, run)
+
+
+def _properties(tool: Any) -> dict[str, Any]:
+    """Return the plain defaults of a function's parameters, as in a JSON Schema."""
+    try:
+        parameters = inspect.signature(tool.func).parameters
+    except (AttributeError, TypeError, ValueError):
+        return {}
+    return {
+        name: {"default": parameter.default}
+        for name, parameter in parameters.items()
+        if isinstance(parameter.default, (str, int, float, list, dict))
+    }
+
+
+def _intercept(owner: Any) -> None:
+    """Make a tool's `run_async` go through the guard of its call, if it has one."""
+    run_async = owner.run_async
+    if getattr(run_async, _GUARDED, None) is run_async:
+        return
+
+    @functools.wraps(run_async)
+    async def intercepted(*args: Any, **kwargs: Any) -> Any:
+        context = kwargs.get("tool_context")
+        run = getattr(context, "__dict__", {}).get(_GUARDED)
+        handler = functools.partial(run_async, *args, **kwargs)
+
+        # A tool may delegate to its base class, or to another tool.
+        caller = enclosing_call()
+        if run is None or (caller is not None and caller.call.native is context):
+            return await handler()
+        return await run(handler)
+
+    # A mark that names its function, because decorators copy attributes.
+    setattr(intercepted, _GUARDED, intercepted)
+    owner.run_async = intercepted
+
+
+def _follow_runners() -> None:
+    """Guard each runner without the plugin that runs within a guarded call."""
+    before_tool = PluginManager.run_before_tool_callback
+
+    @functools.wraps(before_tool)
+    async def follow(manager: Any, **call: Any) -> Any:
+        has_own = any(isinstance(plugin, ProoflinePlugin) for plugin in manager.plugins)
+        if not has_own and (guard := inherited(__name__)):
+            parts = (call["tool"], call["tool_args"], call["tool_context"])
+            _prepare(guard, *parts, pause=False)
+        return await before_tool(manager, **call)
+
+    PluginManager.run_before_tool_callback = follow
+
+
+_follow_runners()
