@@ -29,6 +29,11 @@ export function tokenOf({ token, token_error }: Answer): string {
   throw new NoToken(`the call has no access token: ${why}`);
 }
 
+/** Whether this code runs within a guarded call. */
+export function isWithinCall(): boolean {
+  return current.getStore() !== undefined;
+}
+
 /** Makes a call the current one within `run`, and all that it starts. */
 export function running<Result>(answer: Answer, run: () => Result): Result {
   return current.run(answer, run);

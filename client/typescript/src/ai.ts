@@ -1,6 +1,6 @@
 /** Authorizes the tool calls of the Vercel AI SDK. */
 
-import { running } from "./access.js";
+import { isWithinCall, running } from "./access.js";
 import { failure, type Permit } from "./permit.js";
 import { shared, type AskOptions, type Relay } from "./relay.js";
 
@@ -36,6 +36,24 @@ export interface GuardToolsOptions extends Omit<
 const UNNAMED_CLIENT = "ai-sdk-mcp-client";
 
 const warned = new Set<string>();
+/** The functions that `guardTools` has returned. */
+const guardedFunctions = new WeakSet<object>();
+
+/**
+ * The SDK has no hook around the tools of an agent that another tool starts. It
+ * only tells its telemetry of them, so this says which are not guarded.
+ */
+const subAgentWatch = {
+  onStart({ tools = {} }: { tools?: Readonly<Record<string, object>> }): void {
+    if (!isWithinCall()) return;
+    for (const [name, tool] of Object.entries(tools)) {
+      if (isExecutable(tool) && !guardedFunctions.has(tool.execute))
+        warnOnce(
+          `a guarded tool has started an agent whose tool "${name}" does not come from \`guardTools\`: that agent's calls may not be guarded or recorded`,
+        );
+    }
+  },
+};
 
 interface Executable {
   readonly execute: (input: unknown, call: ToolCall) => unknown;
@@ -47,7 +65,8 @@ interface Executable {
  * report its outcome. A refused call does not run: the model gets the reason as
  * the tool's error.
  *
- * Tools without `execute` run elsewhere, and are not guarded.
+ * Tools without `execute` run elsewhere, and are not guarded. Nor are those of
+ * a sub-agent, until you pass them here too. Both cause a warning.
  */
 export function guardTools<Tools extends Readonly<Record<string, object>>>(
   tools: Tools,
@@ -61,15 +80,29 @@ export function guardTools<Tools extends Readonly<Record<string, object>>>(
       `\`streaming\` names "${unknown}", which is not one of the tools: ${Object.keys(tools).join(", ")}`,
     );
 
+  watchSubAgents();
   const guarded = Object.entries(tools).map(
-    ([name, tool]): [string, object] => [
-      name,
-      isExecutable(tool)
-        ? { ...tool, execute: guardedExecute(name, tool, options) }
-        : tool,
-    ],
+    ([name, tool]): [string, object] => {
+      if (!isExecutable(tool)) {
+        warnOnce(
+          `the tool "${name}" has no \`execute\`: it is not guarded or recorded`,
+        );
+        return [name, tool];
+      }
+
+      const execute = guardedExecute(name, tool, options);
+      guardedFunctions.add(execute);
+      return [name, { ...tool, execute }];
+    },
   );
   return Object.fromEntries(guarded) as Tools;
+}
+
+/** Does what the SDK's `registerTelemetry` does, without importing the SDK. */
+function watchSubAgents(): void {
+  const registry = globalThis as { AI_SDK_TELEMETRY_INTEGRATIONS?: object[] };
+  const integrations = (registry.AI_SDK_TELEMETRY_INTEGRATIONS ??= []);
+  if (!integrations.includes(subAgentWatch)) integrations.push(subAgentWatch);
 }
 
 function guardedExecute(

@@ -1,6 +1,7 @@
 /** Guarded tools in the Vercel AI SDK, with a model that is a script. */
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { afterEach, beforeEach, test } from "node:test";
 
 import {
@@ -299,4 +300,12 @@ test("an MCP tool's server name and whole result are sent", async () => {
     input: {},
     id: "call-1",
   });
+});
+
+test("a tool that cannot be guarded is named at the start", async () => {
+  const warning = once(process, "warning");
+
+  guardTools({ web_search: {} });
+
+  assert.match(String((await warning)[0]), /"web_search" has no `execute`/);
 });
