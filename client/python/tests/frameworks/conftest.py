@@ -7,7 +7,10 @@ import asyncio
 import os
 import sys
 import threading
+import uuid
+from pathlib import Path
 
+import ledger
 import pytest
 
 from proofline.testing import Relay
@@ -16,6 +19,7 @@ LOOPBACK = "127.0.0.1"
 TIMEOUT_S = 30
 
 os.environ["LANGSMITH_TRACING"] = "false"
+os.environ["PYDANTIC_AI_NO_BANNER"] = "1"
 
 
 def stay_here(event, arguments):
@@ -24,6 +28,26 @@ def stay_here(event, arguments):
 
 
 sys.addaudithook(stay_here)
+
+
+@pytest.fixture(scope="session")
+def cluster(tmp_path_factory):
+    """A real relay and node, which the default client uses."""
+    root = tmp_path_factory.mktemp("cluster")
+    with ledger.cluster(root) as environment, pytest.MonkeyPatch.context() as patch:
+        for name, value in environment.items():
+            patch.setenv(name, value)
+        rules = Path(__file__).with_name("rules.cedar")
+        ledger.run("proofline", "rules", "activate", rules, "--reason", "tests")
+        yield root
+
+
+@pytest.fixture
+def conversation(cluster, tmp_path, monkeypatch):
+    """The id of a new conversation, in which no tool has run."""
+    (tmp_path / "ran").touch()
+    monkeypatch.setenv("TOOLS_RAN", str(tmp_path / "ran"))
+    return f"talk-{uuid.uuid4().hex[:12]}"
 
 
 @pytest.fixture

@@ -463,7 +463,7 @@ def test_hand_offs_are_recorded_and_link_the_sessions(relay, root):
         hand_off_and_back(relay, Hooks())
     assert seen == ["start", "helper", "start"]
     asked = [(it["session"], it.get("parent_session")) for it in relay.questions]
-    assert asked == [("run-1/helper", "run-1/lead"), ("run-1/lead", root)]
+    assert asked == [("run-1/helper", "run-1/lead"), ("run-1/lead", "run-1")]
     hand_offs = [
         (it["session"], it["handed_off"]["to_session_id"])
         for it in relay.events
@@ -475,7 +475,7 @@ def test_hand_offs_are_recorded_and_link_the_sessions(relay, root):
         for it in relay.events
         if "sub_agent_spawned" in it
     ]
-    assert spawned == (["lead", "helper"] if root else ["helper"])
+    assert spawned == ["lead", "helper"]
 
 
 def test_agent_with_unlinked_session_can_call(relay):

@@ -1,0 +1,5 @@
+@id("no-drop") @containment("deny") @severity("high")
+forbid(principal, action in Action::"intent", resource) when { context.tool == "drop" };
+
+@id("ask-refund") @containment("require_approval") @severity("high")
+forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };
