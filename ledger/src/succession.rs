@@ -6,6 +6,7 @@
 
 mod chunks;
 mod inheritance;
+mod loss;
 mod picked;
 mod starting_state;
 mod sweep;
@@ -214,6 +215,9 @@ impl Ledger {
         self.log.version = self.log.version.max(Feature::LogSuccession.version());
         self.log.unconfirmed |= loss.from_backup;
         self.log.unconfirmed |= !loss.lost().is_empty();
+        if Feature::LossEndsApprovals.is_in(self.log.version) {
+            loss::end_approvals(writes, self.log.now())?;
+        }
         registry::replace_nodes(writes, &loss.nodes, self.log.next())
     }
 

@@ -14,6 +14,10 @@ macro_rules! features {
         }
 
         impl Feature {
+            /// The newest apply version, which this release reads.
+            #[doc(hidden)]
+            pub const NEWEST_VERSION: u32 = *[$($version),*].last().expect("there is a version");
+
             /// Returns the first apply version that has the feature.
             #[must_use]
             pub const fn version(self) -> u32 {
@@ -178,6 +182,8 @@ features! {
         /// A session's counters follow each call as a whole, whoever reports first. An outcome with
         /// greater quantities is recorded, and a later report's block counts for the whole call.
         WholeCallCounters,
+        /// The loss of a majority ends all approvals and their scopes.
+        LossEndsApprovals,
     }
 }
 

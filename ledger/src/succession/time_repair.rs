@@ -43,14 +43,7 @@ pub(super) fn redate_rows(
             }
         },
     )?;
-    rewrite(
-        writes,
-        Table::Members,
-        &[Set::AgentApprovals as u8],
-        |scope: &mut CoveredRow| {
-            scope.until_unix_ns = scope.until_unix_ns.min(now);
-        },
-    )?;
+    end_scopes(writes, now)?;
 
     rewrite(
         writes,
@@ -117,8 +110,19 @@ pub(super) fn redate_rows(
     })
 }
 
+pub(super) fn end_scopes(writes: &mut WriteSet<'_>, now: u64) -> Result<(), StoreFault> {
+    rewrite(
+        writes,
+        Table::Members,
+        &[Set::AgentApprovals as u8],
+        |scope: &mut CoveredRow| {
+            scope.until_unix_ns = scope.until_unix_ns.min(now);
+        },
+    )
+}
+
 /// Applies a change to each row under a prefix, and writes those that it has changed.
-fn rewrite<T: Message + Default + Clone + PartialEq>(
+pub(super) fn rewrite<T: Message + Default + Clone + PartialEq>(
     writes: &mut WriteSet<'_>,
     table: Table,
     prefix: &[u8],

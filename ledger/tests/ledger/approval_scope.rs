@@ -2,11 +2,11 @@
 //! long session may do.
 
 use proofline_ledger::{
-    EntryIndex, ListFilter, Refusal, Replay, limits::APPROVAL_COVERS_NS, listing,
+    EntryIndex, ListFilter, LogEnd, Refusal, Replay, limits::APPROVAL_COVERS_NS, listing,
 };
 use proofline_proto::v1::{self, Environment, Verdict, command::Action, event::Body};
 
-use crate::{deciding::activate, world::*};
+use crate::{deciding::activate, succession, world::*};
 
 const PACKS: &str = concat!(
     include_str!("../../../client/rules/proofline.cedar"),
@@ -58,6 +58,13 @@ impl PackedWorld {
 
     /// Has a call approved and run, and returns the command that withdraws its approval.
     fn approve(&mut self, event: v1::Event) -> Action {
+        let withdrawal = self.answer(&event, Verdict::Allow);
+        assert_eq!(self.verdict(event), Verdict::Allow);
+        withdrawal
+    }
+
+    /// Has a call held and answered, and returns the command that withdraws that answer.
+    fn answer(&mut self, event: &v1::Event, verdict: Verdict) -> Action {
         let (intent_index, receipt) = self.ask(event.clone());
         assert_eq!(receipt.verdict(), Verdict::RequireApproval);
         let (tenant_id, session_id, reason) = (
@@ -79,7 +86,7 @@ impl PackedWorld {
             reason,
             ..
         } = withdrawal.clone();
-        let (verdict, expires_unix_ns) = (Verdict::Allow.into(), self.world.now + 600 * SECOND_NS);
+        let (verdict, expires_unix_ns) = (verdict.into(), self.world.now + 600 * SECOND_NS);
         let approval = v1::ResolveApproval {
             tenant_id,
             session_id,
@@ -104,8 +111,29 @@ impl PackedWorld {
         self.world
             .command(&[("ann", 77)], Action::ResolveApproval(approval))
             .unwrap();
-        assert_eq!(self.verdict(event), Verdict::Allow);
         Action::WithdrawApproval(withdrawal)
+    }
+
+    /// Continues after the loss of a majority.
+    fn recover(&mut self) {
+        let committed = commitment(&self.world);
+        let loss = v1::Loss {
+            size: committed.size,
+            root: self.world.ledger.log_root().0.to_vec(),
+            map_root: committed.map_root,
+            nodes: genesis().nodes,
+            ..Default::default()
+        };
+        let order = Action::EndLog(v1::EndLog {
+            loss: Some(Box::new(loss)),
+            ..succession::order(&self.world, 100)
+        });
+        let ending = LogEnd {
+            order: self.world.signed_command(&[ALICE, BOB], order),
+            checkpoint: succession::last_note(&self.world),
+        };
+        succession::succeed(&mut self.world, ending).unwrap();
+        self.collector.origin = self.world.origin();
     }
 
     fn assert_replays(&self) {
@@ -156,6 +184,26 @@ fn asking(session: &str, tool: &str, uris: &[&str]) -> v1::Event {
             .map(|uri| resource(uri, &["ask-first"], Environment::Development))
             .collect(),
     )
+}
+
+#[test]
+fn loss_ends_approvals_and_scopes_but_no_refusal() {
+    for (version, after_loss) in [(5, Verdict::Allow), (6, Verdict::RequireApproval)] {
+        let mut log = PackedWorld::under(version);
+        let (unused, refused) = (asking("s", "pay", &["bank"]), asking("s", "drop", &["db"]));
+        log.approve(asking("s", "comment", &["shop"]));
+        log.answer(&unused, Verdict::Allow);
+        log.answer(&refused, Verdict::Deny);
+
+        log.recover();
+        let covered = asking("t", "comment", &["shop"]);
+        assert_eq!(
+            [covered, unused, refused].map(|event| log.verdict(event)),
+            [after_loss, after_loss, Verdict::Deny],
+            "version {version}"
+        );
+        log.approve(asking("s", "merge", &["shop"]));
+    }
 }
 
 #[test]

@@ -8,9 +8,17 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use proofline_proto::v1::{self, command::Action};
-use proofline_verifier::escape;
-use proofline_views::{self as views, Connection, cluster::logs::is_unconfirmed};
+use proofline_ledger::{approval_scope, limits::APPROVAL_COVERS_NS};
+use proofline_proto::{
+    clock,
+    feature::Feature,
+    logs,
+    v1::{self, command::Action, entry_core::Body},
+};
+use proofline_verifier::{EntryIndex, escape};
+use proofline_views::{
+    self as views, Connection, cluster::logs::is_unconfirmed, connection::Listing, describe,
+};
 
 use crate::{
     arguments::{SignerFile, SigningArguments},
@@ -22,7 +30,7 @@ use crate::{
         recovery_order::{self, in_words, lost_entries},
         signing::{signatories_for, signatories_if_any, submit_for},
     },
-    output::CommandOutput,
+    output::{CommandOutput, table},
     prompt,
 };
 
@@ -86,15 +94,15 @@ pub(super) async fn confirm(
     install_after_recovery(connection).await;
 
     let latest_loss = (0..known.newest()).rev().find_map(|log| {
-        known
-            .end(log)?
-            .loss()
-            .filter(|loss| loss.from_backup || !loss.lost().is_empty())
+        let loss = known.end(log)?.loss()?;
+        (loss.from_backup || !loss.lost().is_empty()).then_some((log + 1, loss))
     });
-    if let Some(loss) = latest_loss {
+    let mut approvals = Approvals::MayHold;
+    if let Some((successor, loss)) = latest_loss {
         errln!("lost: {}\n", lost_entries(&loss));
+        approvals = Approvals::at_start_of(successor, connection).await;
     }
-    show_in_force(connection).await;
+    show_in_force(approvals, connection).await;
     errln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
 
     let question = "Is every revocation, containment, hold and erasure in force that should be?";
@@ -116,7 +124,7 @@ pub(super) async fn confirm(
 
 /// A list that the caller may not read is reported as missing: the holder of a responder key may
 /// lack the certificate role operator.
-async fn show_in_force(connection: &Connection) {
+async fn show_in_force(approvals: Approvals, connection: &Connection) {
     let show = |title: &str, list: Result<CommandOutput>| match list {
         Ok(list) if list.text.is_empty() => errln!("{}: none\n", escape(title)),
         Ok(list) => errln!("{}:\n{}", escape(title), list.text),
@@ -143,5 +151,84 @@ async fn show_in_force(connection: &Connection) {
             &format!("holds of {tenant}"),
             hold::holds(tenant, false, connection).await,
         );
+        if approvals == Approvals::MayHold {
+            show(
+                &format!("approvals and scopes of {tenant} that still hold"),
+                holding_approvals(tenant, connection).await,
+            );
+        }
     }
+    if approvals == Approvals::Ended {
+        errln!("approvals and scopes: the loss has ended them all\n");
+    }
+}
+
+/// What a loss did to the approvals and their scopes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Approvals {
+    Ended,
+    MayHold,
+}
+
+impl Approvals {
+    /// The version that counts is that of the genesis: it may have been raised since.
+    async fn at_start_of(log: u32, connection: &Connection) -> Self {
+        let genesis = connection.client.entry(EntryIndex(logs::first(log))).await;
+        let core = genesis
+            .ok()
+            .and_then(|exact| v1::EntryCore::of_entry(&*exact).ok());
+        match core.and_then(|core| core.body) {
+            Some(Body::Genesis(it)) if Feature::LossEndsApprovals.is_in(it.apply_version) => {
+                Self::Ended
+            }
+            _ => Self::MayHold,
+        }
+    }
+}
+
+/// Lists the approvals that can still let a call run, by themselves or by a scope.
+async fn holding_approvals(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
+    let now = clock::to_unix_ns(connection.ledger_time().await);
+    let all = views::approval::list(tenant, Listing::All, connection).await?;
+    let rows: Vec<_> = all
+        .value
+        .approvals
+        .iter()
+        .filter_map(|approval| {
+            let tool = approval.intent.as_ref().and_then(|it| it.tool.as_ref());
+            Some([
+                approval.intent_index.to_string(),
+                approval.agent_id.clone(),
+                approval.session_id.clone(),
+                tool.map_or_else(String::new, |tool| tool.name.clone()),
+                describe::time(holds_until(approval).filter(|until| *until > now)?),
+            ])
+        })
+        .collect();
+
+    let mut text = String::new();
+    if !rows.is_empty() {
+        text = table(["REQUEST", "AGENT", "SESSION", "TOOL", "UNTIL"], rows);
+        text.push_str(
+            "A lost call may have used these already. End each with `proofline approval withdraw`\n",
+        );
+    }
+    Ok(CommandOutput::new(text, all.value))
+}
+
+/// Returns when an approval, or the last of its scopes, ends.
+fn holds_until(approval: &v1::Approval) -> Option<u64> {
+    if approval.verdict() != v1::Verdict::Allow || approval.withdrawn_index != 0 {
+        return None;
+    }
+    if approval.used_by_index == 0 {
+        return Some(approval.expires_unix_ns);
+    }
+
+    // An intent that the node no longer has may imply a scope too.
+    let intent = approval.intent.as_ref();
+    let has_scope =
+        !approval.confirmation && intent.is_none_or(|it| approval_scope(it).count() > 0);
+    let implied = approval.asked_unix_ns.saturating_add(APPROVAL_COVERS_NS);
+    has_scope.then(|| implied.max(approval.scope_until_unix_ns))
 }
